@@ -12,21 +12,21 @@ import { ownValue } from '../protocol/records.js';
 import {
   findStrayPathText,
   findStrayText,
-  hintAtUnquotedAddress,
   quoteForPasting,
   unquote,
+  unquotedAddressHint,
 } from '../protocol/setting-text.js';
 import {
   ALL_SETTINGS,
-  flagOf,
+  ENV_VAR_PREFIX,
   SETTINGS,
-  type Setting,
+  type SettingDeclaration,
   type SettingName,
   type SettingValues,
-  VARIABLE_PREFIX,
-  variableOf,
+  toEnvVarName,
+  toFlagName,
 } from '../protocol/settings.js';
-import { textOf } from '../protocol/text.js';
+import { decodeTextFile } from '../protocol/text.js';
 import { resolvePath } from './setting-paths.js';
 import { checkSetting, type Given, settingOf } from './setting-values.js';
 
@@ -82,9 +82,9 @@ export function readConfig(argv: readonly string[], version: string, around = NO
 /** Reads the command line, variables, and the file that they may name. `--help` ends the process. @throws ConcordError BAD_CONFIG with all mistakes */
 export function readTold(argv: readonly string[], version: string, { variables, addresses }: Surroundings): Told {
   const flags = readFlags(argv, version);
-  const file = flags.get('config') ?? (variables[variableOf('config')] || undefined);
+  const file = flags.get('config') ?? (variables[toEnvVarName('config')] || undefined);
   const strayInFile = file === undefined || existsSync(file) ? null : findStrayPathText(file);
-  if (strayInFile !== null) throw badConfig(flags.has('config') ? '--config' : variableOf('config'), strayInFile);
+  if (strayInFile !== null) throw badConfig(flags.has('config') ? '--config' : toEnvVarName('config'), strayInFile);
   const stored = fileOf(file);
   const mistakes = new Mistakes(file);
   for (const name of Object.keys(stored))
@@ -134,7 +134,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
     );
   }
   if (!mistakes.isEmpty) throw mistakes.toError();
-  const known = new Set([...ALL_SETTINGS.map(([name]) => variableOf(name)), variableOf('config')]);
+  const known = new Set([...ALL_SETTINGS.map(([name]) => toEnvVarName(name)), toEnvVarName('config')]);
   return {
     config: {
       ...config,
@@ -146,7 +146,7 @@ export function readTold(argv: readonly string[], version: string, { variables, 
       copies: replicas,
     },
     origins: origins as Record<SettingName, string>,
-    strange: Object.keys(variables).filter((name) => name.startsWith(VARIABLE_PREFIX) && !known.has(name)),
+    strange: Object.keys(variables).filter((name) => name.startsWith(ENV_VAR_PREFIX) && !known.has(name)),
     warnings,
     check: flags.has('check'),
   };
@@ -178,7 +178,7 @@ function readFlags(argv: readonly string[], version: string): ReadonlyMap<string
     .option('--check', 'validate the settings, print each value and its source, and exit');
   for (const [name, setting] of ALL_SETTINGS) {
     const word = setting.kind === 'yes' ? '' : ` <${wordOf(name, setting.kind)}>`;
-    program.option(`${flagOf(name)}${word}`, meaningOf(name, setting));
+    program.option(`${toFlagName(name)}${word}`, meaningOf(name, setting));
   }
   program
     .option('--keeper-fd <fd>', "internal: file descriptor of the connection to the local cluster's supervisor")
@@ -208,13 +208,13 @@ function wordOf(name: SettingName, kind: keyof typeof WORDS): string {
   return unit === null ? WORDS[kind] : { ms: 'duration', bytes: 'size' }[unit];
 }
 
-function meaningOf(name: SettingName, { meaning, default: standard }: Setting): string {
+function meaningOf(name: SettingName, { meaning, default: standard }: SettingDeclaration): string {
   if (standard === undefined || standard === '' || standard === false) return meaning;
   return `${meaning} (default: ${typeof standard === 'number' ? formatQuantity(standard, unitOf(name)) : standard})`;
 }
 
 const HELP = `
-Each setting has three forms: --election-ms, ${variableOf('election_ms')}, and election_ms in the configuration file.
+Each setting has three forms: --election-ms, ${toEnvVarName('election_ms')}, and election_ms in the configuration file.
 A duration is a number of milliseconds or has a unit: 500ms, 2s, 5m. A size is a number of bytes or has a unit: 512Mi, 1GiB.
 A relative path in the file is relative to that file. In a flag or a variable, it is relative to the working directory.
 
@@ -240,13 +240,13 @@ interface Sources {
 /** The value of a setting with the highest precedence, or what is wrong with it. */
 function found(
   name: SettingName,
-  setting: Setting,
+  setting: SettingDeclaration,
   { flags, variables, stored, file }: Sources,
 ): { value: Given; origin: string } {
-  const flag = flags.get(flagOf(name).slice('--'.length));
-  if (flag !== undefined) return { value: settingOf(setting, flag, flagOf(name)), origin: flagOf(name) };
-  const variable = variableValue(setting, variables[variableOf(name)] ?? '', variableOf(name));
-  if (variable !== undefined) return { value: variable, origin: variableOf(name) };
+  const flag = flags.get(toFlagName(name).slice('--'.length));
+  if (flag !== undefined) return { value: settingOf(setting, flag, toFlagName(name)), origin: toFlagName(name) };
+  const variable = variableValue(setting, variables[toEnvVarName(name)] ?? '', toEnvVarName(name));
+  if (variable !== undefined) return { value: variable, origin: toEnvVarName(name) };
   const value = stored[name];
   // `advertise:` without a value, as in the example file, is null in YAML.
   if (value === undefined || (value === null && setting.default === ''))
@@ -263,7 +263,7 @@ function found(
  * or a path they are rejected, not removed: release 0.2.0 took them literally, so removing them would select another
  * cluster or directory.
  */
-function variableValue(setting: Setting, text: string, variable: string): Given {
+function variableValue(setting: SettingDeclaration, text: string, variable: string): Given {
   const bare = unquote(text);
   if (bare === '') return undefined;
   if (setting.kind !== 'text' && setting.kind !== 'path') return settingOf(setting, bare, variable);
@@ -277,12 +277,12 @@ function fileOf(path: string | undefined): Record<string, unknown> {
   if (path === undefined) return {};
   let text = '';
   try {
-    text = textOf(readFileSync(path));
+    text = decodeTextFile(readFileSync(path));
     const content: unknown = parse(text);
     if (typeof content === 'object' && content !== null && !Array.isArray(content))
       return content as Record<string, unknown>;
   } catch (error) {
-    throw badConfig(path, (error as Error).message.trimEnd() + hintAtUnquotedAddress(text).replace('; ', '\n'));
+    throw badConfig(path, (error as Error).message.trimEnd() + unquotedAddressHint(text).replace('; ', '\n'));
   }
   throw badConfig(path, 'the file must contain a YAML map of settings');
 }

@@ -3,7 +3,7 @@ import { readFileSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
 import { parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { lockFolder } from '../protocol/folder-lock.js';
+import { lockDirectory } from '../protocol/folder-lock.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { CACHE_SETTINGS } from './cache/node-cache.js';
 import { readTold, surroundings, type Told, toldText } from './config.js';
@@ -214,7 +214,7 @@ async function main(words: readonly string[]): Promise<void> {
       start();
     }
   };
-  lockFolder(config.data, 'node').then(begin).catch(fail);
+  lockDirectory(config.data, 'node').then(begin).catch(fail);
 }
 
 /** The line of `--check` about a valid certificate. */

@@ -2,9 +2,9 @@
 import { existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { findStrayPathText, quoteForPasting } from '../protocol/setting-text.js';
-import { type SettingName, STANDARD_OUTPUT } from '../protocol/settings.js';
+import { LOG_TO_STDOUT, type SettingName } from '../protocol/settings.js';
 
-const STANDARD_OUTPUT_NAMES: ReadonlySet<string> = new Set([STANDARD_OUTPUT, '-', '/dev/stdout']);
+const STANDARD_OUTPUT_NAMES: ReadonlySet<string> = new Set([LOG_TO_STDOUT, '-', '/dev/stdout']);
 
 /** Settings that release 0.2.0 resolved against the working directory, even if they came from a file. */
 const RELEASED: ReadonlySet<SettingName> = new Set(['data', 'cert', 'key', 'ca', 'from']);
@@ -16,7 +16,7 @@ export type ResolvedPath = { readonly path: string; readonly warning?: string } 
 
 /** `file` is the settings file that contains the path; undefined for a flag or a variable. */
 export function resolvePath(name: SettingName, path: string, file: string | undefined): ResolvedPath {
-  if (name === 'log_file' && STANDARD_OUTPUT_NAMES.has(path)) return { path: STANDARD_OUTPUT };
+  if (name === 'log_file' && STANDARD_OUTPUT_NAMES.has(path)) return { path: LOG_TO_STDOUT };
   // Standard input.
   if (name === 'from' && path === '-') return { path };
   const fromCwd = resolve(path);

@@ -4,9 +4,9 @@ import { isAddress } from '../protocol/address.js';
 import { LIMITS } from '../protocol/limits.js';
 import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/quantity.js';
 import { ownValue } from '../protocol/records.js';
-import { ZONE, ZONE_RULE } from '../protocol/replication.js';
+import { ZONE_PATTERN, ZONE_RULE } from '../protocol/replication.js';
 import { NODE_ID, NODE_ID_RULE } from '../protocol/services/cluster.js';
-import { ALL_SETTINGS, SETTINGS, type Setting } from '../protocol/settings.js';
+import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/settings.js';
 
 /** A parsed value that is not checked yet, or an error that says how it must be written. */
 export type Given = unknown;
@@ -23,7 +23,7 @@ const YES: Readonly<Record<string, boolean>> = {
 };
 
 /** Parses a word from the command line or a variable; undefined gives the default. `source` names the origin in error messages. */
-export function settingOf(setting: Setting, word: string | undefined, source: string): Given {
+export function settingOf(setting: SettingDeclaration, word: string | undefined, source: string): Given {
   const text = word ?? (setting.default === undefined ? undefined : String(setting.default));
   if (text === undefined) return undefined;
   const wrong = (what: string) => new Error(source === '' ? what : `${source}: ${what}`);
@@ -54,7 +54,7 @@ export function settingOf(setting: Setting, word: string | undefined, source: st
 }
 
 /** What is wrong with a value, or null. A mistake in a part of the value begins with the name of that part: `.n2: ...`. */
-export function checkSetting(setting: Setting, value: unknown): string | null {
+export function checkSetting(setting: SettingDeclaration, value: unknown): string | null {
   const { kind, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   if (value === undefined) return 'is required';
   // An empty value is allowed where the default is empty.
@@ -83,12 +83,12 @@ export function checkSetting(setting: Setting, value: unknown): string | null {
   }
 }
 
-function unitOfSetting(setting: Setting): BaseUnit | null {
+function unitOfSetting(setting: SettingDeclaration): BaseUnit | null {
   const [name = ''] = ALL_SETTINGS.find(([, one]) => one === setting) ?? [];
   return unitOf(name);
 }
 
-function orWithUnit(setting: Setting): string {
+function orWithUnit(setting: SettingDeclaration): string {
   const { min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   const unit = unitOfSetting(setting);
   return unit === null ? '' : `, or ${describeUnits(unit, min, max)}`;
@@ -99,11 +99,11 @@ function wrongAddress(value: unknown): string | null {
   return fits ? null : 'must be host:port';
 }
 
-function wrongText(setting: Setting, value: unknown): string | null {
+function wrongText(setting: SettingDeclaration, value: unknown): string | null {
   if (typeof value !== 'string' || value === '') return 'must be a non-empty string';
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
   if (setting === SETTINGS.id && !NODE_ID.test(value)) return `must be ${NODE_ID_RULE}`;
-  if (setting === SETTINGS.zone && !ZONE.test(value)) return `must be ${ZONE_RULE}`;
+  if (setting === SETTINGS.zone && !ZONE_PATTERN.test(value)) return `must be ${ZONE_RULE}`;
   if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'must be 1 to 64 characters, without #';
   return null;
 }

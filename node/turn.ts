@@ -4,7 +4,7 @@
  * When a timer fires, the node first reads its sockets: after a stall of the event loop, expired timers run before the heartbeats that have already arrived.
  */
 import type { Scheduler, Timer } from '../protocol/env.js';
-import { Durations } from '../protocol/histogram.js';
+import { DurationHistogram } from '../protocol/histogram.js';
 
 /** What a node does in a turn. */
 export interface TurnHandlers {
@@ -19,7 +19,7 @@ const SOON_MS = 10;
 
 export class Turn {
   /** Durations of turns, from the first input to the end. */
-  readonly lengths = new Durations();
+  readonly lengths = new DurationHistogram();
   readonly #scheduler: Scheduler;
   readonly #handlers: TurnHandlers;
   #awake = false;

@@ -3,20 +3,20 @@
  * does not evaluate every kind of field, so "not accepted" means that the slow path must decide.
  */
 import type { Field } from './fields.js';
-import { ignoreFieldError, Reader } from './reader.js';
+import { ignoreFieldError, MsgpackReader } from './reader.js';
 
 /** Skips the next value, and returns true if it is certainly valid. */
-type Skip = () => boolean;
+type ValueScanner = () => boolean;
 
-const reader = new Reader('the argument');
+const reader = new MsgpackReader('the argument');
 
 /** Returns a predicate that is true only for bodies that pass the field's `check` and are within its bounds. */
-export function compileAccepts(field: Field<unknown>): (body: Buffer) => boolean {
-  const skip = compile(field);
+export function compileFastValidator(field: Field<unknown>): (body: Buffer) => boolean {
+  const scan = compileScanner(field);
   return (body) => {
     try {
       reader.open(body);
-      if (!skip()) return false;
+      if (!scan()) return false;
       reader.end();
       return true;
     } catch (error) {
@@ -25,29 +25,29 @@ export function compileAccepts(field: Field<unknown>): (body: Buffer) => boolean
   };
 }
 
-function compile({ shape, bound, hasExtraRules }: Field<unknown>): Skip {
+function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueScanner {
   if (shape === undefined || hasExtraRules) return () => false;
   const range = bound?.kind === 'range' ? bound : undefined;
   switch (shape.kind) {
     case 'integer':
-      return integer(Math.max(shape.min, range?.min ?? 0), Math.min(shape.max, range?.max ?? shape.max));
+      return integerScanner(Math.max(shape.min, range?.min ?? 0), Math.min(shape.max, range?.max ?? shape.max));
     case 'flag':
       return () => skipTag('flag');
     case 'text':
       // A UTF-16 unit takes one to three bytes.
-      return sized('text', Math.max(0, 3 * (range?.min ?? 0) - 2), Math.min(shape.max, range?.max ?? shape.max));
+      return sizedScanner('text', Math.max(0, 3 * (range?.min ?? 0) - 2), Math.min(shape.max, range?.max ?? shape.max));
     case 'bytes': {
       const min = bound?.kind === 'value' && bound.decoded_max > 0 ? bound.decoded_max + 1 : shape.min;
-      return sized('bytes', min ?? 0, shape.max);
+      return sizedScanner('bytes', min ?? 0, shape.max);
     }
     case 'orNull': {
-      const skip = compile(shape.field);
-      return () => skipTag('nil') || skip();
+      const scan = compileScanner(shape.field);
+      return () => skipTag('nil') || scan();
     }
     case 'list':
-      return list(compile(shape.item), shape.max);
+      return listScanner(compileScanner(shape.item), shape.max);
     case 'tuple':
-      return tuple(shape.items.map(compile));
+      return tupleScanner(shape.items.map(compileScanner));
     default:
       return () => false;
   }
@@ -59,14 +59,14 @@ function skipTag(kind: 'flag' | 'nil'): boolean {
   return true;
 }
 
-function integer(min: number, max: number): Skip {
+function integerScanner(min: number, max: number): ValueScanner {
   return () => {
     const value = reader.number();
     return value >= min && value <= max && Number.isSafeInteger(value);
   };
 }
 
-function sized(kind: 'text' | 'bytes', min: number, max: number): Skip {
+function sizedScanner(kind: 'text' | 'bytes', min: number, max: number): ValueScanner {
   return () => {
     const length = reader.length(kind);
     if (length < min || length > max) return false;
@@ -75,17 +75,17 @@ function sized(kind: 'text' | 'bytes', min: number, max: number): Skip {
   };
 }
 
-function list(item: Skip, max: number): Skip {
+function listScanner(scanItem: ValueScanner, max: number): ValueScanner {
   return () => {
-    for (let left = reader.list(max); left > 0; left--) if (!item()) return false;
+    for (let remaining = reader.arrayLength(max); remaining > 0; remaining--) if (!scanItem()) return false;
     return true;
   };
 }
 
-function tuple(items: readonly Skip[]): Skip {
+function tupleScanner(items: readonly ValueScanner[]): ValueScanner {
   return () => {
     if (reader.length('array') !== items.length) return false;
-    for (let i = 0; i < items.length; i++) if (!(items[i] as Skip)()) return false;
+    for (let i = 0; i < items.length; i++) if (!(items[i] as ValueScanner)()) return false;
     return true;
   };
 }

@@ -2,44 +2,44 @@
  * Many deadlines in one heap behind a single timer of the scheduler: to set an alarm costs no timer and no closure. Messages that have arrived by
  * the time of an alarm are read before it rings.
  */
-import { graceFor } from './deadline.js';
+import { gracePeriodMs } from './deadline.js';
 import type { Scheduler, Timer } from './env.js';
 
 /** Something that rings once. Only `Alarms` changes its fields. */
-export interface Alarm {
+export interface HeapTimer {
   /** When it rings, in the scheduler's milliseconds. */
   at_ms: number;
   /** Its place in the heap; `UNSET` while it is not set. */
   slot: number;
   /** false: the alarm ends the wait for an answer. When it rings late, the answer gets a little more time first. */
-  final: boolean;
-  ring(): void;
+  skipsGrace: boolean;
+  fire(): void;
 }
 
 /** The slot of an alarm that is not set. */
-export const UNSET = -1;
+export const UNSET_SLOT = -1;
 
 /** An alarm that does one thing each time it rings. */
-export class Reminder implements Alarm {
+export class CallbackTimer implements HeapTimer {
   at_ms = 0;
-  slot = UNSET;
-  final: boolean;
-  readonly ring: () => void;
+  slot = UNSET_SLOT;
+  skipsGrace: boolean;
+  readonly fire: () => void;
 
   /** `final`: as in `Alarm`. */
-  constructor(ring: () => void, final = true) {
-    this.ring = ring;
-    this.final = final;
+  constructor(fire: () => void, skipsGrace = true) {
+    this.fire = fire;
+    this.skipsGrace = skipsGrace;
   }
 }
 
 /** A binary heap of alarms, the earliest on top. Its users bound its size, as they bound their calls, links and sessions. */
-export class Alarms {
+export class TimerHeap {
   readonly #scheduler: Scheduler;
-  readonly #heap: Alarm[] = [];
-  #timer: Timer | undefined;
-  #timer_at_ms = Number.POSITIVE_INFINITY;
-  #stopped = false;
+  readonly #heap: HeapTimer[] = [];
+  #wakeup: Timer | undefined;
+  #wakeup_at_ms = Number.POSITIVE_INFINITY;
+  #isStopped = false;
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
@@ -51,38 +51,38 @@ export class Alarms {
   }
 
   /** Sets `alarm` to ring `delay_ms` from now, or a moment later; moves it when it is set already. `now_ms`: the present time, if the caller knows it. */
-  set(alarm: Alarm, delay_ms: number, now_ms = this.#scheduler.now()): void {
-    if (this.#stopped) return;
-    this.clear(alarm);
+  set(timer: HeapTimer, delay_ms: number, now_ms = this.#scheduler.now()): void {
+    if (this.#isStopped) return;
+    this.clear(timer);
     // Never at this very instant: a sweep has to come to its end even when an alarm sets itself again.
-    alarm.at_ms = now_ms + Math.max(delay_ms, 0.001);
-    alarm.slot = this.#heap.length;
-    this.#heap.push(alarm);
-    this.#rise(alarm);
-    if (alarm.at_ms < this.#timer_at_ms) this.#arm(alarm.at_ms);
+    timer.at_ms = now_ms + Math.max(delay_ms, 0.001);
+    timer.slot = this.#heap.length;
+    this.#heap.push(timer);
+    this.#siftUp(timer);
+    if (timer.at_ms < this.#wakeup_at_ms) this.#scheduleWakeup(timer.at_ms);
   }
 
   /** Sets `alarm` to ring after one `interval_ms`, give or take half of it: at the same moment as all others of that interval, so that a process at rest wakes once for them. */
-  setWithOthers(alarm: Alarm, interval_ms: number): void {
+  setAligned(timer: HeapTimer, interval_ms: number): void {
     const now_ms = this.#scheduler.now();
-    this.set(alarm, (Math.round(now_ms / interval_ms) + 1) * interval_ms - now_ms);
+    this.set(timer, (Math.round(now_ms / interval_ms) + 1) * interval_ms - now_ms);
   }
 
   /** Takes `alarm` back; nothing happens when it is not set. */
-  clear(alarm: Alarm): void {
-    const slot = alarm.slot;
-    if (slot === UNSET) return;
-    alarm.slot = UNSET;
+  clear(timer: HeapTimer): void {
+    const slot = timer.slot;
+    if (slot === UNSET_SLOT) return;
+    timer.slot = UNSET_SLOT;
     const last = this.#heap.pop();
-    if (last === undefined || last === alarm) return;
-    this.#place(last, slot);
-    this.#sink(last);
-    this.#rise(last);
+    if (last === undefined || last === timer) return;
+    this.#putAt(last, slot);
+    this.#siftDown(last);
+    this.#siftUp(last);
     // The timer stays. It may ring once for nothing, which is cheaper than a new timer for every call.
   }
 
   /** A timer that does not wait until input is read: for what ends at its time, whatever has arrived. */
-  strict(delay_ms: number, task: () => void): Timer {
+  setStrict(delay_ms: number, task: () => void): Timer {
     return this.#scheduler.after(delay_ms, task);
   }
 
@@ -93,74 +93,74 @@ export class Alarms {
 
   /** Drops every alarm and takes no more. */
   stop(): void {
-    this.#stopped = true;
-    for (const alarm of this.#heap) alarm.slot = UNSET;
+    this.#isStopped = true;
+    for (const timer of this.#heap) timer.slot = UNSET_SLOT;
     this.#heap.length = 0;
-    this.#timer?.cancel();
-    this.#timer = undefined;
+    this.#wakeup?.cancel();
+    this.#wakeup = undefined;
   }
 
   /** The first alarm is due. Until the end of the sweep no other timer is needed. */
-  #due(): void {
-    this.#timer = undefined;
-    this.#timer_at_ms = Number.NEGATIVE_INFINITY;
-    this.#scheduler.defer(() => this.#sweep());
+  #onWakeup(): void {
+    this.#wakeup = undefined;
+    this.#wakeup_at_ms = Number.NEGATIVE_INFINITY;
+    this.#scheduler.defer(() => this.#fireDue());
   }
 
-  #sweep(): void {
+  #fireDue(): void {
     const now = this.#scheduler.now();
     try {
-      for (let top = this.#heap[0]; top !== undefined && top.at_ms <= now; top = this.#heap[0]) {
-        this.clear(top);
-        const grace_ms = top.final ? 0 : graceFor(now - top.at_ms);
+      for (let earliest = this.#heap[0]; earliest !== undefined && earliest.at_ms <= now; earliest = this.#heap[0]) {
+        this.clear(earliest);
+        const grace_ms = earliest.skipsGrace ? 0 : gracePeriodMs(now - earliest.at_ms);
         if (grace_ms === 0) {
-          top.ring();
+          earliest.fire();
         } else {
-          top.final = true;
-          this.set(top, grace_ms);
+          earliest.skipsGrace = true;
+          this.set(earliest, grace_ms);
         }
       }
     } finally {
-      this.#timer_at_ms = Number.POSITIVE_INFINITY;
-      const top = this.#heap[0];
-      if (top !== undefined) this.#arm(top.at_ms);
+      this.#wakeup_at_ms = Number.POSITIVE_INFINITY;
+      const earliest = this.#heap[0];
+      if (earliest !== undefined) this.#scheduleWakeup(earliest.at_ms);
     }
   }
 
-  #arm(at_ms: number): void {
-    this.#timer?.cancel();
-    this.#timer_at_ms = at_ms;
-    this.#timer = this.#scheduler.after(Math.max(0, at_ms - this.#scheduler.now()), () => this.#due());
+  #scheduleWakeup(at_ms: number): void {
+    this.#wakeup?.cancel();
+    this.#wakeup_at_ms = at_ms;
+    this.#wakeup = this.#scheduler.after(Math.max(0, at_ms - this.#scheduler.now()), () => this.#onWakeup());
   }
 
-  #place(alarm: Alarm, slot: number): void {
-    this.#heap[slot] = alarm;
-    alarm.slot = slot;
+  #putAt(timer: HeapTimer, slot: number): void {
+    this.#heap[slot] = timer;
+    timer.slot = slot;
   }
 
-  #rise(alarm: Alarm): void {
-    let slot = alarm.slot;
+  #siftUp(timer: HeapTimer): void {
+    let slot = timer.slot;
     while (slot > 0) {
-      const above = (slot - 1) >> 1;
-      const other = this.#heap[above];
-      if (other === undefined || other.at_ms <= alarm.at_ms) break;
-      this.#place(other, slot);
-      slot = above;
+      const parentSlot = (slot - 1) >> 1;
+      const parent = this.#heap[parentSlot];
+      if (parent === undefined || parent.at_ms <= timer.at_ms) break;
+      this.#putAt(parent, slot);
+      slot = parentSlot;
     }
-    this.#place(alarm, slot);
+    this.#putAt(timer, slot);
   }
 
-  #sink(alarm: Alarm): void {
-    let slot = alarm.slot;
+  #siftDown(timer: HeapTimer): void {
+    let slot = timer.slot;
     for (;;) {
       const left = this.#heap[2 * slot + 1];
       const right = this.#heap[2 * slot + 2];
-      const least = right !== undefined && left !== undefined && right.at_ms < left.at_ms ? right : left;
-      if (least === undefined || least.at_ms >= alarm.at_ms) break;
-      const below = least.slot;
-      this.#place(least, slot);
-      slot = below;
+      const child = right !== undefined && left !== undefined && right.at_ms < left.at_ms ? right : left;
+      if (child === undefined || child.at_ms >= timer.at_ms) break;
+      const childSlot = child.slot;
+      this.#putAt(child, slot);
+      slot = childSlot;
     }
-    this.#place(alarm, slot);
+    this.#putAt(timer, slot);
   }
 }

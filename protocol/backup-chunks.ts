@@ -11,29 +11,30 @@ export async function* readChunks(
   files: Iterable<FileRoot>,
   read: (hash: Buffer) => Promise<Buffer | null>,
 ): AsyncGenerator<Buffer | null, void, undefined> {
-  const seen = new Set<string>();
-  const indexes = new Set<string>();
+  const seenChunks = new Set<string>();
+  const seenIndexes = new Set<string>();
   for (const [root, bytes] of files) {
     // An empty file has no chunk.
     if (bytes === 0) continue;
     // An index can also be the content of another file, so having seen the chunk does not mean having followed it.
-    const isNewIndex = bytes > CHUNK_BYTES && addNew(indexes, root);
-    const isNewChunk = addNew(seen, root);
+    const isNewIndex = bytes > CHUNK_BYTES && addIfAbsent(seenIndexes, root);
+    const isNewChunk = addIfAbsent(seenChunks, root);
     if (!isNewIndex && !isNewChunk) continue;
-    const first = await read(root);
-    if (isNewChunk) yield first;
+    const rootChunk = await read(root);
+    if (isNewChunk) yield rootChunk;
     // The root of a file of several chunks is the list of their hashes.
-    for (const hash of isNewIndex ? hashesIn(first, bytes) : []) if (addNew(seen, hash)) yield await read(hash);
+    for (const hash of isNewIndex ? parseIndex(rootChunk, bytes) : [])
+      if (addIfAbsent(seenChunks, hash)) yield await read(hash);
   }
 }
 
 /** Adds a hash to a set. Returns false if it was already there. */
-function addNew(hashes: Set<string>, hash: Buffer): boolean {
+function addIfAbsent(hashes: Set<string>, hash: Buffer): boolean {
   return hashes.size < hashes.add(hash.toString('latin1')).size;
 }
 
 /** The hashes in the index of a file of `bytes` bytes; none if the chunk is missing or is not such an index. */
-function hashesIn(index: Buffer | null, bytes: number): Buffer[] {
+function parseIndex(index: Buffer | null, bytes: number): Buffer[] {
   const length = Math.ceil(bytes / CHUNK_BYTES);
   if (index?.length !== length * HASH_BYTES) return [];
   return Array.from({ length }, (_, i) => index.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES));

@@ -16,7 +16,7 @@ import { text, tuple, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
 
 /** What a record holds. */
-export const KIND = {
+export const RECORD_KIND = {
   /** MessagePack of [name, number of shards]. */
   cluster: 1,
   /** MessagePack of [name, head of its checkpoint]. */
@@ -39,18 +39,18 @@ export interface BackupRecord {
 }
 
 const MAGIC = Buffer.from('CONCORDB');
-const VERSION = 1;
-const HEAD_BYTES = MAGIC.length + 4;
-const RECORD_HEAD_BYTES = 9;
+const FORMAT_VERSION = 1;
+const HEADER_BYTES = MAGIC.length + 4;
+const RECORD_HEADER_BYTES = 9;
 /** Everything in a backup came in frames. */
 const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 
 /** The first bytes of compressed files, in hex, by the program that decompresses them. */
-const COMPRESSED = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' } as const;
+const COMPRESSION_MAGIC = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' } as const;
 
-const CLUSTER = tuple(text(LIMITS.name_length_max), u32);
-const DATE = tuple(u53);
-const MISSING = tuple(text(LIMITS.group_length_max));
+const CLUSTER_RECORD = tuple(text(LIMITS.name_length_max), u32);
+const DATE_RECORD = tuple(u53);
+const MISSING_RECORD = tuple(text(LIMITS.group_length_max));
 
 /** What a trial restore found in a backup. */
 export interface BackupContents {
@@ -69,7 +69,7 @@ export interface BackupContents {
 }
 
 /** The start of every message about an invalid archive. */
-export const ARCHIVE_FAULT = 'the backup ';
+export const ARCHIVE_ERROR_PREFIX = 'the backup ';
 
 /** An invalid or incomplete archive. The usual hint of LOCAL_FILE, about names and permissions, does not apply. */
 export class ArchiveError extends ConcordError {
@@ -90,134 +90,139 @@ export class BackupWriter {
   readonly #hash: Hash = createHash('sha256');
 
   begin(cluster: string, shards: number): Buffer {
-    const head = Buffer.alloc(HEAD_BYTES);
-    MAGIC.copy(head);
-    head.writeUInt32BE(VERSION, MAGIC.length);
-    this.#hash.update(head);
-    return Buffer.concat([head, this.add(KIND.cluster, encode([cluster, shards]))]);
+    const header = Buffer.alloc(HEADER_BYTES);
+    MAGIC.copy(header);
+    header.writeUInt32BE(FORMAT_VERSION, MAGIC.length);
+    this.#hash.update(header);
+    return Buffer.concat([header, this.add(RECORD_KIND.cluster, encode([cluster, shards]))]);
   }
 
   add(kind: number, body: Buffer): Buffer {
-    const bytes = recordOf(kind, body);
+    const bytes = encodeRecord(kind, body);
     this.#hash.update(bytes);
     return bytes;
   }
 
   /** `time`: ms since 1970. */
-  addDate(time: number): Buffer {
-    return this.add(KIND.date, encode([time]));
+  addDate(unix_ms: number): Buffer {
+    return this.add(RECORD_KIND.date, encode([unix_ms]));
   }
 
-  addMissing(shard: string): Buffer {
-    return this.add(KIND.missing, encode([shard]));
+  addMissingShard(shard: string): Buffer {
+    return this.add(RECORD_KIND.missing, encode([shard]));
   }
 
   end(): Buffer {
-    return recordOf(KIND.end, this.#hash.digest());
+    return encodeRecord(RECORD_KIND.end, this.#hash.digest());
   }
 }
 
 /** The records of a backup but for the last one, which is checked. @throws ConcordError LOCAL_FILE when anything is missing, damaged or too much */
-export async function* backupRecords(pieces: AsyncIterable<Buffer>): AsyncGenerator<BackupRecord, void, undefined> {
-  const bytes = new Taker(pieces);
+export async function* readBackupRecords(source: AsyncIterable<Buffer>): AsyncGenerator<BackupRecord, void, undefined> {
+  const input = new ByteStreamReader(source);
   const hash = createHash('sha256');
-  const head = await bytes.take(HEAD_BYTES);
-  if (!isBackup(head)) throw unfit(describeForeign(head));
-  const version = head.readUInt32BE(MAGIC.length);
-  if (version !== VERSION)
-    throw unfit(
-      `has format version ${version}, but this release reads version ${VERSION}: use a newer release of Concord`,
+  const header = await input.read(HEADER_BYTES);
+  if (!isBackup(header)) throw invalidArchive(describeOtherFormat(header));
+  const version = header.readUInt32BE(MAGIC.length);
+  if (version !== FORMAT_VERSION)
+    throw invalidArchive(
+      `has format version ${version}, but this release reads version ${FORMAT_VERSION}: use a newer release of Concord`,
     );
-  hash.update(head);
+  hash.update(header);
   for (;;) {
-    const about = await bytes.take(RECORD_HEAD_BYTES);
-    const kind = about.readUInt8(0);
-    const length = about.readUInt32BE(1);
-    if (length > BODY_BYTES_MAX) throw unfit('is corrupt: a record exceeds the maximum length');
-    const body = await bytes.take(length);
-    if (about.readUInt32BE(5) !== crcOf(kind, body)) throw unfit('is corrupt: a record fails its checksum');
-    if (kind === KIND.end) {
-      if (!hash.digest().equals(body) || !(await bytes.isOver()))
-        throw unfit('is corrupt: its final checksum does not match, or data follows its end');
+    const recordHeader = await input.read(RECORD_HEADER_BYTES);
+    const kind = recordHeader.readUInt8(0);
+    const length = recordHeader.readUInt32BE(1);
+    if (length > BODY_BYTES_MAX) throw invalidArchive('is corrupt: a record exceeds the maximum length');
+    const body = await input.read(length);
+    if (recordHeader.readUInt32BE(5) !== crcOf(kind, body))
+      throw invalidArchive('is corrupt: a record fails its checksum');
+    if (kind === RECORD_KIND.end) {
+      if (!hash.digest().equals(body) || !(await input.isAtEnd()))
+        throw invalidArchive('is corrupt: its final checksum does not match, or data follows its end');
       return;
     }
-    hash.update(about).update(body);
+    hash.update(recordHeader).update(body);
     yield { kind, body };
   }
 }
 
 /** What the first record says. */
-export function clusterIn({ kind, body }: BackupRecord): { readonly cluster: string; readonly shards: number } {
-  if (kind !== KIND.cluster) throw unfit('is corrupt: its first record does not describe a cluster');
-  const [cluster, shards] = CLUSTER.check(decode(body));
+export function decodeClusterRecord({ kind, body }: BackupRecord): {
+  readonly cluster: string;
+  readonly shards: number;
+} {
+  if (kind !== RECORD_KIND.cluster) throw invalidArchive('is corrupt: its first record does not describe a cluster');
+  const [cluster, shards] = CLUSTER_RECORD.check(decode(body));
   return { cluster, shards };
 }
 
 /** The time in a `date` record, ms since 1970. */
 export function decodeDate({ body }: BackupRecord): number {
-  return DATE.check(decode(body))[0];
+  return DATE_RECORD.check(decode(body))[0];
 }
 
 /** The shard that a `missing` record names. */
-export function decodeMissing({ body }: BackupRecord): string {
-  return MISSING.check(decode(body))[0];
+export function decodeMissingShard({ body }: BackupRecord): string {
+  return MISSING_RECORD.check(decode(body))[0];
 }
 
-function recordOf(kind: number, body: Buffer): Buffer {
-  const head = Buffer.alloc(RECORD_HEAD_BYTES);
-  head.writeUInt8(kind, 0);
-  head.writeUInt32BE(body.length, 1);
-  head.writeUInt32BE(crcOf(kind, body), 5);
-  return Buffer.concat([head, body]);
+function encodeRecord(kind: number, body: Buffer): Buffer {
+  const header = Buffer.alloc(RECORD_HEADER_BYTES);
+  header.writeUInt8(kind, 0);
+  header.writeUInt32BE(body.length, 1);
+  header.writeUInt32BE(crcOf(kind, body), 5);
+  return Buffer.concat([header, body]);
 }
 
 function crcOf(kind: number, body: Buffer): number {
   return crc32(body, kind);
 }
 
-function describeForeign(head: Buffer): string {
-  const [tool] = Object.entries(COMPRESSED).find(([, magic]) => head.toString('hex').startsWith(magic)) ?? [];
+function describeOtherFormat(header: Buffer): string {
+  const [tool] = Object.entries(COMPRESSION_MAGIC).find(([, magic]) => header.toString('hex').startsWith(magic)) ?? [];
   if (tool === undefined) return "does not have the format of Concord's backups";
   return `is compressed with ${tool}: pipe \`${tool} -dc FILE\` into this command, with - as the file name`;
 }
 
-function unfit(what: string): ConcordError {
-  return new ArchiveError(`${ARCHIVE_FAULT}${what}`);
+function invalidArchive(problem: string): ConcordError {
+  return new ArchiveError(`${ARCHIVE_ERROR_PREFIX}${problem}`);
 }
 
 /** Takes as many bytes as are wanted from pieces of any length. */
-class Taker {
-  readonly #pieces: AsyncIterator<Buffer>;
-  #parts: Buffer[] = [];
+class ByteStreamReader {
+  readonly #source: AsyncIterator<Buffer>;
+  #buffers: Buffer[] = [];
   #length = 0;
 
-  constructor(pieces: AsyncIterable<Buffer>) {
-    this.#pieces = pieces[Symbol.asyncIterator]();
+  constructor(source: AsyncIterable<Buffer>) {
+    this.#source = source[Symbol.asyncIterator]();
   }
 
-  async take(length: number): Promise<Buffer> {
-    while (this.#length < length) if (!(await this.#more())) throw unfit('is truncated: its end is missing');
-    const all = this.#parts.length === 1 ? (this.#parts[0] as Buffer) : Buffer.concat(this.#parts);
-    this.#parts = [all.subarray(length)];
+  async read(length: number): Promise<Buffer> {
+    while (this.#length < length)
+      if (!(await this.#fetchNext())) throw invalidArchive('is truncated: its end is missing');
+    const buffered = this.#buffers.length === 1 ? (this.#buffers[0] as Buffer) : Buffer.concat(this.#buffers);
+    this.#buffers = [buffered.subarray(length)];
     this.#length -= length;
-    return all.subarray(0, length);
+    return buffered.subarray(0, length);
   }
 
-  async isOver(): Promise<boolean> {
-    while (this.#length === 0) if (!(await this.#more())) return true;
+  async isAtEnd(): Promise<boolean> {
+    while (this.#length === 0) if (!(await this.#fetchNext())) return true;
     return false;
   }
 
-  async #more(): Promise<boolean> {
-    const { value, done } = await this.#pieces.next();
+  async #fetchNext(): Promise<boolean> {
+    const { value, done } = await this.#source.next();
     if (done === true) return false;
-    this.#parts.push(value);
+    this.#buffers.push(value);
     this.#length += value.length;
     return true;
   }
 }
 
 /** True if a file that starts with `head` is a backup of any version. */
-export function isBackup(head: Buffer): boolean {
-  return MAGIC.equals(head.subarray(0, MAGIC.length));
+export function isBackup(header: Buffer): boolean {
+  return MAGIC.equals(header.subarray(0, MAGIC.length));
 }

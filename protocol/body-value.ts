@@ -4,18 +4,18 @@
  * hold exactly arrives as that, any other body as its bytes.
  */
 import { decode } from './codec.js';
-import { ignoreFieldError, Reader } from './reader.js';
+import { ignoreFieldError, MsgpackReader } from './reader.js';
 
 /** The value in `body`, with BigInt, Date and Map where it takes them; a copy of `body` itself where nothing holds it exactly. */
-export function bodyValue(body: Buffer): unknown {
+export function decodeBody(body: Buffer): unknown {
   try {
     const value = decode(body);
-    if (!hasReplacement(value)) return value;
+    if (!hasReplacementChar(value)) return value;
   } catch {
     // The exact reader accepts more than `decode`.
   }
   try {
-    const reader = new Reader('the body');
+    const reader = new MsgpackReader('the body');
     reader.open(body);
     const value = reader.exactValue();
     reader.end();
@@ -28,20 +28,20 @@ export function bodyValue(body: Buffer): unknown {
 }
 
 /** As `bodyValue`, but a value that contains a BigInt or a Map, which `encodeValue` rejects, is left as its bytes. */
-export function plainBodyValue(body: Buffer): unknown {
-  const value = bodyValue(body);
-  return hasForeignType(value) ? Buffer.from(body) : value;
+export function decodePlainBody(body: Buffer): unknown {
+  const value = decodeBody(body);
+  return hasBigIntOrMap(value) ? Buffer.from(body) : value;
 }
 
-function hasForeignType(value: unknown): boolean {
+function hasBigIntOrMap(value: unknown): boolean {
   if (typeof value === 'bigint' || value instanceof Map) return true;
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
-  return Object.values(value).some(hasForeignType);
+  return Object.values(value).some(hasBigIntOrMap);
 }
 
 /** The codec puts U+FFFD where a text is no UTF-8. */
-function hasReplacement(value: unknown): boolean {
+function hasReplacementChar(value: unknown): boolean {
   if (typeof value === 'string') return value.includes('\ufffd');
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
-  return Object.entries(value).some(([key, inside]) => key.includes('\ufffd') || hasReplacement(inside));
+  return Object.entries(value).some(([key, child]) => key.includes('\ufffd') || hasReplacementChar(child));
 }

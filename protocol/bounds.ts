@@ -4,7 +4,7 @@
  */
 
 import type { ErrorCode } from './errors.js';
-import { bytes, type Field, type Shape } from './fields.js';
+import { bytes, type Field, type FieldShape } from './fields.js';
 
 /** Restricts a number to a range, or a text to a range of lengths. `code`: the error for other values. */
 export function ranged<T extends number | string>(
@@ -18,14 +18,14 @@ export function ranged<T extends number | string>(
 }
 
 /** A number that is only compared, stored or returned, so that every value of its type is safe. */
-export const identifier = (name: string, field: Field<number>): Field<number> => fullRange(name, field);
+export const identifier = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
 /** A count that the handler reduces to `max`. */
 export const clamped = (name: string, field: Field<number>, max: number, min = 0): Field<number> =>
-  fullRange(name, field, `treated as at most ${max}`, min);
+  withFullRange(name, field, `treated as at most ${max}`, min);
 
 /** A count or a duration that costs no work or memory, and whose sums fit the rows or saturate. */
-export const quantity = (name: string, field: Field<number>): Field<number> => fullRange(name, field);
+export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
 /** Bytes that nodes store and return without depending on their content. */
 export const opaque = (name: string, max: number): Field<Buffer> => encoded(name, max, 0);
@@ -35,7 +35,7 @@ export function encoded(name: string, max: number, decoded_max: number): Field<B
   return { ...bytes(max), bound: { kind: 'value', name, decoded_max } };
 }
 
-function fullRange(name: string, field: Field<number>, note = '', lowest = 0): Field<number> {
-  const { min, max } = field.shape as Extract<Shape, { kind: 'integer' }>;
+function withFullRange(name: string, field: Field<number>, note = '', lowest = 0): Field<number> {
+  const { min, max } = field.shape as Extract<FieldShape, { kind: 'integer' }>;
   return { ...field, bound: { kind: 'range', name, min: Math.max(min, lowest), max, code: 'INVALID', note } };
 }

@@ -8,12 +8,12 @@ import os from 'node:os';
 import { performance } from 'node:perf_hooks';
 
 /** How far wall clock and monotonic clock come apart before somebody asks why, ms: more than their rounding, less than matters. */
-const STEP_MS = 50;
+const CLOCK_JUMP_MS_MIN = 50;
 /** The time since the start of the machine is told in steps of this, ms. */
-const UPTIME_STEP_MS = 10;
+const UPTIME_RESOLUTION_MS = 10;
 
 /** The clocks of a machine, all in milliseconds. */
-export interface Clocks {
+export interface SystemClocks {
   /** Goes on evenly, but not while the machine sleeps. */
   monotonic(): number;
   /** Goes on in sleep; may be set. */
@@ -23,31 +23,33 @@ export interface Clocks {
 }
 
 /** A clock that goes on in sleep: never back, and never ahead of the true time. */
-export function sleepProof({ monotonic, wall, uptime }: Clocks): () => number {
-  let slept_ms = 0;
-  let apart_ms = wall() - monotonic();
+export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClocks): () => number {
+  let suspended_ms = 0;
+  let wall_offset_ms = wall() - monotonic();
   // Between two looks time may pass: their order makes what is taken for sleep too short, never too long.
-  const started_ms = -monotonic() + uptime() + UPTIME_STEP_MS;
+  const uptime_offset_ms = -monotonic() + uptime() + UPTIME_RESOLUTION_MS;
   return () => {
     const now_ms = monotonic();
-    const apart = wall() - now_ms;
-    if (Math.abs(apart - apart_ms) < STEP_MS) return now_ms + slept_ms;
-    apart_ms = apart;
-    slept_ms = Math.max(slept_ms, uptime() - monotonic() - started_ms);
-    return now_ms + slept_ms;
+    const offset_ms = wall() - now_ms;
+    if (Math.abs(offset_ms - wall_offset_ms) < CLOCK_JUMP_MS_MIN) return now_ms + suspended_ms;
+    wall_offset_ms = offset_ms;
+    suspended_ms = Math.max(suspended_ms, uptime() - monotonic() - uptime_offset_ms);
+    return now_ms + suspended_ms;
   };
 }
 
 /** The clock of this machine. Only differences have a meaning. */
-export function machineClock(): () => number {
+export function createMachineClock(): () => number {
   const monotonic = () => performance.now();
   // Tests of a program may replace the global.
   const wall = Date.now;
-  return process.platform === 'linux' ? sleepProof({ monotonic, wall, uptime: () => os.uptime() * 1000 }) : monotonic;
+  return process.platform === 'linux'
+    ? createSuspendAwareClock({ monotonic, wall, uptime: () => os.uptime() * 1000 })
+    : monotonic;
 }
 
 /** Since the start of this machine, sleep included, ms, in steps of up to 10 ms: the same in all threads of a process. Slow to ask on Linux. */
-export function machineTime(): number {
+export function machineUptimeMs(): number {
   return process.platform === 'linux' ? os.uptime() * 1000 : Number(process.hrtime.bigint() / 1000n) / 1000;
 }
 
@@ -55,6 +57,6 @@ export function machineTime(): number {
 const CLOCK_DRIFT_MAX = 0.05;
 
 /** How long a time that another machine counts lasts at least by the clock of this one: that of the other may run fast, and this one slow. */
-export function surelyLasts(ms: number): number {
+export function discountClockDrift(ms: number): number {
   return (ms * (1 - CLOCK_DRIFT_MAX)) / (1 + CLOCK_DRIFT_MAX);
 }

@@ -4,7 +4,7 @@
  */
 
 /** One delivery of a message. */
-export interface Delivery {
+export interface DeliveryReceipt {
   /** The shard of its queue. */
   readonly group: string;
   readonly queue: string;
@@ -13,25 +13,25 @@ export interface Delivery {
   readonly delivery: number;
 }
 
-export function receiptText({ group, queue, id, delivery }: Delivery): string {
-  return `${group}.${encodeURIComponent(queue).replace(SHELL_MARKS, inHex)}.${id}.${delivery}`;
+export function formatReceipt({ group, queue, id, delivery }: DeliveryReceipt): string {
+  return `${group}.${encodeURIComponent(queue).replace(SHELL_SPECIAL_CHARS, percentEncode)}.${id}.${delivery}`;
 }
 
 /** The delivery of a receipt; undefined for what is none. */
-export function readReceipt(text: string): Delivery | undefined {
-  const [, group = '', name = '', id, delivery] = RECEIPT.exec(text) ?? [];
+export function parseReceipt(text: string): DeliveryReceipt | undefined {
+  const [, group = '', name = '', id, delivery] = RECEIPT_PATTERN.exec(text) ?? [];
   try {
-    const read = { group, queue: decodeURIComponent(name), id: Number(id), delivery: Number(delivery) };
-    return Number.isSafeInteger(read.id) && read.delivery < 2 ** 32 ? read : undefined;
+    const receipt = { group, queue: decodeURIComponent(name), id: Number(id), delivery: Number(delivery) };
+    return Number.isSafeInteger(receipt.id) && receipt.delivery < 2 ** 32 ? receipt : undefined;
   } catch {
     return undefined;
   }
 }
 
-const RECEIPT = /^(s\d{1,5})\.(.+)\.(\d{1,16})\.(\d{1,10})$/;
+const RECEIPT_PATTERN = /^(s\d{1,5})\.(.+)\.(\d{1,16})\.(\d{1,10})$/;
 /** What `encodeURIComponent` leaves as it is and a shell does not. */
-const SHELL_MARKS = /[!'()*~]/g;
+const SHELL_SPECIAL_CHARS = /[!'()*~]/g;
 
-function inHex(mark: string): string {
-  return `%${mark.charCodeAt(0).toString(16).toUpperCase()}`;
+function percentEncode(char: string): string {
+  return `%${char.charCodeAt(0).toString(16).toUpperCase()}`;
 }

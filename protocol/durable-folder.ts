@@ -3,12 +3,12 @@ import { closeSync, fsyncSync, mkdirSync, openSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 
 /** Makes the names in a folder durable: of files that were made, renamed or removed. */
-export function syncFolder(path: string): void {
-  const folder = openSync(path, 'r');
+export function syncDirectory(path: string): void {
+  const fd = openSync(path, 'r');
   try {
-    fsyncSync(folder);
+    fsyncSync(fd);
   } finally {
-    closeSync(folder);
+    closeSync(fd);
   }
 }
 
@@ -16,20 +16,20 @@ export function syncFolder(path: string): void {
  * Makes a folder and those above it that are missing, for this user alone, and their names durable. One after the other: asked for all of them,
  * Node tries for ever where the system takes no folder, as in /proc.
  */
-export function makeFolder(path: string): void {
-  const folder = resolve(path);
-  if (isFolder(folder)) return;
-  const above = dirname(folder);
-  if (above !== folder) makeFolder(above);
+export function createDirectory(path: string): void {
+  const directory = resolve(path);
+  if (isDirectory(directory)) return;
+  const parent = dirname(directory);
+  if (parent !== directory) createDirectory(parent);
   try {
-    mkdirSync(folder, { mode: 0o700 });
+    mkdirSync(directory, { mode: 0o700 });
   } catch (error) {
     // Another process may have been first.
-    if (!isFolder(folder)) throw error;
+    if (!isDirectory(directory)) throw error;
   }
-  syncFolder(above);
+  syncDirectory(parent);
 }
 
-function isFolder(path: string): boolean {
+function isDirectory(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
 }

@@ -71,7 +71,7 @@ export interface Listener {
 }
 
 /** By what nodes are known, where they show certificates. */
-export interface Trust {
+export interface TrustSettings {
   /** For which their certificates have to be. */
   readonly name: string;
   /** The trusted authorities, PEM. If '', the authorities of `secrets` are trusted. */
@@ -83,7 +83,7 @@ export interface Trust {
 }
 
 /** How a program shows who it is. */
-export interface Identity {
+export interface ClientIdentity {
   readonly user: string;
   /** The secret for the next connection, as of the last successful `refresh`. Never throws. */
   secret(): Buffer;
@@ -95,22 +95,22 @@ export interface Identity {
     readonly problem: string | undefined;
   };
   /** How to verify nodes, as of the last successful `refresh`; null without TLS. */
-  readonly trust: Trust | null;
+  readonly trust: TrustSettings | null;
 }
 
 /** How a connection begins, where there are certificates. */
-export interface Meeting {
+export interface TlsConnectOptions {
   /** Without showing that of this node, for whoever is led elsewhere is no node. */
   readonly asNobody?: boolean;
   /** By what the other end is known, for who finds it out in no other way. */
-  readonly trust?: Trust | null;
+  readonly trust?: TrustSettings | null;
 }
 
 /** TCP, by "host:port" addresses. */
 export interface Network {
   /** Left out where nobody has to log in. */
-  readonly identity?: Identity;
-  connect(address: string, handlers: SocketHandlers, meeting?: Meeting): Socket;
+  readonly identity?: ClientIdentity;
+  connect(address: string, handlers: SocketHandlers, options?: TlsConnectOptions): Socket;
   /**
    * `accept` returns the handlers of a new connection. `done` gets the listener or why the port could not be had. Those for whom `isFirst` says so, by
    * their "host:port", need not wait until others have shown who they are.
@@ -119,7 +119,7 @@ export interface Network {
     address: string,
     accept: (socket: Socket) => SocketHandlers,
     done: (error: Error | null, listener: Listener | null) => void,
-    isFirst?: (remote: string) => boolean,
+    hasPriority?: (remote: string) => boolean,
   ): void;
 }
 

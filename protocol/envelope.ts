@@ -5,8 +5,8 @@
  */
 import { bytes as bytesField, FieldError, text, u32, u53 } from './fields.js';
 import { LIMITS } from './limits.js';
-import { Reader } from './reader.js';
-import { ITEM_BYTES_MAX, Writer } from './writer.js';
+import { MsgpackReader } from './reader.js';
+import { ITEM_BYTES_MAX, MsgpackWriter } from './writer.js';
 
 /** First item of every envelope. */
 export const ENVELOPE_VERSION = 1;
@@ -49,13 +49,27 @@ export const ENVELOPE_FIELDS = {
 };
 
 /** The bytes of an envelope. @throws FieldError naming a field that is out of its bounds */
-export function encodeEnvelope(e: Envelope): Buffer {
-  checkEnvelope(e);
-  const texts = e.group.length + e.name.length + e.fence.length + e.principal.length;
-  const out = new Writer(Buffer.allocUnsafe(ITEMS * ITEM_BYTES_MAX + 3 * texts + e.body.length));
-  out.array(ITEMS).uint(ENVELOPE_VERSION).text(e.group).uint(e.session).uint(e.lane).uint(e.confirmed);
-  out.uint(e.deadline_ms).text(e.name).text(e.fence).text(e.principal).uint(e.operation).bytes(e.body);
-  return out.view();
+export function encodeEnvelope(envelope: Envelope): Buffer {
+  checkEnvelope(envelope);
+  const textLength = envelope.group.length + envelope.name.length + envelope.fence.length + envelope.principal.length;
+  const writer = new MsgpackWriter(
+    Buffer.allocUnsafe(ITEM_COUNT * ITEM_BYTES_MAX + 3 * textLength + envelope.body.length),
+  );
+  writer
+    .array(ITEM_COUNT)
+    .uint(ENVELOPE_VERSION)
+    .text(envelope.group)
+    .uint(envelope.session)
+    .uint(envelope.lane)
+    .uint(envelope.confirmed);
+  writer
+    .uint(envelope.deadline_ms)
+    .text(envelope.name)
+    .text(envelope.fence)
+    .text(envelope.principal)
+    .uint(envelope.operation)
+    .bytes(envelope.body);
+  return writer.view();
 }
 
 /**
@@ -63,7 +77,7 @@ export function encodeEnvelope(e: Envelope): Buffer {
  * Accepts any MessagePack form of a number or length, as the codec does, not only the shortest.
  */
 export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
-  reader.begin(bytes, from, ITEMS);
+  reader.openArray(bytes, from, ITEM_COUNT);
   if (reader.u32() !== ENVELOPE_VERSION)
     throw new FieldError(`unsupported envelope version: expected ${ENVELOPE_VERSION}`);
   const group = reader.text(LIMITS.group_length_max);
@@ -75,20 +89,20 @@ export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
   const fence = reader.text(LIMITS.fence_length_max);
   const principal = reader.text(LIMITS.name_length_max);
   const operation = reader.u32();
-  const body = reader.rest(LIMITS.body_bytes_max);
+  const body = reader.lastView(LIMITS.body_bytes_max);
   return { group, session, lane, confirmed, deadline_ms, name, fence, principal, operation, body };
 }
 
-const CHECKS = Object.entries(ENVELOPE_FIELDS) as [keyof Envelope, (typeof ENVELOPE_FIELDS)[keyof Envelope]][];
-const ITEMS = CHECKS.length + 1;
+const FIELD_CHECKS = Object.entries(ENVELOPE_FIELDS) as [keyof Envelope, (typeof ENVELOPE_FIELDS)[keyof Envelope]][];
+const ITEM_COUNT = FIELD_CHECKS.length + 1;
 
-const reader = new Reader('the envelope');
+const reader = new MsgpackReader('the envelope');
 
-function checkEnvelope(e: Envelope): void {
-  if (fits(e)) return;
-  for (const [name, field] of CHECKS) {
+function checkEnvelope(envelope: Envelope): void {
+  if (isWithinBounds(envelope)) return;
+  for (const [name, field] of FIELD_CHECKS) {
     try {
-      field.check(e[name]);
+      field.check(envelope[name]);
     } catch (error) {
       throw new FieldError(`envelope.${name}: ${(error as Error).message}`);
     }
@@ -96,19 +110,19 @@ function checkEnvelope(e: Envelope): void {
 }
 
 /** True when every field is within its bounds: what the fields' own checks find out one by one. */
-function fits(e: Envelope): boolean {
+function isWithinBounds(envelope: Envelope): boolean {
   return (
-    isText(e.group, LIMITS.group_length_max) &&
-    isU53(e.session) &&
-    isU53(e.lane) &&
-    isU53(e.confirmed) &&
-    e.deadline_ms >>> 0 === e.deadline_ms &&
-    isText(e.name, LIMITS.name_length_max) &&
-    isText(e.fence, LIMITS.fence_length_max) &&
-    isText(e.principal, LIMITS.name_length_max) &&
-    e.operation >>> 0 === e.operation &&
-    Buffer.isBuffer(e.body) &&
-    e.body.length <= LIMITS.body_bytes_max
+    isText(envelope.group, LIMITS.group_length_max) &&
+    isU53(envelope.session) &&
+    isU53(envelope.lane) &&
+    isU53(envelope.confirmed) &&
+    envelope.deadline_ms >>> 0 === envelope.deadline_ms &&
+    isText(envelope.name, LIMITS.name_length_max) &&
+    isText(envelope.fence, LIMITS.fence_length_max) &&
+    isText(envelope.principal, LIMITS.name_length_max) &&
+    envelope.operation >>> 0 === envelope.operation &&
+    Buffer.isBuffer(envelope.body) &&
+    envelope.body.length <= LIMITS.body_bytes_max
   );
 }
 

@@ -1,6 +1,6 @@
 /** The error codes: what each means, whether the request may have taken effect, and what to do next. */
 
-interface Code {
+interface ErrorCodeInfo {
   /** True if the request did not and will not take effect. False if it may have taken effect. */
   readonly definite: boolean;
   /** A one-sentence description of the error, which is also its default message. */
@@ -11,7 +11,7 @@ interface Code {
 
 // Replicas store the `meaning` of VOID, UNKNOWN_COMMAND and NOT_FOUNDED with cached responses, where it counts towards
 // byte limits. These three texts must keep their length, so that replicas of different releases agree.
-const code = (definite: boolean, meaning: string, hint: string): Code => ({ definite, meaning, hint });
+const code = (definite: boolean, meaning: string, hint: string): ErrorCodeInfo => ({ definite, meaning, hint });
 
 /**
  * All error codes, each with its description (`meaning`), the recommended next step (`hint`) and whether it is
@@ -394,7 +394,7 @@ export const CODES = {
     'An internal error occurred, which indicates a bug in Concord.',
     "Please report the bug, and include the node's log.",
   ),
-} as const satisfies Record<string, Code>;
+} as const satisfies Record<string, ErrorCodeInfo>;
 
 /** The code of a `ConcordError`, such as `TIMEOUT` or `QUEUE_FULL`: one of the keys of `CODES`. */
 export type ErrorCode = keyof typeof CODES;
@@ -411,13 +411,13 @@ export function isErrorCode(text: string): text is ErrorCode {
 export type ErrorDetails = Readonly<Record<string, unknown>>;
 
 /** The details that came with an error; none when somebody has sent anything else. */
-export function detailsIn(value: unknown): ErrorDetails {
+export function toErrorDetails(value: unknown): ErrorDetails {
   const isMap = typeof value === 'object' && value !== null && !Array.isArray(value) && !Buffer.isBuffer(value);
   return isMap ? (value as ErrorDetails) : {};
 }
 
 /** Marks the errors of every copy of the library in a process. */
-const BRAND = Symbol.for('concord.error');
+const ERROR_BRAND = Symbol.for('concord.error');
 
 /**
  * The error with which library calls fail. Branch on `code` and `definite`: the wording of `message` can change between
@@ -464,11 +464,11 @@ export class ConcordError extends Error {
 
 // A process can load several copies of this class, for example from `concord-client` and from `concord/testing`.
 // `instanceof` accepts the errors of all of them.
-Object.defineProperty(ConcordError.prototype, BRAND, { value: true });
+Object.defineProperty(ConcordError.prototype, ERROR_BRAND, { value: true });
 Object.defineProperty(ConcordError, Symbol.hasInstance, {
   value(this: unknown, value: unknown): boolean {
     if (this !== ConcordError) return Function.prototype[Symbol.hasInstance].call(this, value);
-    return typeof value === 'object' && value !== null && BRAND in value;
+    return typeof value === 'object' && value !== null && ERROR_BRAND in value;
   },
 });
 
@@ -477,7 +477,7 @@ export function isUnknownCommand(error: unknown): boolean {
   return error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND';
 }
 
-const UNAVAILABLE: ReadonlySet<string> = new Set<ErrorCode>([
+const UNAVAILABLE_CODES: ReadonlySet<string> = new Set<ErrorCode>([
   'NO_LEADER',
   'NOT_LEADER',
   'MOVED',
@@ -489,5 +489,5 @@ const UNAVAILABLE: ReadonlySet<string> = new Set<ErrorCode>([
 
 /** True if a Raft group is temporarily unavailable. Other errors, such as FORBIDDEN, fail a whole listing. */
 export function isUnavailable(error: unknown): error is ConcordError {
-  return error instanceof ConcordError && UNAVAILABLE.has(error.code);
+  return error instanceof ConcordError && UNAVAILABLE_CODES.has(error.code);
 }

@@ -4,7 +4,7 @@ import type { LinkFailure } from './node-state.js';
 
 export type FailureCause = LinkFailure['cause'];
 
-const OF_REJECTIONS: { readonly [C in ErrorCode]?: FailureCause } = {
+const REJECTION_CAUSES: { readonly [C in ErrorCode]?: FailureCause } = {
   WRONG_CLUSTER: 'wrong_cluster',
   WRONG_NODE: 'wrong_node',
   // Nodes authenticate with certificates only.
@@ -13,12 +13,12 @@ const OF_REJECTIONS: { readonly [C in ErrorCode]?: FailureCause } = {
 };
 
 /** The cause of an error with which one node rejected the hello or welcome of another. */
-export function causeOfRejection({ code }: ConcordError): FailureCause {
-  return OF_REJECTIONS[code] ?? 'rejected';
+export function classifyRejection({ code }: ConcordError): FailureCause {
+  return REJECTION_CAUSES[code] ?? 'rejected';
 }
 
 /** The cause of an error of a socket that was not open yet. */
-export function causeOfSocketError({ code = '', syscall }: NodeJS.ErrnoException): FailureCause {
+export function classifySocketError({ code = '', syscall }: NodeJS.ErrnoException): FailureCause {
   if (syscall === 'getaddrinfo' || code === 'ENOTFOUND' || code.startsWith('EAI_')) return 'dns';
   if (code === 'ECONNREFUSED') return 'refused';
   if (code === 'ETIMEDOUT') return 'timeout';

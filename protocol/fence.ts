@@ -12,12 +12,12 @@ export interface Fence {
 export const FENCE_RULE = 'a fence must be a lock name and its fencing token, such as deploy:4711';
 
 /** As `readFence` reads it. */
-export function fenceText({ lock, token }: Fence): string {
+export function formatFence({ lock, token }: Fence): string {
   return `${lock}:${token}`;
 }
 
 /** The fence in `text`, or undefined when it is none. Of several colons the last separates: the name of a lock may hold others. */
-export function readFence(text: string): Fence | undefined {
+export function parseFence(text: string): Fence | undefined {
   const colon = text.lastIndexOf(':');
   const digits = text.slice(colon + 1);
   if (colon < 1 || colon > LIMITS.name_length_max || !/^[1-9]\d{0,15}$/.test(digits)) return undefined;

@@ -5,29 +5,29 @@ import type { ErrorCode } from './errors.js';
 /** A field's type. `check` returns the value, typed, or throws `FieldError`. */
 export interface Field<T> {
   /** What the field holds, for documents and errors: "u32", "text up to 64". */
-  readonly holds: string;
+  readonly typeName: string;
   /** Absent on a field with a hand-written check, which an operation's argument or result must not use. */
-  readonly shape?: Shape;
+  readonly shape?: FieldShape;
   /** True if `check` rejects some values that `shape` allows. */
   readonly hasExtraRules?: true;
   /** What new requests can contain (bounds.ts). Required for each number and binary in an operation's argument. */
-  readonly bound?: Bound;
+  readonly bound?: FieldBound;
   check(value: unknown): T;
 }
 
 /** The structure and bounds of the values that a field accepts, for code that is generated from declarations. */
-export type Shape =
+export type FieldShape =
   | { readonly kind: 'integer'; readonly min: number; readonly max: number }
   | { readonly kind: 'flag' | 'any' }
   | { readonly kind: 'text'; readonly max: number }
   | { readonly kind: 'bytes'; readonly min?: number; readonly max: number }
-  | { readonly kind: 'oneOf'; readonly texts: readonly string[] }
+  | { readonly kind: 'oneOf'; readonly choices: readonly string[] }
   | { readonly kind: 'orNull'; readonly field: Field<unknown> }
   | { readonly kind: 'list'; readonly item: Field<unknown>; readonly max: number }
   | { readonly kind: 'tuple' | 'either'; readonly items: readonly Field<unknown>[] };
 
 /** The named range of a number or of a text's length, or the rule for an encoded value. */
-export type Bound =
+export type FieldBound =
   | {
       readonly kind: 'range';
       readonly name: string;
@@ -51,14 +51,14 @@ export class FieldError extends Error {
 }
 
 /** The value that a field holds. */
-export type Held<F> = F extends Field<infer T> ? T : never;
+export type FieldValue<F> = F extends Field<infer T> ? T : never;
 
-function field<T>(holds: string, shape: Shape, accepts: (value: unknown) => boolean): Field<T> {
+function field<T>(typeName: string, shape: FieldShape, isValid: (value: unknown) => boolean): Field<T> {
   return {
-    holds,
+    typeName,
     shape,
     check(value) {
-      if (!accepts(value)) throw new FieldError(`expected ${holds}`);
+      if (!isValid(value)) throw new FieldError(`expected ${typeName}`);
       return value as T;
     },
   };
@@ -68,57 +68,57 @@ function field<T>(holds: string, shape: Shape, accepts: (value: unknown) => bool
 export const u32 = field<number>(
   'u32',
   { kind: 'integer', min: 0, max: 0xffff_ffff },
-  (v) => typeof v === 'number' && v >>> 0 === v,
+  (value) => typeof value === 'number' && value >>> 0 === value,
 );
 
 /** An integer of 0 to 2^53 - 1: an index, a term, milliseconds of cluster time. */
 export const u53 = field<number>(
   'u53',
   { kind: 'integer', min: 0, max: Number.MAX_SAFE_INTEGER },
-  (v) => typeof v === 'number' && Number.isSafeInteger(v) && v >= 0,
+  (value) => typeof value === 'number' && Number.isSafeInteger(value) && value >= 0,
 );
 
 /** An integer of `from` to `to`. */
-export const between = (from: number, to: number): Field<number> =>
+export const between = (min: number, max: number): Field<number> =>
   field(
-    `${from} to ${to}`,
-    { kind: 'integer', min: from, max: to },
-    (v) => typeof v === 'number' && Number.isSafeInteger(v) && v >= from && v <= to,
+    `${min} to ${max}`,
+    { kind: 'integer', min, max },
+    (value) => typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max,
   );
 
 /** true or false. */
-export const flag = field<boolean>('flag', { kind: 'flag' }, (v) => typeof v === 'boolean');
+export const flag = field<boolean>('flag', { kind: 'flag' }, (value) => typeof value === 'boolean');
 
 /** A string of at most `max` UTF-16 units. */
 export const text = (max: number): Field<string> =>
-  field(`text up to ${max}`, { kind: 'text', max }, (v) => typeof v === 'string' && v.length <= max);
+  field(`text up to ${max}`, { kind: 'text', max }, (value) => typeof value === 'string' && value.length <= max);
 
 /** One of these strings. */
-export const oneOf = <const T extends string>(...texts: readonly T[]): Field<T> =>
-  field(texts.join(' or '), { kind: 'oneOf', texts }, (v) => texts.some((one) => one === v));
+export const oneOf = <const T extends string>(...choices: readonly T[]): Field<T> =>
+  field(choices.join(' or '), { kind: 'oneOf', choices }, (value) => choices.some((choice) => choice === value));
 
 /** As much of `value` as a field `text(max)` takes, with halves of surrogate pairs replaced: no encoder carries those. */
-export function clip(value: string, max: number): string {
+export function clipText(value: string, max: number): string {
   return value.slice(0, max).replace(/\p{Surrogate}/gu, '\ufffd');
 }
 
 /** Bytes, at most `max`. */
 export const bytes = (max: number): Field<Buffer> =>
-  within(
-    field(`bytes up to ${max}`, { kind: 'bytes', max }, (v) => Buffer.isBuffer(v)),
+  withMaxLength(
+    field(`bytes up to ${max}`, { kind: 'bytes', max }, (value) => Buffer.isBuffer(value)),
     max,
     'TOO_BIG',
   );
 
 /** What `one` holds, no longer than `max`; else its error has that code. */
-export function within<T extends string | Buffer>(one: Field<T>, max: number, code: ErrorCode): Field<T> {
+export function withMaxLength<T extends string | Buffer>(inner: Field<T>, max: number, code: ErrorCode): Field<T> {
   return {
-    ...one,
-    shape: { ...one.shape, max } as Shape,
+    ...inner,
+    shape: { ...inner.shape, max } as FieldShape,
     check(value) {
-      const held = one.check(value);
-      if (held.length > max) throw new FieldError(`expected ${one.holds}`, code);
-      return held;
+      const checked = inner.check(value);
+      if (checked.length > max) throw new FieldError(`expected ${inner.typeName}`, code);
+      return checked;
     },
   };
 }
@@ -127,10 +127,10 @@ export function within<T extends string | Buffer>(one: Field<T>, max: number, co
 export const any = field<unknown>('any', { kind: 'any' }, () => true);
 
 /** What `one` holds, or null. */
-export const orNull = <T>(one: Field<T>): Field<T | null> => ({
-  holds: `${one.holds} or null`,
-  shape: { kind: 'orNull', field: one },
-  check: (value) => (value === null ? null : one.check(value)),
+export const orNull = <T>(inner: Field<T>): Field<T | null> => ({
+  typeName: `${inner.typeName} or null`,
+  shape: { kind: 'orNull', field: inner },
+  check: (value) => (value === null ? null : inner.check(value)),
 });
 
 /** The specific code, such as TOO_BIG, for a new request that failed a field's check. Must not be used during apply. */
@@ -140,53 +140,55 @@ export function requestCodeOf(error: unknown): ErrorCode | undefined {
 
 /** What one of these fields holds. */
 export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
-  const holds = `${a.holds} or ${b.holds}`;
+  const typeName = `${a.typeName} or ${b.typeName}`;
   return {
-    holds,
+    typeName,
     shape: { kind: 'either', items: [a, b] },
     check(value) {
       let cause: unknown;
-      for (const one of [a, b]) {
+      for (const candidate of [a, b]) {
         try {
-          return one.check(value);
+          return candidate.check(value);
         } catch (error) {
           // It may be the other.
           if (requestCodeOf(error) !== undefined) cause = error;
         }
       }
       // The error has no code of its own, because that would change the results of committed entries.
-      throw Object.assign(new FieldError(`expected ${holds}`), { cause });
+      throw Object.assign(new FieldError(`expected ${typeName}`), { cause });
     },
   };
 }
 
 /** A field that documents call by a name of its own. */
-export const named = <T>(name: string, one: Field<T>): Field<T> => ({ ...one, holds: name });
+export const named = <T>(name: string, inner: Field<T>): Field<T> => ({ ...inner, typeName: name });
 
 /** A list of at most `max` items of one type. */
 export function list<T>(item: Field<T>, max: number): Field<T[]> {
-  const holds = `list of ${item.holds}, up to ${max}`;
+  const typeName = `list of ${item.typeName}, up to ${max}`;
   return {
-    holds,
+    typeName,
     shape: { kind: 'list', item, max },
     check(value) {
-      if (!Array.isArray(value) || value.length > max) throw new FieldError(`expected ${holds}`);
-      for (const one of value) item.check(one);
+      if (!Array.isArray(value) || value.length > max) throw new FieldError(`expected ${typeName}`);
+      for (const element of value) item.check(element);
       return value as T[];
     },
   };
 }
 
 /** A fixed sequence of fields. */
-export function tuple<const F extends readonly Field<unknown>[]>(...items: F): Field<{ [I in keyof F]: Held<F[I]> }> {
-  const holds = `[${items.map((item) => item.holds).join(', ')}]`;
+export function tuple<const F extends readonly Field<unknown>[]>(
+  ...items: F
+): Field<{ [I in keyof F]: FieldValue<F[I]> }> {
+  const typeName = `[${items.map((item) => item.typeName).join(', ')}]`;
   return {
-    holds,
+    typeName,
     shape: { kind: 'tuple', items },
     check(value) {
-      if (!Array.isArray(value) || value.length !== items.length) throw new FieldError(`expected ${holds}`);
+      if (!Array.isArray(value) || value.length !== items.length) throw new FieldError(`expected ${typeName}`);
       for (let i = 0; i < items.length; i++) items[i]?.check(value[i]);
-      return value as { [I in keyof F]: Held<F[I]> };
+      return value as { [I in keyof F]: FieldValue<F[I]> };
     },
   };
 }

@@ -2,7 +2,7 @@
 import { FILES } from './services/files.js';
 
 /** Why `path` cannot be one, as the end of a sentence that begins with it; undefined when it can. */
-export function pathProblem(path: string): string | undefined {
+export function findPathProblem(path: string): string | undefined {
   const { value: bytes_max } = FILES.limits.path_bytes_max;
   if (path === '') return 'is empty';
   if (/\p{Surrogate}/u.test(path)) return 'contains an unpaired surrogate';
@@ -11,9 +11,9 @@ export function pathProblem(path: string): string | undefined {
   if (bytes > bytes_max) return `is ${bytes} bytes long; the limit is ${bytes_max}`;
   if (path.startsWith('/')) return 'begins with /: remove the leading slash';
   if (path.endsWith('/')) return 'ends with /: the file name is missing';
-  for (const part of path.split('/')) {
-    if (part === '') return 'contains two consecutive slashes';
-    if (part === '.' || part === '..') return `contains the segment "${part}", which is not allowed`;
+  for (const segment of path.split('/')) {
+    if (segment === '') return 'contains two consecutive slashes';
+    if (segment === '.' || segment === '..') return `contains the segment "${segment}", which is not allowed`;
   }
   return undefined;
 }

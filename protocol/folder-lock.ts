@@ -30,15 +30,15 @@ import { resolve as absolute, join } from 'node:path';
 import { ConcordError } from './errors.js';
 
 /** The kernel takes paths of sockets of 103 bytes and more (macOS); this leaves room for the name of the file. */
-const FOLDER_BYTES_MAX = 64;
+const DIRECTORY_PATH_BYTES_MAX = 64;
 
-const LINUX = process.platform === 'linux';
+const IS_LINUX = process.platform === 'linux';
 
 /** Of <fcntl.h> on macOS and the BSDs, as `flock` does it; Linux has no such flag. */
 const O_EXLOCK = 0x20;
 
 /** What this process has until it ends, or gives it back. */
-interface Held {
+interface GuardLock {
   close(): void;
 }
 
@@ -46,72 +46,75 @@ interface Held {
  * Takes a folder that exists for this process, which keeps it to its end. False when another process has it. `name` tells locks of one
  * folder apart. @throws ConcordError START_FAILED when nothing would keep others out
  */
-export async function lockFolder(folder: string, name: string): Promise<boolean> {
-  const guard = LINUX ? await listening(kernelName(folder, name)) : lockedFile(join(folder, `${name}.guard.lock`));
+export async function lockDirectory(directory: string, name: string): Promise<boolean> {
+  const guard = IS_LINUX
+    ? await tryListen(abstractSocketName(directory, name))
+    : tryLockFile(join(directory, `${name}.guard.lock`));
   if (guard === 'taken') return false;
-  const own = await reach(folder, (path) => takeNext(path, name));
+  const ownsSocket = await withShortPath(directory, (path) => acquireNextLock(path, name));
   // Where there can be no socket the guard has to do.
-  if (own === null && guard === null) {
-    const why =
+  if (ownsSocket === null && guard === null) {
+    const reason =
       'a lock file cannot be created there, so nothing would stop a second process from writing to the same data';
     throw new ConcordError(
       'START_FAILED',
-      `cannot use ${folder}: ${why}. Free some disk space, or choose another directory.`,
+      `cannot use ${directory}: ${reason}. Free some disk space, or choose another directory.`,
     );
   }
-  const free = own ?? true;
-  if (!free) guard?.close();
-  else leavePlain(lockFile(folder, name, newestNumber(folder, name)));
-  return free;
+  const isAcquired = ownsSocket ?? true;
+  if (!isAcquired) guard?.close();
+  else replaceSocketOnExit(lockFilePath(directory, name, newestLockNumber(directory, name)));
+  return isAcquired;
 }
 
 /** True while a process has the folder. */
-export async function isFolderLocked(folder: string, name: string): Promise<boolean> {
-  if (LINUX && (await answers(kernelName(folder, name)))) return true;
-  return reach(folder, (path) => answers(lockFile(path, name, newestNumber(path, name))));
+export async function isDirectoryLocked(directory: string, name: string): Promise<boolean> {
+  if (IS_LINUX && (await isListening(abstractSocketName(directory, name)))) return true;
+  return withShortPath(directory, (path) => isListening(lockFilePath(path, name, newestLockNumber(path, name))));
 }
 
 /** True when this process has the newest socket now; null when there can be none in this folder. */
-async function takeNext(folder: string, name: string): Promise<boolean | null> {
-  if (await answers(lockFile(folder, name, newestNumber(folder, name)))) return false;
-  const draft = join(folder, `${name}.${randomBytes(6).toString('hex')}.draft`);
-  const server = await listening(draft);
+async function acquireNextLock(directory: string, name: string): Promise<boolean | null> {
+  if (await isListening(lockFilePath(directory, name, newestLockNumber(directory, name)))) return false;
+  const tempPath = join(directory, `${name}.${randomBytes(6).toString('hex')}.draft`);
+  const server = await tryListen(tempPath);
   if (server === null || server === 'taken') return null;
   try {
     // Goes round again only when another process got further in the meantime.
     for (;;) {
-      const newest = newestNumber(folder, name);
-      if (await answers(lockFile(folder, name, newest))) {
+      const newest = newestLockNumber(directory, name);
+      if (await isListening(lockFilePath(directory, name, newest))) {
         server.close();
         return false;
       }
-      const own = lockFile(folder, name, newest + 1);
-      if (!linked(draft, own)) continue;
+      const lockPath = lockFilePath(directory, name, newest + 1);
+      if (!tryLink(tempPath, lockPath)) continue;
       // Others may have come and gone since the newest number was read: then this one is of the past and means nothing.
-      if (newestNumber(folder, name) === newest + 1) break;
-      rmSync(own, { force: true });
+      if (newestLockNumber(directory, name) === newest + 1) break;
+      rmSync(lockPath, { force: true });
     }
-    for (const old of numbers(folder, name).slice(0, -1)) rmSync(lockFile(folder, name, old), { force: true });
+    for (const oldNumber of listLockNumbers(directory, name).slice(0, -1))
+      rmSync(lockFilePath(directory, name, oldNumber), { force: true });
     return true;
   } finally {
-    rmSync(draft, { force: true });
+    rmSync(tempPath, { force: true });
   }
 }
 
 /** When this process ends as it should, a plain file takes the place of its socket, to which nobody can connect either. */
-function leavePlain(path: string): void {
-  const own = inodeOf(path);
-  if (own === null) return;
+function replaceSocketOnExit(path: string): void {
+  const inode = inodeOf(path);
+  if (inode === null) return;
   process.once('exit', (code) => {
     // The folder may have been moved, and another stand there.
-    if (code !== 0 || inodeOf(path) !== own) return;
-    const draft = `${path}.draft`;
+    if (code !== 0 || inodeOf(path) !== inode) return;
+    const tempPath = `${path}.draft`;
     try {
-      writeFileSync(draft, '');
-      renameSync(draft, path);
+      writeFileSync(tempPath, '');
+      renameSync(tempPath, path);
     } catch {
       // On a full disk the socket stays: it says the same.
-      rmSync(draft, { force: true });
+      rmSync(tempPath, { force: true });
     }
   });
 }
@@ -121,27 +124,27 @@ function inodeOf(path: string): bigint | null {
 }
 
 /** Listens there as long as this process lives, without keeping it alive. null when that cannot be done there. */
-function listening(path: string): Promise<Held | 'taken' | null> {
+function tryListen(path: string): Promise<GuardLock | 'taken' | null> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
-    server.once('error', (error) => resolve(codeOf(error) === 'EADDRINUSE' ? 'taken' : null));
+    server.once('error', (error) => resolve(errorCodeOf(error) === 'EADDRINUSE' ? 'taken' : null));
     server.listen(path, () => resolve(server));
     server.unref();
   });
 }
 
 /** Opens a file that only one process at a time has open so. null when that cannot be done there. */
-function lockedFile(path: string): Held | 'taken' | null {
+function tryLockFile(path: string): GuardLock | 'taken' | null {
   try {
-    const file = openSync(path, constants.O_RDONLY | constants.O_CREAT | constants.O_NONBLOCK | O_EXLOCK, 0o600);
-    return { close: () => closeSync(file) };
+    const fd = openSync(path, constants.O_RDONLY | constants.O_CREAT | constants.O_NONBLOCK | O_EXLOCK, 0o600);
+    return { close: () => closeSync(fd) };
   } catch (error) {
-    return codeOf(error) === 'EAGAIN' ? 'taken' : null;
+    return errorCodeOf(error) === 'EAGAIN' ? 'taken' : null;
   }
 }
 
 /** True when a process listens there, even one that stands still. @throws Error when that cannot be told */
-function answers(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const socket = connect(path);
     socket.once('connect', () => {
@@ -149,7 +152,7 @@ function answers(path: string): Promise<boolean> {
       resolve(true);
     });
     socket.once('error', (error) => {
-      const code = codeOf(error);
+      const code = errorCodeOf(error);
       if (code === 'ECONNREFUSED' || code === 'ENOENT' || code === 'ENOTSOCK') resolve(false);
       // More wait to be let in than the kernel keeps.
       else if (code === 'EAGAIN') resolve(true);
@@ -159,19 +162,19 @@ function answers(path: string): Promise<boolean> {
 }
 
 /** Gives `task` a path to the folder that is short enough for sockets. */
-async function reach<T>(folder: string, task: (path: string) => Promise<T>): Promise<T> {
-  if (Buffer.byteLength(folder) <= FOLDER_BYTES_MAX) return task(folder);
-  if (!LINUX) {
+async function withShortPath<T>(directory: string, task: (path: string) => Promise<T>): Promise<T> {
+  if (Buffer.byteLength(directory) <= DIRECTORY_PATH_BYTES_MAX) return task(directory);
+  if (!IS_LINUX) {
     // Not among the temporary files of this user, which macOS has under a long path too.
     const link = `/tmp/concord-${randomBytes(6).toString('hex')}`;
-    symlinkSync(absolute(folder), link);
+    symlinkSync(absolute(directory), link);
     try {
       return await task(link);
     } finally {
       rmSync(link, { force: true });
     }
   }
-  const handle = await open(folder);
+  const handle = await open(directory);
   try {
     return await task(`/proc/self/fd/${handle.fd}`);
   } finally {
@@ -180,39 +183,39 @@ async function reach<T>(folder: string, task: (path: string) => Promise<T>): Pro
 }
 
 /** The same for every path to the folder. */
-function kernelName(folder: string, name: string): string {
-  const { dev, ino } = statSync(folder, { bigint: true });
+function abstractSocketName(directory: string, name: string): string {
+  const { dev, ino } = statSync(directory, { bigint: true });
   return `\0concord-${name}-${dev}-${ino}`;
 }
 
 /** Gives a file a second name in one step. False when there is a file of that name. */
-function linked(path: string, name: string): boolean {
+function tryLink(path: string, name: string): boolean {
   try {
     linkSync(path, name);
     return true;
   } catch (error) {
-    if (codeOf(error) === 'EEXIST') return false;
+    if (errorCodeOf(error) === 'EEXIST') return false;
     throw error;
   }
 }
 
-function newestNumber(folder: string, name: string): number {
-  return numbers(folder, name).at(-1) ?? 0;
+function newestLockNumber(directory: string, name: string): number {
+  return listLockNumbers(directory, name).at(-1) ?? 0;
 }
 
 /** Numbers of the locks that were taken in a folder, ascending. */
-function numbers(folder: string, name: string): number[] {
-  const found = readdirSync(folder).map((file) => {
+function listLockNumbers(directory: string, name: string): number[] {
+  const parsed = readdirSync(directory).map((file) => {
     const [prefix, number = '', suffix, ...rest] = file.split('.');
     return prefix === name && suffix === 'lock' && rest.length === 0 && /^\d{1,9}$/.test(number) ? Number(number) : 0;
   });
-  return found.filter((number) => number > 0).sort((a, b) => a - b);
+  return parsed.filter((number) => number > 0).sort((a, b) => a - b);
 }
 
-function lockFile(folder: string, name: string, number: number): string {
-  return join(folder, `${name}.${number}.lock`);
+function lockFilePath(directory: string, name: string, number: number): string {
+  return join(directory, `${name}.${number}.lock`);
 }
 
-function codeOf(error: unknown): unknown {
+function errorCodeOf(error: unknown): unknown {
   return error instanceof Error && 'code' in error ? error.code : undefined;
 }

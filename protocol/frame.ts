@@ -1,31 +1,31 @@
 /** Frames: a u32 big-endian length, then that many bytes of body. Takes them out of a stream of chunks and puts them into one buffer. */
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
-import { copyOf } from './writer.js';
+import { copyBytes } from './writer.js';
 
 /** Bytes of the length in front of a body. */
-export const HEAD_BYTES = 4;
+export const FRAME_HEADER_BYTES = 4;
 
 /** First allocation for a body that comes in pieces: what has only been claimed costs nothing. */
-const FIRST_PIECE_BYTES = 65_536;
+const INITIAL_BODY_BYTES = 65_536;
 
 /** Shorter bytes are copied sooner than written by themselves. */
-const UNCOPIED_BYTES_MIN = 32_768;
+const ZERO_COPY_BYTES_MIN = 32_768;
 
 /** First and largest capacity that a writer starts a flush with. */
 const FLUSH_BYTES_MIN = 512;
 const FLUSH_BYTES_MAX = 65_536;
 
 /** Node takes shorter Buffers from common memory, and asks the system for each longer one. */
-const OWN_BYTES_MIN = 4096;
+const POOLED_BYTES_MIN = 4096;
 /** Most buffers of larger flushes that the process keeps. */
-const SPARES_MAX = 8;
+const POOLED_BUFFERS_MAX = 8;
 
 /**
  * Buffers of larger flushes that have left, for whichever writer needs one next. New memory takes several times as long as the copy into it, and a buffer for
  * each connection would be kept by idle ones too.
  */
-const spares: Buffer[] = [];
+const bufferPool: Buffer[] = [];
 
 /** Reads a body where it lies, in `chunk` from `start` to `end`, and keeps no hold on that memory; false when it wants a body of its own. */
 export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean;
@@ -37,11 +37,11 @@ export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean
 export class FrameDecoder {
   /** Largest body accepted, bytes. It may be changed at any time, also from within `onBody`, and counts from the next head on. */
   limit: number;
-  #headBytes = 0;
-  #length = 0;
+  #headerBytes = 0;
+  #bodyLength = 0;
   #body: Buffer | null = null;
   #filled = 0;
-  #fault: ConcordError | null = null;
+  #error: ConcordError | null = null;
 
   constructor(limit: number) {
     this.limit = limit;
@@ -49,7 +49,7 @@ export class FrameDecoder {
 
   /** True if a part of a frame has arrived. */
   get isMidFrame(): boolean {
-    return this.#headBytes > 0;
+    return this.#headerBytes > 0;
   }
 
   /**
@@ -58,58 +58,58 @@ export class FrameDecoder {
    * decoder is of no use from then on and gives the same error again.
    */
   push(chunk: Buffer, onBody: (body: Buffer) => void, readInPlace?: ReadInPlace): ConcordError | null {
-    let at = 0;
-    while (this.#fault === null && at < chunk.length) {
-      if (this.#headBytes < HEAD_BYTES) {
-        at = this.#readHead(chunk, at);
+    let offset = 0;
+    while (this.#error === null && offset < chunk.length) {
+      if (this.#headerBytes < FRAME_HEADER_BYTES) {
+        offset = this.#readHeader(chunk, offset);
         continue;
       }
-      const missing = this.#length - this.#filled;
-      const here = Math.min(missing, chunk.length - at);
-      const end = at + here;
-      if (here < missing) {
-        this.#keep(chunk, at, end);
+      const missing = this.#bodyLength - this.#filled;
+      const available = Math.min(missing, chunk.length - offset);
+      const end = offset + available;
+      if (available < missing) {
+        this.#appendToBody(chunk, offset, end);
       } else if (this.#body === null) {
         this.#reset();
-        if (readInPlace === undefined || !readInPlace(chunk, at, end)) onBody(copyOf(chunk, at, end));
+        if (readInPlace === undefined || !readInPlace(chunk, offset, end)) onBody(copyBytes(chunk, offset, end));
       } else {
-        this.#keep(chunk, at, end);
+        this.#appendToBody(chunk, offset, end);
         const body = this.#body.subarray(0, this.#filled);
         this.#reset();
         onBody(body);
       }
-      at = end;
+      offset = end;
     }
-    return this.#fault;
+    return this.#error;
   }
 
-  #readHead(chunk: Buffer, start: number): number {
-    let at = start;
-    if (this.#headBytes === 0 && chunk.length - at >= HEAD_BYTES) {
-      this.#length = chunk.readUInt32BE(at);
-      this.#headBytes = HEAD_BYTES;
-      at += HEAD_BYTES;
+  #readHeader(chunk: Buffer, start: number): number {
+    let offset = start;
+    if (this.#headerBytes === 0 && chunk.length - offset >= FRAME_HEADER_BYTES) {
+      this.#bodyLength = chunk.readUInt32BE(offset);
+      this.#headerBytes = FRAME_HEADER_BYTES;
+      offset += FRAME_HEADER_BYTES;
     } else {
-      this.#length = this.#length * 256 + (chunk[at] ?? 0);
-      this.#headBytes++;
-      at++;
-      if (this.#headBytes < HEAD_BYTES) return at;
+      this.#bodyLength = this.#bodyLength * 256 + (chunk[offset] ?? 0);
+      this.#headerBytes++;
+      offset++;
+      if (this.#headerBytes < FRAME_HEADER_BYTES) return offset;
     }
-    if (this.#length === 0) this.#fault = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
-    if (this.#length > this.limit)
-      this.#fault = new ConcordError(
+    if (this.#bodyLength === 0) this.#error = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
+    if (this.#bodyLength > this.limit)
+      this.#error = new ConcordError(
         'FRAME_TOO_BIG',
-        `frame too large: ${this.#length} bytes, the limit is ${this.limit}`,
+        `frame too large: ${this.#bodyLength} bytes, the limit is ${this.limit}`,
       );
-    return at;
+    return offset;
   }
 
-  #keep(chunk: Buffer, start: number, end: number): void {
+  #appendToBody(chunk: Buffer, start: number, end: number): void {
     const filled = this.#filled + end - start;
     if (this.#body === null || filled > this.#body.length) {
       // Who has sent that much is believed the rest: growing by steps would copy a large body over and over.
-      const wanted = filled > FIRST_PIECE_BYTES ? this.#length : FIRST_PIECE_BYTES;
-      const larger = Buffer.allocUnsafe(Math.min(this.#length, wanted));
+      const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
+      const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
       this.#body?.copy(larger, 0, 0, this.#filled);
       this.#body = larger;
     }
@@ -118,8 +118,8 @@ export class FrameDecoder {
   }
 
   #reset(): void {
-    this.#headBytes = 0;
-    this.#length = 0;
+    this.#headerBytes = 0;
+    this.#bodyLength = 0;
     this.#body = null;
     this.#filled = 0;
   }
@@ -132,12 +132,12 @@ export class FrameWriter {
   #partBytes = 0;
   #buffer: Buffer | null = null;
   #used = 0;
-  #start = FLUSH_BYTES_MIN;
+  #initialCapacity = FLUSH_BYTES_MIN;
   /** Memory of the last flush, where that was a small one, and the part of it that was taken. */
-  #last: Buffer | null = null;
-  #taken: Buffer | null = null;
+  #smallBuffer: Buffer | null = null;
+  #smallView: Buffer | null = null;
   /** Memory of the last flush, where it may become a spare. */
-  #lent: Buffer | null = null;
+  #poolCandidate: Buffer | null = null;
 
   /** Bytes gathered since the last `take`. */
   get bytes(): number {
@@ -153,12 +153,12 @@ export class FrameWriter {
 
   /** Begins a frame whose body, of at most `bytes_max`, the caller puts into the buffer from `position` on. Nothing is added before `end`. */
   begin(bytes_max: number): Buffer {
-    return this.#room(HEAD_BYTES + bytes_max);
+    return this.#reserve(FRAME_HEADER_BYTES + bytes_max);
   }
 
   /** Where the body of the next frame goes. */
   get position(): number {
-    return this.#used + HEAD_BYTES;
+    return this.#used + FRAME_HEADER_BYTES;
   }
 
   /** Adds the frame that was begun, its body ending before `end`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
@@ -173,24 +173,24 @@ export class FrameWriter {
    * Adds a frame whose body is these three. `middle` is not copied unless it is short: nobody may write to it from here on.
    * @throws ConcordError FRAME_TOO_BIG, and nothing is added
    */
-  addAround(before: Buffer, middle: Buffer, after: Buffer): void {
+  addZeroCopy(before: Buffer, middle: Buffer, after: Buffer): void {
     const length = before.length + middle.length + after.length;
     checkLength(length);
-    if (middle.length < UNCOPIED_BYTES_MIN) {
-      const into = this.begin(length);
+    if (middle.length < ZERO_COPY_BYTES_MIN) {
+      const target = this.begin(length);
       let end = this.position;
-      for (const part of [before, middle, after]) end += part.copy(into, end);
+      for (const part of [before, middle, after]) end += part.copy(target, end);
       this.end(end);
       return;
     }
-    const into = this.#room(HEAD_BYTES + before.length);
-    const end = this.position + before.copy(into, this.position);
-    into.writeUInt32BE(length, this.#used);
-    this.#parts.push(into.subarray(0, end), middle);
+    const target = this.#reserve(FRAME_HEADER_BYTES + before.length);
+    const end = this.position + before.copy(target, this.position);
+    target.writeUInt32BE(length, this.#used);
+    this.#parts.push(target.subarray(0, end), middle);
     this.#partBytes += end + middle.length;
     this.#buffer = null;
     this.#used = 0;
-    if (after.length > 0) this.#used = after.copy(this.#room(after.length));
+    if (after.length > 0) this.#used = after.copy(this.#reserve(after.length));
   }
 
   /** Hands over what was gathered, in its parts; nothing writes to them before `reuse`. */
@@ -207,50 +207,53 @@ export class FrameWriter {
 
   /** Nobody reads any more what was taken: its memory may be written to again. */
   reuse(): void {
-    this.#buffer ??= this.#last;
-    if (this.#lent === null) return;
-    if (spares.push(this.#lent) > SPARES_MAX) spares.shift();
-    this.#lent = null;
+    this.#buffer ??= this.#smallBuffer;
+    if (this.#poolCandidate === null) return;
+    if (bufferPool.push(this.#poolCandidate) > POOLED_BUFFERS_MAX) bufferPool.shift();
+    this.#poolCandidate = null;
   }
 
   /** The same in one piece; null when that is nothing. */
   take(): Buffer | null {
-    const [first = null, ...more] = this.takeParts();
-    return first === null || more.length === 0 ? first : Buffer.concat([first, ...more]);
+    const [first = null, ...others] = this.takeParts();
+    return first === null || others.length === 0 ? first : Buffer.concat([first, ...others]);
   }
 
   #takeBuffer(): Buffer | null {
     if (this.#buffer === null || this.#used === 0) return null;
     const buffer = this.#buffer;
     // Many answers are as long as the one before.
-    const before = buffer === this.#last ? this.#taken : null;
-    const taken = before?.length === this.#used ? before : buffer.subarray(0, this.#used);
+    const previousView = buffer === this.#smallBuffer ? this.#smallView : null;
+    const view = previousView?.length === this.#used ? previousView : buffer.subarray(0, this.#used);
     const isSmall = buffer.length === FLUSH_BYTES_MIN;
-    this.#last = isSmall ? buffer : null;
-    this.#taken = isSmall ? taken : null;
-    this.#lent = buffer.length >= OWN_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
+    this.#smallBuffer = isSmall ? buffer : null;
+    this.#smallView = isSmall ? view : null;
+    this.#poolCandidate = buffer.length >= POOLED_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
     // The next flush is likely to be as large as this one.
-    this.#start = Math.min(Math.max(1 << (32 - Math.clz32(this.#used - 1)), FLUSH_BYTES_MIN), FLUSH_BYTES_MAX);
+    this.#initialCapacity = Math.min(
+      Math.max(1 << (32 - Math.clz32(this.#used - 1)), FLUSH_BYTES_MIN),
+      FLUSH_BYTES_MAX,
+    );
     this.#buffer = null;
     this.#used = 0;
-    return taken;
+    return view;
   }
 
-  #room(bytes: number): Buffer {
+  #reserve(bytes: number): Buffer {
     const end = this.#used + bytes;
     if (this.#buffer !== null && end <= this.#buffer.length) return this.#buffer;
-    const larger = memoryFor(Math.max(end, 2 * this.#used, this.#start));
+    const larger = allocateBuffer(Math.max(end, 2 * this.#used, this.#initialCapacity));
     this.#buffer?.copy(larger, 0, 0, this.#used);
     this.#buffer = larger;
     return larger;
   }
 }
 
-function memoryFor(bytes: number): Buffer {
+function allocateBuffer(bytes: number): Buffer {
   // What is kept for the next flush must not hold on to the memory that Node shares out.
   if (bytes === FLUSH_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
-  const at = bytes < OWN_BYTES_MIN ? -1 : spares.findLastIndex(({ length }) => length >= bytes);
-  return at < 0 ? Buffer.allocUnsafe(bytes) : (spares.splice(at, 1)[0] as Buffer);
+  const index = bytes < POOLED_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
+  return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
 }
 
 function checkLength(length: number): void {

@@ -1,13 +1,13 @@
 /** The groups of a cluster, and where in them commands and reads go. */
-import { DEFAULT_QUEUE, OPERATIONS, type OperationName, operationOf } from './operations.js';
-import { groupOfShard, groupsOfShards, shardOf } from './shards.js';
+import { DEFAULT_QUEUE, findOperation, OPERATIONS, type OperationName } from './operations.js';
+import { shardGroupName, shardGroupNames, shardOf } from './shards.js';
 
 /** The coordination group: sessions, locks, semaphores. */
-export const COORDINATION = 'c';
+export const COORDINATION_GROUP = 'c';
 
 /** All groups of a cluster that has so many shards. */
-export function groupsOf(shards: number): string[] {
-  return [COORDINATION, ...groupsOfShards(shards)];
+export function allGroupNames(shardCount: number): string[] {
+  return [COORDINATION_GROUP, ...shardGroupNames(shardCount)];
 }
 
 /** Where a command or a read goes. */
@@ -19,16 +19,16 @@ export interface Destination {
 }
 
 /** Where all goes that is about no queue and no key. */
-export const AT_COORDINATION: Destination = { group: COORDINATION, name: '' };
+export const COORDINATION_DESTINATION: Destination = { group: COORDINATION_GROUP, name: '' };
 
 /** Where an operation goes that is about the queue or the key `name`, in a cluster of so many shards. */
-export function placeOf(operation: OperationName, name: string, shards: number): Destination {
-  const service = operationOf(OPERATIONS[operation].number)?.service;
-  return service?.home === 'shard' ? placeOfQueue(name, shards) : AT_COORDINATION;
+export function routeOperation(operation: OperationName, name: string, shardCount: number): Destination {
+  const service = findOperation(OPERATIONS[operation].number)?.service;
+  return service?.home === 'shard' ? routeQueue(name, shardCount) : COORDINATION_DESTINATION;
 }
 
 /** Where all goes that is about this queue, in a cluster of so many shards. '' is the default one, as in an envelope. */
-export function placeOfQueue(queue: string, shards: number): Destination {
+export function routeQueue(queue: string, shardCount: number): Destination {
   const name = queue || DEFAULT_QUEUE;
-  return { group: groupOfShard(shardOf(name, shards)), name };
+  return { group: shardGroupName(shardOf(name, shardCount)), name };
 }

@@ -3,7 +3,7 @@
 /** Larger values count as this. */
 const VALUE_MAX = 2 ** 32 - 1;
 /** The upper bounds of the buckets that metrics export. */
-const BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
+const EXPORTED_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
 
 export interface BucketLayout {
   /** Each power of two is divided into 2^stepBits buckets. */
@@ -66,10 +66,10 @@ export class Histogram implements Distribution {
   /** Never below the exact quantile, and above it by at most the width of one bucket. */
   quantile(q: number): number {
     const rank = Math.max(1, Math.ceil(q * this.#count));
-    let seen = 0;
+    let cumulative = 0;
     for (let i = 0; i < this.#counts.length; i++) {
-      seen += this.#counts[i] ?? 0;
-      if (seen >= rank) return Math.min(this.#lastIn(i), this.#max) / this.#perUnit;
+      cumulative += this.#counts[i] ?? 0;
+      if (cumulative >= rank) return Math.min(this.#upperBoundOf(i), this.#max) / this.#perUnit;
     }
     return 0;
   }
@@ -77,11 +77,11 @@ export class Histogram implements Distribution {
   /** How many values were at most each of some bounds, ascending; the last bound is Infinity. */
   buckets(): [bound: number, count: number][] {
     const rows: [number, number][] = [];
-    let seen = 0;
-    let next = 0;
-    for (const bound of BOUNDS) {
-      for (; this.#lastIn(next) <= bound; next++) seen += this.#counts[next] ?? 0;
-      rows.push([bound / this.#perUnit, seen]);
+    let cumulative = 0;
+    let nextBucket = 0;
+    for (const bound of EXPORTED_BOUNDS) {
+      for (; this.#upperBoundOf(nextBucket) <= bound; nextBucket++) cumulative += this.#counts[nextBucket] ?? 0;
+      rows.push([bound / this.#perUnit, cumulative]);
     }
     rows.push([Number.POSITIVE_INFINITY, this.count]);
     return rows;
@@ -94,7 +94,7 @@ export class Histogram implements Distribution {
     return (shift << stepBits) + (shifted >>> shift);
   }
 
-  #lastIn(bucket: number): number {
+  #upperBoundOf(bucket: number): number {
     const { stepBits, offset } = this.#layout;
     const shift = Math.max(0, (bucket >>> stepBits) - 1);
     return (bucket - (shift << stepBits) + 1) * 2 ** shift - 1 + offset;
@@ -102,7 +102,7 @@ export class Histogram implements Distribution {
 }
 
 /** A histogram of durations, told in seconds. */
-export class Durations extends Histogram {
+export class DurationHistogram extends Histogram {
   constructor() {
     super(1_000_000);
   }

@@ -2,26 +2,26 @@
 import type { JobEvent } from './services/queues.js';
 
 /** True if an event's value is a bitmap of job ids. */
-export function isRangeEvent(event: JobEvent | undefined, value: Buffer | null): value is Buffer {
+export function hasIdBitmap(event: JobEvent | undefined, value: Buffer | null): value is Buffer {
   return value !== null && (event === 'purged' || event === 'redriven');
 }
 
 /** `ids` must be ascending and not empty. The bitmap is relative to the first of them. */
-export function encodeIds(ids: readonly number[]): Buffer {
-  const first = ids[0] as number;
-  const bitmap = Buffer.alloc((((ids.at(-1) as number) - first) >>> 3) + 1);
+export function encodeIdBitmap(ids: readonly number[]): Buffer {
+  const firstId = ids[0] as number;
+  const bitmap = Buffer.alloc((((ids.at(-1) as number) - firstId) >>> 3) + 1);
   for (const id of ids) {
-    const bit = id - first;
+    const bit = id - firstId;
     bitmap[bit >>> 3] = (bitmap[bit >>> 3] as number) | (1 << (bit & 7));
   }
   return bitmap;
 }
 
-export function hasId(first: number, bitmap: Buffer, id: number): boolean {
-  const bit = id - first;
+export function bitmapHasId(firstId: number, bitmap: Buffer, id: number): boolean {
+  const bit = id - firstId;
   return bit >= 0 && bit < 8 * bitmap.length && ((bitmap[bit >>> 3] as number) & (1 << (bit & 7))) !== 0;
 }
 
-export function* decodeIds(first: number, bitmap: Buffer): IterableIterator<number> {
-  for (let id = first; id < first + 8 * bitmap.length; id++) if (hasId(first, bitmap, id)) yield id;
+export function* decodeIdBitmap(firstId: number, bitmap: Buffer): IterableIterator<number> {
+  for (let id = firstId; id < firstId + 8 * bitmap.length; id++) if (bitmapHasId(firstId, bitmap, id)) yield id;
 }

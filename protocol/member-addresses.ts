@@ -7,24 +7,25 @@ import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isAddress } from './address.js';
 import { LIMITS } from './limits.js';
-import { NODE_FILE } from './settings.js';
+import { NODE_CONFIG_FILE } from './settings.js';
 
 /** Apart from its data, the service can write only to this directory. */
-export const MEMBER_ADDRESSES_FILE = join(dirname(NODE_FILE), 'certificates', 'members.txt');
+export const MEMBER_ADDRESSES_FILE = join(dirname(NODE_CONFIG_FILE), 'certificates', 'members.txt');
 
 /** Returns no addresses if the file is missing or unreadable. */
 export function readMemberAddresses(file = MEMBER_ADDRESSES_FILE): string[] {
   try {
-    return usableAddresses(readFileSync(file, 'utf8').split('\n'));
+    return filterValidAddresses(readFileSync(file, 'utf8').split('\n'));
   } catch {
     return [];
   }
 }
 
 /** The valid addresses among `candidates`, without duplicates, and at most as many as `connect` accepts. */
-export function usableAddresses(candidates: readonly unknown[]): string[] {
+export function filterValidAddresses(candidates: readonly unknown[]): string[] {
   const valid = candidates.filter(
-    (one): one is string => typeof one === 'string' && one.length <= LIMITS.address_length_max && isAddress(one),
+    (candidate): candidate is string =>
+      typeof candidate === 'string' && candidate.length <= LIMITS.address_length_max && isAddress(candidate),
   );
   return [...new Set(valid)].slice(0, LIMITS.members_max);
 }

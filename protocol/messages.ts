@@ -2,7 +2,20 @@
  * The catalogue of messages. A message travels as one MessagePack array: its number, then its fields in the order given here.
  * Whoever receives one checks it against this catalogue before looking at it. The text form is in docs/reference.md.
  */
-import { any, bytes, type Field, FieldError, flag, type Held, list, oneOf, text, tuple, u32, u53 } from './fields.js';
+import {
+  any,
+  bytes,
+  type Field,
+  FieldError,
+  type FieldValue,
+  flag,
+  list,
+  oneOf,
+  text,
+  tuple,
+  u32,
+  u53,
+} from './fields.js';
 import { LIMITS } from './limits.js';
 import { FILES, HASH, SPREAD } from './services/files.js';
 
@@ -10,19 +23,19 @@ import { FILES, HASH, SPREAD } from './services/files.js';
 export const PROTOCOL_VERSION = 1;
 
 /** Who may send a message: `both` before or after hello by anyone, `client`, `node` (to a client), or `peer` (node to node). */
-export type Sender = 'both' | 'client' | 'node' | 'peer';
+export type SenderRole = 'both' | 'client' | 'node' | 'peer';
 
-interface MessageType<F extends Record<string, Field<unknown>>> {
+interface MessageSchema<F extends Record<string, Field<unknown>>> {
   readonly number: number;
-  readonly sender: Sender;
+  readonly sender: SenderRole;
   readonly fields: F;
 }
 
 function message<const F extends Record<string, Field<unknown>>>(
   number: number,
-  sender: Sender,
+  sender: SenderRole,
   fields: F,
-): MessageType<F> {
+): MessageSchema<F> {
   return { number, sender, fields };
 }
 
@@ -352,57 +365,59 @@ export type MessageName = keyof typeof MESSAGES;
 
 /** The fields of the message `N`, with its name as `kind`. */
 export type MessageOf<N extends MessageName> = { readonly kind: N } & {
-  readonly [F in keyof (typeof MESSAGES)[N]['fields']]: Held<(typeof MESSAGES)[N]['fields'][F]>;
+  readonly [F in keyof (typeof MESSAGES)[N]['fields']]: FieldValue<(typeof MESSAGES)[N]['fields'][F]>;
 };
 
 /** Any message. */
 export type Message = { [N in MessageName]: MessageOf<N> }[MessageName];
 
-interface MessageRow {
+interface MessageLayout {
   readonly name: MessageName;
   readonly number: number;
-  readonly names: readonly string[];
-  readonly types: readonly Field<unknown>[];
+  readonly fieldNames: readonly string[];
+  readonly fieldTypes: readonly Field<unknown>[];
 }
 
-const ROWS_BY_NAME = new Map<string, MessageRow>();
-const ROWS_BY_NUMBER: (MessageRow | undefined)[] = [];
-for (const [name, type] of Object.entries(MESSAGES)) {
-  const row: MessageRow = {
+const LAYOUTS_BY_NAME = new Map<string, MessageLayout>();
+const LAYOUTS_BY_NUMBER: (MessageLayout | undefined)[] = [];
+for (const [name, schema] of Object.entries(MESSAGES)) {
+  const layout: MessageLayout = {
     name: name as MessageName,
-    number: type.number,
-    names: Object.keys(type.fields),
-    types: Object.values(type.fields),
+    number: schema.number,
+    fieldNames: Object.keys(schema.fields),
+    fieldTypes: Object.values(schema.fields),
   };
-  ROWS_BY_NAME.set(name, row);
-  ROWS_BY_NUMBER[type.number] = row;
+  LAYOUTS_BY_NAME.set(name, layout);
+  LAYOUTS_BY_NUMBER[schema.number] = layout;
 }
 
 /** The array that travels for `message`. */
-export function toArray(message: Message): unknown[] {
-  const row = ROWS_BY_NAME.get(message.kind);
-  if (row === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
-  const out: unknown[] = [row.number];
-  for (const name of row.names) out.push((message as unknown as Record<string, unknown>)[name]);
-  return out;
+export function messageToArray(message: Message): unknown[] {
+  const layout = LAYOUTS_BY_NAME.get(message.kind);
+  if (layout === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
+  const items: unknown[] = [layout.number];
+  for (const name of layout.fieldNames) items.push((message as unknown as Record<string, unknown>)[name]);
+  return items;
 }
 
 /** The message in a decoded array. @throws FieldError when it is none, naming message and field. */
-export function fromArray(value: unknown): Message {
+export function messageFromArray(value: unknown): Message {
   if (!Array.isArray(value) || typeof value[0] !== 'number')
     throw new FieldError('a message must be an array that starts with its message number');
-  const row = ROWS_BY_NUMBER[value[0]];
-  if (row === undefined) throw new FieldError(`unknown message number ${value[0]}`);
-  if (value.length !== row.types.length + 1)
-    throw new FieldError(`message ${row.name} must have ${row.types.length} fields, got ${value.length - 1}`);
-  const out: Record<string, unknown> = { kind: row.name };
-  for (let i = 0; i < row.types.length; i++) {
-    const name = row.names[i] ?? '';
+  const layout = LAYOUTS_BY_NUMBER[value[0]];
+  if (layout === undefined) throw new FieldError(`unknown message number ${value[0]}`);
+  if (value.length !== layout.fieldTypes.length + 1)
+    throw new FieldError(
+      `message ${layout.name} must have ${layout.fieldTypes.length} fields, got ${value.length - 1}`,
+    );
+  const result: Record<string, unknown> = { kind: layout.name };
+  for (let i = 0; i < layout.fieldTypes.length; i++) {
+    const name = layout.fieldNames[i] ?? '';
     try {
-      out[name] = row.types[i]?.check(value[i + 1]);
+      result[name] = layout.fieldTypes[i]?.check(value[i + 1]);
     } catch (error) {
-      throw new FieldError(`${row.name}.${name}: ${(error as Error).message}`);
+      throw new FieldError(`${layout.name}.${name}: ${(error as Error).message}`);
     }
   }
-  return out as unknown as Message;
+  return result as unknown as Message;
 }

@@ -6,7 +6,7 @@
  */
 export type MetricKind = 'counter' | 'gauge' | 'limited' | 'histogram' | 'summary';
 
-export interface MetricType<K extends MetricKind, L extends string> {
+export interface MetricDeclaration<K extends MetricKind, L extends string> {
   readonly kind: K;
   /** `seconds` and `bytes` end the name too; else what is counted, '' for a plain number. */
   readonly unit: string;
@@ -14,16 +14,16 @@ export interface MetricType<K extends MetricKind, L extends string> {
   readonly help: string;
 }
 
-const of =
+const metricFactory =
   <K extends MetricKind>(kind: K) =>
-  <const L extends string>(unit: string, labels: readonly L[], help: string): MetricType<K, L> => ({
+  <const L extends string>(unit: string, labels: readonly L[], help: string): MetricDeclaration<K, L> => ({
     kind,
     unit,
     labels,
     help,
   });
-export const counter = of('counter');
-export const gauge = of('gauge');
-export const limited = of('limited');
-export const histogram = of('histogram');
-export const summary = of('summary');
+export const counter = metricFactory('counter');
+export const gauge = metricFactory('gauge');
+export const limited = metricFactory('limited');
+export const histogram = metricFactory('histogram');
+export const summary = metricFactory('summary');

@@ -1,5 +1,5 @@
 /** The catalogue of metrics: what every node measures of itself, under which name, in which unit. */
-import { counter, gauge, histogram, limited, type MetricKind, type MetricType, summary } from './metric.js';
+import { counter, gauge, histogram, limited, type MetricDeclaration, type MetricKind, summary } from './metric.js';
 import { declared } from './services/services.js';
 
 export type { MetricKind } from './metric.js';
@@ -346,18 +346,18 @@ export const METRICS = {
     [],
     'Connections that have not yet sent the first message of the handshake (hello). At the limit, the oldest is closed.',
   ),
-} as const satisfies Record<string, MetricType<MetricKind, string>>;
+} as const satisfies Record<string, MetricDeclaration<MetricKind, string>>;
 
 /** The name of a metric, without the prefix. */
 export type MetricName = keyof typeof METRICS;
 
 /** The metrics of a kind. */
-export type MetricOf<K extends MetricKind> = {
+export type MetricNameOfKind<K extends MetricKind> = {
   [N in MetricName]: (typeof METRICS)[N]['kind'] extends K ? N : never;
 }[MetricName];
 
 /** The labels of a metric, each with its value. */
-export type LabelsOf<N extends MetricName> = Readonly<Record<(typeof METRICS)[N]['labels'][number], string>>;
+export type MetricLabels<N extends MetricName> = Readonly<Record<(typeof METRICS)[N]['labels'][number], string>>;
 
 /** Rows of metrics, and where the next page begins; null after the last. */
 export interface MetricPage {

@@ -1,7 +1,7 @@
 /** The state that a node pushes to the clients that observe the cluster. */
 import type { Cause, LineState } from './services/cache.js';
 import type { LockMode } from './services/locks.js';
-import type { Wait } from './waits.js';
+import type { WaitInterval } from './waits.js';
 
 /** The state of one node's replica of a Raft group. */
 export interface GroupState {
@@ -392,7 +392,7 @@ export interface SlowCommand {
  * One part of a slow command's latency. `what`, `where` and `who` mean the same as in `TraceSpan`, except that `who` is
  * `''` if there is no other party.
  */
-export interface SlowWait extends Pick<Wait, 'what' | 'where' | 'who'> {
+export interface SlowWait extends Pick<WaitInterval, 'what' | 'where' | 'who'> {
   /** The duration of the wait, in milliseconds. */
   readonly ms: number;
 }

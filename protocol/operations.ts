@@ -1,5 +1,5 @@
 /** The catalogue of operations: what stands in a command's or a read's body, and in the reply to it, a MessagePack value each. */
-import { any, type Held, text, tuple } from './fields.js';
+import { any, type FieldValue, text, tuple } from './fields.js';
 import { LIMITS } from './limits.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
 import { declared, SERVICES } from './services/services.js';
@@ -13,22 +13,22 @@ export const OPERATIONS = declared('operations');
 export type OperationName = keyof typeof OPERATIONS;
 
 /** The argument type of the wire protocol operation `N`. */
-export type ArgumentOf<N extends OperationName> = Held<(typeof OPERATIONS)[N]['argument']>;
+export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['argument']>;
 
 /** The result type of the wire protocol operation `N`. */
-export type ResultOf<N extends OperationName> = Held<(typeof OPERATIONS)[N]['result']>;
+export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;
 
 /** A refusal by a state machine as it stands in a reply's `result`: [code, message, details]. */
-export const REFUSAL = tuple(text(32), text(LIMITS.message_length_max), any);
+export const ERROR_RESULT = tuple(text(32), text(LIMITS.message_length_max), any);
 
 /** An operation, and where it is declared. */
-export interface Declared {
+export interface DeclaredOperation {
   readonly name: OperationName;
   readonly operation: Operation<unknown, unknown>;
   readonly service: ServiceDeclaration;
 }
 
-const BY_NUMBER = new Map<number, Declared>(
+const OPERATIONS_BY_NUMBER = new Map<number, DeclaredOperation>(
   SERVICES.flatMap((service: ServiceDeclaration) =>
     Object.entries(service.operations).map(([name, operation]) => [
       operation.number,
@@ -38,6 +38,6 @@ const BY_NUMBER = new Map<number, Declared>(
 );
 
 /** The operation of that number, or undefined. */
-export function operationOf(number: number): Declared | undefined {
-  return BY_NUMBER.get(number);
+export function findOperation(number: number): DeclaredOperation | undefined {
+  return OPERATIONS_BY_NUMBER.get(number);
 }

@@ -6,7 +6,7 @@ export type BaseUnit = 'ms' | 'bytes';
 type Units = readonly (readonly [name: string, factor: number])[];
 
 /** Largest first. */
-const DURATIONS: Units = [
+const DURATION_UNITS: Units = [
   ['d', 86_400_000],
   ['h', 3_600_000],
   ['m', 60_000],
@@ -17,8 +17,8 @@ const BINARY_SIZES: Units = ['TiB', 'GiB', 'MiB', 'KiB'].map((name, i) => [name,
 const DECIMAL_SIZES: Units = ['TB', 'GB', 'MB', 'kB', 'B'].map((name, i) => [name, 1000 ** (4 - i)]);
 
 /** `512M` is missing on purpose: Kubernetes reads it as decimal, Docker and systemd as binary. */
-const FACTORS: Readonly<Record<BaseUnit, ReadonlyMap<string, number>>> = {
-  ms: new Map(DURATIONS),
+const UNIT_FACTORS: Readonly<Record<BaseUnit, ReadonlyMap<string, number>>> = {
+  ms: new Map(DURATION_UNITS),
   bytes: new Map(
     [
       ...BINARY_SIZES,
@@ -33,13 +33,13 @@ export function parseQuantity(text: string, unit: BaseUnit): number | undefined 
   if (/^\d+$/.test(text)) return Number(text);
   // Exactly three digits after the point can be a thousands separator, as in 1.000 ms.
   const [, number, name = ''] = /^(\d+(?:\.\d{1,2})?|0\.\d+) ?([A-Za-z]+)$/.exec(text) ?? [];
-  const factor = FACTORS[unit].get(unit === 'bytes' ? name.toLowerCase() : name);
+  const factor = UNIT_FACTORS[unit].get(unit === 'bytes' ? name.toLowerCase() : name);
   return factor === undefined ? undefined : Math.round(Number(number) * factor);
 }
 
 /** Prints a whole number of `unit` exactly, in a form that `parseQuantity` accepts. */
 export function formatQuantity(value: number, unit: BaseUnit | null): string {
-  const units = unit === null || value === 0 ? [] : unit === 'ms' ? DURATIONS : BINARY_SIZES;
+  const units = unit === null || value === 0 ? [] : unit === 'ms' ? DURATION_UNITS : BINARY_SIZES;
   const [name, factor] = units.find(([, factor]) => value % factor === 0) ?? ['', 1];
   return `${value / factor}${name}`;
 }

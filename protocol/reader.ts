@@ -3,20 +3,20 @@ import { isUtf8 } from 'node:buffer';
 import { ConcordError } from './errors.js';
 import { FieldError } from './fields.js';
 import { LIMITS } from './limits.js';
-import { copyOf } from './writer.js';
+import { copyBytes } from './writer.js';
 
 export type ItemKind = 'number' | 'nil' | 'flag' | 'text' | 'bytes' | 'array' | 'map' | 'other';
 
 /** By tag byte. `other` is an extension or the unused tag 0xc1. */
-const KINDS = new Array<ItemKind>(256).fill('number');
+const TAG_KINDS = new Array<ItemKind>(256).fill('number');
 /** By tag byte: the size of the number or length that follows it; 0 if the tag itself contains that value. */
-const WIDTHS = new Uint8Array(256);
+const TAG_WIDTHS = new Uint8Array(256);
 
-function defineTags(kind: ItemKind, first: number, widths: readonly number[]): void {
-  KINDS.fill(kind, first, first + widths.length);
-  WIDTHS.set(widths, first);
+function defineTags(kind: ItemKind, firstTag: number, widths: readonly number[]): void {
+  TAG_KINDS.fill(kind, firstTag, firstTag + widths.length);
+  TAG_WIDTHS.set(widths, firstTag);
 }
-KINDS.fill('map', 0x80, 0x90).fill('array', 0x90, 0xa0).fill('text', 0xa0, 0xc0).fill('other', 0xc1, 0xd9);
+TAG_KINDS.fill('map', 0x80, 0x90).fill('array', 0x90, 0xa0).fill('text', 0xa0, 0xc0).fill('other', 0xc1, 0xd9);
 defineTags('nil', 0xc0, [0]);
 defineTags('flag', 0xc2, [0, 0]);
 defineTags('bytes', 0xc4, [1, 2, 4]);
@@ -25,23 +25,23 @@ defineTags('text', 0xd9, [1, 2, 4]);
 defineTags('array', 0xdc, [2, 4]);
 defineTags('map', 0xde, [2, 4]);
 
-const TRUE = 0xc3;
-const UINT_64 = 0xcf;
-const INT_64 = 0xd3;
+const TRUE_TAG = 0xc3;
+const UINT64_TAG = 0xcf;
+const INT64_TAG = 0xd3;
 const TIMESTAMP_TYPE = 0xff;
 /** The range of a Date, in both directions from 1970. */
 const DATE_MS_MAX = 8.64e15;
 /** Limits the stack that `exactValue` uses. */
 const EXACT_DEPTH_MAX = 500;
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** Reads one input at a time and can be reused. All methods except `decode` throw FieldError for unexpected input. */
-export class Reader {
+export class MsgpackReader {
   readonly #subject: string;
-  #bytes: Buffer = NOTHING;
-  #at = 0;
+  #bytes: Buffer = EMPTY_BUFFER;
+  #offset = 0;
   #end = 0;
-  #items = 0;
+  #itemCount = 0;
 
   /** `subject` names the input in errors: "the envelope". */
   constructor(subject: string) {
@@ -50,26 +50,27 @@ export class Reader {
 
   open(bytes: Buffer, from = 0, to = bytes.length): void {
     this.#bytes = bytes;
-    this.#at = from;
+    this.#offset = from;
     this.#end = to;
   }
 
   /** Opens an input that must be an array of `items`. */
-  begin(bytes: Buffer, from: number, items: number, to = bytes.length): void {
+  openArray(bytes: Buffer, from: number, itemCount: number, to = bytes.length): void {
     this.open(bytes, from, to);
-    if (this.length('array') !== items) throw new FieldError(`${this.#subject} must be an array of ${items} items`);
+    if (this.length('array') !== itemCount)
+      throw new FieldError(`${this.#subject} must be an array of ${itemCount} items`);
   }
 
   /** Checks that all input has been read, and releases it. */
   end(): void {
-    if (this.#at !== this.#end) throw new FieldError(`unexpected bytes after ${this.#subject}`);
-    this.#bytes = NOTHING;
+    if (this.#offset !== this.#end) throw new FieldError(`unexpected bytes after ${this.#subject}`);
+    this.#bytes = EMPTY_BUFFER;
   }
 
   /** Calls `read` for the items of an array that fills `bytes`. Returns undefined if `bytes` hold anything else. */
-  whole<T>(bytes: Buffer, items: number, read: () => T): T | undefined {
+  tryReadArray<T>(bytes: Buffer, itemCount: number, read: () => T): T | undefined {
     try {
-      this.begin(bytes, 0, items);
+      this.openArray(bytes, 0, itemCount);
       const value = read();
       this.end();
       return value;
@@ -80,45 +81,45 @@ export class Reader {
 
   /** The kind of the next item; undefined at the end of the input. */
   peek(): ItemKind | undefined {
-    return this.#at < this.#end ? KINDS[this.#bytes[this.#at] as number] : undefined;
+    return this.#offset < this.#end ? TAG_KINDS[this.#bytes[this.#offset] as number] : undefined;
   }
 
   /** Reads a number. Returns NaN if the item is of another kind. */
   number(): number {
-    const tag = this.#byte();
-    return tag < 0x80 ? tag : this.#number(tag);
+    const tag = this.#readByte();
+    return tag < 0x80 ? tag : this.#readNumber(tag);
   }
 
   /** Reads the header of an item and returns its length in bytes or elements; -1 if the item is of another kind. */
   length(kind: 'text' | 'bytes' | 'array'): number {
-    const tag = this.#byte();
-    return KINDS[tag] === kind ? this.#length(tag) : -1;
+    const tag = this.#readByte();
+    return TAG_KINDS[tag] === kind ? this.#readLength(tag) : -1;
   }
 
   /** Skips `length` bytes and returns the offset of the first. */
   skip(length: number): number {
-    const start = this.#at;
-    if (length > this.#end - start) throw this.#truncated();
-    this.#at = start + length;
+    const start = this.#offset;
+    if (length > this.#end - start) throw this.#truncatedError();
+    this.#offset = start + length;
     return start;
   }
 
   u32(): number {
     const value = this.number();
     if (value >>> 0 === value) return value;
-    throw this.#expected('u32');
+    throw this.#expectedError('u32');
   }
 
   u53(): number {
     const value = this.number();
     if (value >= 0 && Number.isSafeInteger(value)) return value;
-    throw this.#expected('u53');
+    throw this.#expectedError('u53');
   }
 
   flag(): boolean {
-    const tag = this.#byte();
-    if (KINDS[tag] === 'flag') return tag === TRUE;
-    throw this.#expected('flag');
+    const tag = this.#readByte();
+    if (TAG_KINDS[tag] === 'flag') return tag === TRUE_TAG;
+    throw this.#expectedError('flag');
   }
 
   /** Reads a string of at most `max` UTF-16 units. */
@@ -126,28 +127,28 @@ export class Reader {
     const length = this.length('text');
     if (length === 0) return '';
     // A UTF-16 unit takes at most three bytes.
-    if (length < 0 || length > 3 * max) throw this.#expected(`text up to ${max}`);
-    const value = this.#text(length);
-    if (value.length > max) throw this.#expected(`text up to ${max}`);
+    if (length < 0 || length > 3 * max) throw this.#expectedError(`text up to ${max}`);
+    const value = this.#readText(length);
+    if (value.length > max) throw this.#expectedError(`text up to ${max}`);
     return value;
   }
 
   /** Reads the header of an array of at most `max` items, and returns their number. */
-  list(max: number): number {
+  arrayLength(max: number): number {
     const count = this.length('array');
-    if (count < 0 || count > max) throw this.#expected(`list up to ${max}`);
+    if (count < 0 || count > max) throw this.#expectedError(`list up to ${max}`);
     return count;
   }
 
   /** Reads a binary of at most `max` bytes. The result shares the memory of the input. */
   view(max: number): Buffer {
     const length = this.length('bytes');
-    if (length < 0 || length > max) throw this.#expected(`bytes up to ${max}`);
-    return this.#view(length);
+    if (length < 0 || length > max) throw this.#expectedError(`bytes up to ${max}`);
+    return this.#readView(length);
   }
 
   /** As `view`, for the last item of the input. */
-  rest(max: number): Buffer {
+  lastView(max: number): Buffer {
     const view = this.view(max);
     this.end();
     return view;
@@ -156,167 +157,169 @@ export class Reader {
   /** Implements `decode` in codec.ts. */
   decode(bytes: Buffer): unknown {
     this.open(bytes);
-    this.#items = 0;
-    const value = this.#safeValue(0, false);
-    if (this.#at < this.#end) this.#reject(`${this.#end - this.#at} unexpected bytes after the value`);
-    this.#bytes = NOTHING;
+    this.#itemCount = 0;
+    const value = this.#decodeValue(0, false);
+    if (this.#offset < this.#end) this.#reject(`${this.#end - this.#offset} unexpected bytes after the value`);
+    this.#bytes = EMPTY_BUFFER;
     return value;
   }
 
   /** Reads any value that JavaScript can represent exactly, using BigInt, Date and Map where necessary. */
   exactValue(depth = 0): unknown {
-    if (depth > EXACT_DEPTH_MAX) throw this.#expected(`at most ${EXACT_DEPTH_MAX} levels`);
-    const tag = this.#byte();
-    switch (KINDS[tag]) {
+    if (depth > EXACT_DEPTH_MAX) throw this.#expectedError(`at most ${EXACT_DEPTH_MAX} levels`);
+    const tag = this.#readByte();
+    switch (TAG_KINDS[tag]) {
       case 'number': {
-        const value = this.#number(tag);
-        if (!isRounded(tag, value)) return value;
-        return tag === INT_64 ? this.#bytes.readBigInt64BE(this.#at - 8) : this.#bytes.readBigUInt64BE(this.#at - 8);
+        const value = this.#readNumber(tag);
+        if (!hasLostPrecision(tag, value)) return value;
+        return tag === INT64_TAG
+          ? this.#bytes.readBigInt64BE(this.#offset - 8)
+          : this.#bytes.readBigUInt64BE(this.#offset - 8);
       }
       case 'nil':
         return null;
       case 'flag':
-        return tag === TRUE;
+        return tag === TRUE_TAG;
       case 'bytes':
-        return Buffer.from(this.#view(this.#length(tag)));
+        return Buffer.from(this.#readView(this.#readLength(tag)));
       case 'text': {
-        const bytes = this.#view(this.#length(tag));
-        if (!isUtf8(bytes)) throw this.#expected('UTF-8');
+        const bytes = this.#readView(this.#readLength(tag));
+        if (!isUtf8(bytes)) throw this.#expectedError('UTF-8');
         return bytes.toString();
       }
       case 'array': {
         const items: unknown[] = [];
-        for (let left = this.#length(tag); left > 0; left--) items.push(this.exactValue(depth + 1));
+        for (let remaining = this.#readLength(tag); remaining > 0; remaining--) items.push(this.exactValue(depth + 1));
         return items;
       }
       case 'map':
-        return this.#exactMap(this.#length(tag), depth + 1);
+        return this.#readExactMap(this.#readLength(tag), depth + 1);
       default:
-        return this.#timestamp(tag);
+        return this.#readTimestamp(tag);
     }
   }
 
   /** Returns a plain object if all keys are strings, and a Map otherwise. */
-  #exactMap(count: number, depth: number): object {
+  #readExactMap(count: number, depth: number): object {
     const entries = new Map<unknown, unknown>();
     for (let i = 0; i < count; i++) entries.set(this.exactValue(depth), this.exactValue(depth));
-    if (entries.size < count) throw this.#expected('unique keys');
+    if (entries.size < count) throw this.#expectedError('unique keys');
     const isPlain = [...entries.keys()].every((key) => typeof key === 'string' && key !== '__proto__');
     return isPlain ? (Object.fromEntries(entries) as object) : entries;
   }
 
   /** The timestamp is the only extension that MessagePack itself defines. A Date holds whole milliseconds. */
-  #timestamp(tag: number): Date {
-    const length = tag >= 0xd4 ? 1 << (tag - 0xd4) : tag >= 0xc7 ? this.#unsigned(1 << (tag - 0xc7)) : 0;
-    if (this.#byte() !== TIMESTAMP_TYPE || ![4, 8, 12].includes(length)) throw this.#expected('a timestamp');
-    const first = length === 4 ? 0 : this.#unsigned(4);
-    const nanoseconds = length === 8 ? first >>> 2 : first;
-    const seconds = length === 12 ? this.#number(INT_64) : (first & 3) * 2 ** 32 + this.#unsigned(4);
+  #readTimestamp(tag: number): Date {
+    const length = tag >= 0xd4 ? 1 << (tag - 0xd4) : tag >= 0xc7 ? this.#readUnsigned(1 << (tag - 0xc7)) : 0;
+    if (this.#readByte() !== TIMESTAMP_TYPE || ![4, 8, 12].includes(length)) throw this.#expectedError('a timestamp');
+    const firstWord = length === 4 ? 0 : this.#readUnsigned(4);
+    const nanoseconds = length === 8 ? firstWord >>> 2 : firstWord;
+    const seconds = length === 12 ? this.#readNumber(INT64_TAG) : (firstWord & 3) * 2 ** 32 + this.#readUnsigned(4);
     const ms = seconds * 1000 + nanoseconds / 1_000_000;
-    if (nanoseconds % 1_000_000 !== 0 || Math.abs(ms) > DATE_MS_MAX) throw this.#expected('a valid Date');
+    if (nanoseconds % 1_000_000 !== 0 || Math.abs(ms) > DATE_MS_MAX) throw this.#expectedError('a valid Date');
     return new Date(ms);
   }
 
   /** Containers grow as their items are read, so a length that is only declared allocates nothing. */
-  #safeValue(depth: number, isKey: boolean): unknown {
-    if (++this.#items > LIMITS.items_max) this.#reject(`more than ${LIMITS.items_max} items`);
-    const start = this.#at;
+  #decodeValue(depth: number, isKey: boolean): unknown {
+    if (++this.#itemCount > LIMITS.items_max) this.#reject(`more than ${LIMITS.items_max} items`);
+    const start = this.#offset;
     if (start >= this.#end) this.#reject('truncated value');
-    const tag = this.#bytes[this.#at++] as number;
+    const tag = this.#bytes[this.#offset++] as number;
     if (tag < 0x80 && !isKey) return tag;
-    const kind = KINDS[tag];
-    if ((WIDTHS[tag] as number) > this.#end - this.#at) this.#reject('truncated value');
+    const kind = TAG_KINDS[tag];
+    if ((TAG_WIDTHS[tag] as number) > this.#end - this.#offset) this.#reject('truncated value');
     if (isKey && kind !== 'text') this.#reject('a map key is not a string', start);
     if (kind === 'number') {
-      const value = this.#number(tag);
-      return isRounded(tag, value) ? this.#reject('an integer beyond 2^53 - 1', start) : value;
+      const value = this.#readNumber(tag);
+      return hasLostPrecision(tag, value) ? this.#reject('an integer beyond 2^53 - 1', start) : value;
     }
     if (kind === 'nil') return null;
-    if (kind === 'flag') return tag === TRUE;
+    if (kind === 'flag') return tag === TRUE_TAG;
     if (kind === 'other') this.#reject(`unsupported type 0x${tag.toString(16)}`, start);
-    const length = this.#length(tag);
-    if (kind === 'array') return this.#safeArray(length, depth + 1);
-    if (kind === 'map') return this.#safeMap(length, depth + 1);
-    if (length > this.#end - this.#at) this.#reject(`a declared length of ${length} bytes exceeds the input`);
-    return kind === 'text' ? this.#text(length) : copyOf(this.#bytes, this.skip(length), this.#at);
+    const length = this.#readLength(tag);
+    if (kind === 'array') return this.#decodeArray(length, depth + 1);
+    if (kind === 'map') return this.#decodeMap(length, depth + 1);
+    if (length > this.#end - this.#offset) this.#reject(`a declared length of ${length} bytes exceeds the input`);
+    return kind === 'text' ? this.#readText(length) : copyBytes(this.#bytes, this.skip(length), this.#offset);
   }
 
-  #safeArray(count: number, depth: number): unknown[] {
+  #decodeArray(count: number, depth: number): unknown[] {
     this.#checkContainer(count, count, depth);
     const items: unknown[] = [];
-    while (items.length < count) items.push(this.#safeValue(depth, false));
+    while (items.length < count) items.push(this.#decodeValue(depth, false));
     return items;
   }
 
-  #safeMap(count: number, depth: number): object {
+  #decodeMap(count: number, depth: number): object {
     this.#checkContainer(count, 2 * count, depth);
     const map: Record<string, unknown> = {};
     for (let i = 0; i < count; i++) {
-      const key = this.#safeValue(depth, true) as string;
-      if (key === '__proto__') this.#reject('the key __proto__ is not allowed', this.#at - key.length);
-      map[key] = this.#safeValue(depth, false);
+      const key = this.#decodeValue(depth, true) as string;
+      if (key === '__proto__') this.#reject('the key __proto__ is not allowed', this.#offset - key.length);
+      map[key] = this.#decodeValue(depth, false);
     }
     return map;
   }
 
   #checkContainer(count: number, bytes_min: number, depth: number): void {
-    if (bytes_min > this.#end - this.#at) this.#reject(`a declared length of ${count} items exceeds the input`);
+    if (bytes_min > this.#end - this.#offset) this.#reject(`a declared length of ${count} items exceeds the input`);
     if (depth > LIMITS.depth_max) this.#reject(`nested deeper than ${LIMITS.depth_max} levels`);
   }
 
-  #byte(): number {
-    if (this.#at >= this.#end) throw this.#truncated();
-    return this.#bytes[this.#at++] as number;
+  #readByte(): number {
+    if (this.#offset >= this.#end) throw this.#truncatedError();
+    return this.#bytes[this.#offset++] as number;
   }
 
-  #unsigned(width: number): number {
-    const at = this.skip(width);
+  #readUnsigned(width: number): number {
+    const offset = this.skip(width);
     const bytes = this.#bytes;
-    let value = bytes[at] as number;
-    for (let i = 1; i < width; i++) value = (value << 8) | (bytes[at + i] as number);
+    let value = bytes[offset] as number;
+    for (let i = 1; i < width; i++) value = (value << 8) | (bytes[offset + i] as number);
     return value >>> 0;
   }
 
-  #length(tag: number): number {
-    return tag < 0xc0 ? tag & (tag < 0xa0 ? 0x0f : 0x1f) : this.#unsigned(WIDTHS[tag] as number);
+  #readLength(tag: number): number {
+    return tag < 0xc0 ? tag & (tag < 0xa0 ? 0x0f : 0x1f) : this.#readUnsigned(TAG_WIDTHS[tag] as number);
   }
 
-  #number(tag: number): number {
-    return tag >= 0xcc && tag < UINT_64 ? this.#unsigned(1 << (tag - 0xcc)) : this.#rareNumber(tag);
+  #readNumber(tag: number): number {
+    return tag >= 0xcc && tag < UINT64_TAG ? this.#readUnsigned(1 << (tag - 0xcc)) : this.#readRareNumber(tag);
   }
 
   /** Separate from `#number`, which must stay small enough to be inlined. */
-  #rareNumber(tag: number): number {
-    const width = WIDTHS[tag] as number;
-    if (KINDS[tag] !== 'number') return Number.NaN;
+  #readRareNumber(tag: number): number {
+    const width = TAG_WIDTHS[tag] as number;
+    if (TAG_KINDS[tag] !== 'number') return Number.NaN;
     if (width === 0) return tag < 0x80 ? tag : tag - 0x100;
     if (tag === 0xcb) return this.#bytes.readDoubleBE(this.skip(width));
     if (tag === 0xca) return this.#bytes.readFloatBE(this.skip(width));
     if (width < 8) return this.#bytes.readIntBE(this.skip(width), width);
-    const high = this.#unsigned(4);
-    return (tag === INT_64 ? high | 0 : high) * 2 ** 32 + this.#unsigned(4);
+    const high = this.#readUnsigned(4);
+    return (tag === INT64_TAG ? high | 0 : high) * 2 ** 32 + this.#readUnsigned(4);
   }
 
-  #text(length: number): string {
+  #readText(length: number): string {
     const start = this.skip(length);
-    return internAscii(this.#bytes, start, this.#at) ?? this.#bytes.toString('utf8', start, this.#at);
+    return internAscii(this.#bytes, start, this.#offset) ?? this.#bytes.toString('utf8', start, this.#offset);
   }
 
-  #view(length: number): Buffer {
-    return this.#bytes.subarray(this.skip(length), this.#at);
+  #readView(length: number): Buffer {
+    return this.#bytes.subarray(this.skip(length), this.#offset);
   }
 
-  #truncated(): FieldError {
+  #truncatedError(): FieldError {
     return new FieldError(`${this.#subject} is truncated`);
   }
 
-  #expected(what: string): FieldError {
-    return new FieldError(`expected ${what} before byte ${this.#at} of ${this.#subject}`);
+  #expectedError(expectation: string): FieldError {
+    return new FieldError(`expected ${expectation} before byte ${this.#offset} of ${this.#subject}`);
   }
 
-  #reject(problem: string, at = this.#at): never {
-    this.#bytes = NOTHING;
-    throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${problem}, at byte ${at}`);
+  #reject(problem: string, offset = this.#offset): never {
+    this.#bytes = EMPTY_BUFFER;
+    throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${problem}, at byte ${offset}`);
   }
 }
 
@@ -325,8 +328,8 @@ export function ignoreFieldError(error: unknown): undefined {
   if (!(error instanceof FieldError)) throw error;
 }
 
-function isRounded(tag: number, value: number): boolean {
-  return (tag === UINT_64 || tag === INT_64) && !Number.isSafeInteger(value);
+function hasLostPrecision(tag: number, value: number): boolean {
+  return (tag === UINT64_TAG || tag === INT64_TAG) && !Number.isSafeInteger(value);
 }
 
 const INTERNED_BYTES_MAX = 32;
@@ -342,20 +345,20 @@ function internAscii(bytes: Buffer, start: number, end: number): string | undefi
   let hash = length;
   let bits = 0;
   for (let i = start; i < end; i++) {
-    const unit = bytes[i] as number;
-    bits |= unit;
-    hash = (31 * hash + unit) | 0;
+    const byte = bytes[i] as number;
+    bits |= byte;
+    hash = (31 * hash + byte) | 0;
   }
   if (bits >= 0x80) return undefined;
   const slot = (hash ^ (hash >>> 12)) & (INTERNED_MAX - 1);
-  const known = interned[slot] as string;
-  if (known.length === length && equals(known, bytes, start)) return known;
+  const cached = interned[slot] as string;
+  if (cached.length === length && equalsAscii(cached, bytes, start)) return cached;
   const value = bytes.toString('latin1', start, end);
   interned[slot] = value;
   return value;
 }
 
-function equals(text: string, bytes: Buffer, start: number): boolean {
+function equalsAscii(text: string, bytes: Buffer, start: number): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) !== bytes[start + i]) return false;
   return true;
 }

@@ -4,40 +4,40 @@ export const REPLICAS_DEFAULT = 3;
 export const REPLICAS_MAX = 9;
 
 /** Matches Kubernetes label values, so that `topology.kubernetes.io/zone` can be used as it is. */
-export const ZONE = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
+export const ZONE_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 export const ZONE_RULE = '1 to 63 letters, digits, dots, underscores or hyphens, starting with a letter or digit';
 export const ZONE_LENGTH_MAX = 63;
 
 /** Returns the zone of a node, or '' if the node has none. */
-export type ZoneOf = (node: string) => string;
+export type ZoneLookup = (node: string) => string;
 
-export const NO_ZONES: ZoneOf = () => '';
+export const NO_ZONES: ZoneLookup = () => '';
 
 /** The nodes that fail together share a failure domain: their zone. A node without a zone is a domain of its own. */
-export function domainOf(node: string, zoneOf: ZoneOf): string {
+export function failureDomainOf(node: string, zoneOf: ZoneLookup): string {
   // No zone name has a space.
   return zoneOf(node) || ` ${node}`;
 }
 
 /** The number of `nodes` in each failure domain, largest first. */
-export function domainSizes(nodes: readonly string[], zoneOf: ZoneOf): number[] {
+export function domainSizes(nodes: readonly string[], zoneOf: ZoneLookup): number[] {
   const sizes = new Map<string, number>();
   for (const node of nodes) {
-    const domain = domainOf(node, zoneOf);
+    const domain = failureDomainOf(node, zoneOf);
     sizes.set(domain, (sizes.get(domain) ?? 0) + 1);
   }
   return [...sizes.values()].sort((a, b) => b - a);
 }
 
 /** The number of replicas in each domain, largest first, if `replicas` are spread as evenly as `sizes` allow. */
-export function evenSpread(sizes: readonly number[], replicas: number): number[] {
+export function spreadEvenly(sizes: readonly number[], replicas: number): number[] {
   const counts = sizes.map(() => 0);
-  let left = Math.min(replicas, sum(sizes));
-  for (let level = 0; left > 0; level++)
+  let remaining = Math.min(replicas, sum(sizes));
+  for (let level = 0; remaining > 0; level++)
     for (const [i, size] of sizes.entries()) {
-      if (left === 0 || size <= level) continue;
+      if (remaining === 0 || size <= level) continue;
       counts[i] = level + 1;
-      left--;
+      remaining--;
     }
   return counts.filter((count) => count > 0).sort((a, b) => b - a);
 }
@@ -47,12 +47,12 @@ export function majorityOf(voters: number): number {
 }
 
 /** How many domains can fail, whichever they are, before fewer than `needed` nodes remain. `sizes`: largest first. */
-export function domainFailuresSurvived(sizes: readonly number[], needed = majorityOf(sum(sizes))): number {
-  let left = sum(sizes);
+export function domainFailureTolerance(sizes: readonly number[], needed = majorityOf(sum(sizes))): number {
+  let remaining = sum(sizes);
   let failures = 0;
   for (const size of sizes) {
-    left -= size;
-    if (left < needed) break;
+    remaining -= size;
+    if (remaining < needed) break;
     failures++;
   }
   return failures;
@@ -74,13 +74,13 @@ export function fileMajority(members: number): number {
  * Files must survive the zone failures that evenly spread shards survive. A plain majority does not if zones are
  * uneven: it can lie within one large zone, and cannot be reached once that zone is down.
  */
-export function fileQuorumOf(members: readonly string[], zoneOf: ZoneOf, replicas: number): FileQuorum {
+export function fileQuorumOf(members: readonly string[], zoneOf: ZoneLookup, replicas: number): FileQuorum {
   const sizes = domainSizes(members, zoneOf);
-  const failures = domainFailuresSurvived(evenSpread(sizes, replicas));
+  const failures = domainFailureTolerance(spreadEvenly(sizes, replicas));
   return { nodes: Math.min(fileMajority(members.length), sum(sizes.slice(failures))), domains: failures + 1 };
 }
 
-export function isFileQuorum(holders: readonly string[], zoneOf: ZoneOf, { nodes, domains }: FileQuorum): boolean {
+export function isFileQuorum(holders: readonly string[], zoneOf: ZoneLookup, { nodes, domains }: FileQuorum): boolean {
   return holders.length >= nodes && (domains === 1 || domainSizes(holders, zoneOf).length >= domains);
 }
 

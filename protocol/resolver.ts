@@ -8,7 +8,7 @@
 import type { LookupAddress } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 
-export interface ResolverWorld {
+export interface ResolverDependencies {
   lookup(host: string, done: (error: NodeJS.ErrnoException | null, addresses: LookupAddress[]) => void): void;
   after(delay_ms: number, task: () => void): { cancel(): void };
   /** A number from 0 up to, but excluding, 1. */
@@ -16,7 +16,7 @@ export interface ResolverWorld {
 }
 
 /** Options for `net.connect` and `tls.connect`. */
-export interface Destination {
+export interface ResolvingConnectOptions {
   readonly host: string;
   readonly port: number;
   readonly lookup: LookupFunction;
@@ -26,78 +26,81 @@ export interface Destination {
 
 export interface Resolver {
   /** `onResolving` is called with true when a lookup starts, and with false when it ends. Never for an IP address. */
-  destination(place: { host: string; port: number }, onResolving?: (isResolving: boolean) => void): Destination;
+  destination(
+    endpoint: { host: string; port: number },
+    onResolving?: (isResolving: boolean) => void,
+  ): ResolvingConnectOptions;
   /** Looks a name up ahead of its first use, unless it was resolved before. */
   prefetch(host: string): void;
 }
 
-export function createResolver({ lookup, after, random }: ResolverWorld): Resolver {
+export function createResolver({ lookup, after, random }: ResolverDependencies): Resolver {
   /** Concurrent lookups: half of the default thread pool. */
-  const RUNNING_MAX = 2;
+  const CONCURRENT_LOOKUPS_MAX = 2;
   /** Names whose last answer is kept. */
-  const NAMES_MAX = 256;
+  const CACHED_NAMES_MAX = 256;
   /** After this time, ms, an attempt uses the previous answer: the outage that broke a link can hold up DNS too. */
-  const FRESH_MS_MAX = 250;
+  const FRESH_LOOKUP_WAIT_MS = 250;
 
-  type Waiter = Parameters<ResolverWorld['lookup']>[1];
-  const answers = new Map<string, LookupAddress[]>();
+  type LookupCallback = Parameters<ResolverDependencies['lookup']>[1];
+  const cache = new Map<string, LookupAddress[]>();
   /** The attempts that wait for each queued or running lookup. */
-  const pending = new Map<string, Set<Waiter>>();
+  const pending = new Map<string, Set<LookupCallback>>();
   const queue: string[] = [];
   let running = 0;
 
-  function request(host: string): Set<Waiter> {
-    const known = pending.get(host);
-    if (known !== undefined) return known;
-    const waiters = new Set<Waiter>();
+  function enqueueLookup(host: string): Set<LookupCallback> {
+    const existing = pending.get(host);
+    if (existing !== undefined) return existing;
+    const waiters = new Set<LookupCallback>();
     pending.set(host, waiters);
     queue.push(host);
     return waiters;
   }
 
   function runNext(): void {
-    const host = running < RUNNING_MAX ? queue.shift() : undefined;
+    const host = running < CONCURRENT_LOOKUPS_MAX ? queue.shift() : undefined;
     if (host === undefined) return;
     running++;
-    lookup(host, (error, found) => {
+    lookup(host, (error, resolved) => {
       running--;
       const waiters = pending.get(host) ?? [];
       pending.delete(host);
-      const previous = answers.get(host);
+      const cached = cache.get(host);
       // Only the answer that the name does not exist invalidates the previous addresses.
-      const addresses = error === null ? found : error.code === 'ENOTFOUND' ? undefined : previous;
-      answers.delete(host);
-      if (addresses !== undefined) answers.set(host, addresses);
-      if (answers.size > NAMES_MAX) answers.delete(answers.keys().next().value ?? '');
+      const addresses = error === null ? resolved : error.code === 'ENOTFOUND' ? undefined : cached;
+      cache.delete(host);
+      if (addresses !== undefined) cache.set(host, addresses);
+      if (cache.size > CACHED_NAMES_MAX) cache.delete(cache.keys().next().value ?? '');
       runNext();
       for (const waiter of waiters)
         if (addresses === undefined) waiter(error, []);
-        else waiter(null, previous === undefined ? addresses : rotated(addresses));
+        else waiter(null, cached === undefined ? addresses : rotateRandomly(addresses));
     });
   }
 
   /** Later attempts start at a random address, because an address can accept connections and still be useless. */
-  function rotated(addresses: LookupAddress[]): LookupAddress[] {
+  function rotateRandomly(addresses: LookupAddress[]): LookupAddress[] {
     const first = Math.floor(random() * addresses.length);
     return [...addresses.slice(first), ...addresses.slice(0, first)];
   }
 
-  function resolve(host: string, done: Waiter): void {
-    const waiters = request(host);
-    const previous = answers.get(host);
-    const waiter: Waiter = (error, addresses) => {
+  function resolve(host: string, done: LookupCallback): void {
+    const waiters = enqueueLookup(host);
+    const cached = cache.get(host);
+    const waiter: LookupCallback = (error, addresses) => {
       timer?.cancel();
       waiters.delete(waiter);
       done(error, addresses);
     };
-    const timer = previous && after(FRESH_MS_MAX, () => waiter(null, rotated(previous)));
+    const timer = cached && after(FRESH_LOOKUP_WAIT_MS, () => waiter(null, rotateRandomly(cached)));
     waiters.add(waiter);
     runNext();
   }
 
   return {
-    destination: (place, onResolving) => ({
-      ...place,
+    destination: (endpoint, onResolving) => ({
+      ...endpoint,
       autoSelectFamily: true,
       lookup(host, { all }, callback) {
         onResolving?.(true);
@@ -110,8 +113,8 @@ export function createResolver({ lookup, after, random }: ResolverWorld): Resolv
       },
     }),
     prefetch(host) {
-      if (answers.has(host)) return;
-      request(host);
+      if (cache.has(host)) return;
+      enqueueLookup(host);
       runNext();
     },
   };

@@ -1,28 +1,28 @@
 /** What users may do, and what requests need: by the names of queues, locks, semaphores, keys and files. */
 
 /** What has names of its own. */
-export const KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
-export type Kind = (typeof KINDS)[number];
+export const RESOURCE_KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
+export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
 /** `operate` is everything. `join` is what an invitation may do, and nothing else. `backup` only takes backups. */
-export const LEVELS = ['read', 'write', 'operate', 'join', 'backup'] as const;
-export type Level = (typeof LEVELS)[number];
+export const PERMISSION_LEVELS = ['read', 'write', 'operate', 'join', 'backup'] as const;
+export type PermissionLevel = (typeof PERMISSION_LEVELS)[number];
 
 /** A right: `write` includes `read`. */
-export interface Right {
-  readonly level: Level;
+export interface Permission {
+  readonly level: PermissionLevel;
   /** `all`: of every kind, and what is about all of them, such as lists. '' where it is about no names. */
-  readonly kind: Kind | 'all' | '';
+  readonly kind: ResourceKind | 'all' | '';
   /** With `*` for any text and `?` for any character. */
   readonly names: string;
 }
 
 /** What a request needs; all that it names has to be allowed. */
-export type Need =
+export type AccessRequirement =
   /** With `isPattern`: every name that matches `name`. */
-  | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: string; readonly isPattern?: true }
+  | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: string; readonly isPattern?: true }
   /** Names of that kind, whichever: bytes of files belong to none. */
-  | { readonly level: 'read' | 'write'; readonly kind: Kind; readonly name: null }
+  | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
   /** `read` of everything: lists, and the state of nodes. */
   | { readonly level: 'read'; readonly kind: 'all' }
   | { readonly level: 'operate' | 'join' | 'backup' }
@@ -30,23 +30,23 @@ export type Need =
   | { readonly session: number };
 
 /** For operations of which every logged in user may have his own. */
-export const NOTHING: readonly Need[] = [];
-export const OPERATE: readonly Need[] = [{ level: 'operate' }];
-export const TAKE_BACKUPS: readonly Need[] = [{ level: 'backup' }];
-export const READ_ALL: readonly Need[] = [{ level: 'read', kind: 'all' }];
+export const NO_PERMISSION: readonly AccessRequirement[] = [];
+export const OPERATE_ACCESS: readonly AccessRequirement[] = [{ level: 'operate' }];
+export const BACKUP_ACCESS: readonly AccessRequirement[] = [{ level: 'backup' }];
+export const READ_ALL_ACCESS: readonly AccessRequirement[] = [{ level: 'read', kind: 'all' }];
 
 /** What an operation needs: always the same; what the name in its envelope says; or what its argument does, which then has to be read. */
-export type Needs<A> =
-  | readonly Need[]
-  | { readonly ofName: (name: string) => Need }
-  | ((argument: A, name: string) => readonly Need[]);
+export type AccessRule<A> =
+  | readonly AccessRequirement[]
+  | { readonly fromName: (name: string) => AccessRequirement }
+  | ((argument: A, name: string) => readonly AccessRequirement[]);
 
 /** `name` as the need to read it, or to change it. */
-export const reads = (kind: Kind, name: string): Need => ({ level: 'read', kind, name });
-export const writes = (kind: Kind, name: string): Need => ({ level: 'write', kind, name });
+export const readAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'read', kind, name });
+export const writeAccess = (kind: ResourceKind, name: string): AccessRequirement => ({ level: 'write', kind, name });
 
 /** The need to read every name that matches `pattern`. */
-export const readsMatching = (kind: Kind, pattern: string): Need => ({
+export const patternReadAccess = (kind: ResourceKind, pattern: string): AccessRequirement => ({
   level: 'read',
   kind,
   name: pattern,
@@ -54,48 +54,49 @@ export const readsMatching = (kind: Kind, pattern: string): Need => ({
 });
 
 /** A need in words, for whoever is refused: `write queue=jobs`. */
-export function needText(need: Need): string {
-  if ('session' in need) return `ownership of session ${need.session}`;
-  if (!('kind' in need)) return need.level;
-  if (need.kind === 'all') return `${need.level} all`;
-  return `${need.level} ${need.kind}=${need.name ?? '...'}`;
+export function formatRequirement(requirement: AccessRequirement): string {
+  if ('session' in requirement) return `ownership of session ${requirement.session}`;
+  if (!('kind' in requirement)) return requirement.level;
+  if (requirement.kind === 'all') return `${requirement.level} all`;
+  return `${requirement.level} ${requirement.kind}=${requirement.name ?? '...'}`;
 }
 
 /** Rights as they are typed: `write queue=jobs* key=img:* read key=conf:*`. */
-export function rightsText(rights: readonly Right[]): string {
+export function formatPermissions(permissions: readonly Permission[]): string {
   let level = '';
-  const words = rights.flatMap((right) => {
-    const names = right.kind === '' ? [] : [right.kind === 'all' ? 'all' : `${right.kind}=${right.names}`];
-    const begins = right.level === level ? [] : [right.level];
-    level = right.level;
-    return [...begins, ...names];
+  const tokens = permissions.flatMap((permission) => {
+    const target =
+      permission.kind === '' ? [] : [permission.kind === 'all' ? 'all' : `${permission.kind}=${permission.names}`];
+    const levelPrefix = permission.level === level ? [] : [permission.level];
+    level = permission.level;
+    return [...levelPrefix, ...target];
   });
-  return words.join(' ');
+  return tokens.join(' ');
 }
 
 /** What was typed as rights, or what is wrong with it. */
-export function readRights(words: readonly string[]): readonly Right[] | string {
-  const rights: Right[] = [];
+export function parsePermissions(tokens: readonly string[]): readonly Permission[] | string {
+  const permissions: Permission[] = [];
   let level: 'read' | 'write' | null = null;
-  let isOpen = false;
-  for (const word of words) {
-    if (word === 'operate' || word === 'backup') rights.push({ level: word, kind: '', names: '' });
-    else if (word === 'read' || word === 'write') {
-      if (isOpen)
+  let needsTarget = false;
+  for (const token of tokens) {
+    if (token === 'operate' || token === 'backup') permissions.push({ level: token, kind: '', names: '' });
+    else if (token === 'read' || token === 'write') {
+      if (needsTarget)
         return `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``;
-      level = word;
-      isOpen = true;
+      level = token;
+      needsTarget = true;
     } else {
-      const [, kind = '', names = ''] = /^([^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-      const isAll = word === 'all';
-      if (level === null) return `a permission must start with read or write, such as \`write ${word}\``;
-      if (!isAll && (!KINDS.includes(kind as Kind) || names === ''))
-        return `invalid permission target ${word}: expected all, or one of ${KINDS.map((one) => `${one}=name`).join(', ')}`;
-      rights.push({ level, kind: isAll ? 'all' : (kind as Kind), names: isAll ? '*' : names });
-      isOpen = false;
+      const [, kind = '', names = ''] = /^([^=]*)(?:=(.*))?$/s.exec(token) ?? [];
+      const isAll = token === 'all';
+      if (level === null) return `a permission must start with read or write, such as \`write ${token}\``;
+      if (!isAll && (!RESOURCE_KINDS.includes(kind as ResourceKind) || names === ''))
+        return `invalid permission target ${token}: expected all, or one of ${RESOURCE_KINDS.map((validKind) => `${validKind}=name`).join(', ')}`;
+      permissions.push({ level, kind: isAll ? 'all' : (kind as ResourceKind), names: isAll ? '*' : names });
+      needsTarget = false;
     }
   }
-  return isOpen
+  return needsTarget
     ? `the permission \`${level}\` needs a target, such as \`${level} queue=jobs*\` or \`${level} all\``
-    : rights;
+    : permissions;
 }

@@ -25,9 +25,9 @@ const READ_TIMEOUT_MS = 5000;
 const WARNING_INTERVAL_MS = 60_000;
 const CAUSE_LENGTH_MAX = 300;
 const TIMER_MS_MAX = 2 ** 31 - 1;
-const FINISHED: Timer = { cancel() {} };
+const NOOP_TIMER: Timer = { cancel() {} };
 
-type Waiter = (error: Error | null) => void;
+type RefreshCallback = (error: Error | null) => void;
 
 export class SecretStore {
   readonly #source: SecretSource;
@@ -36,18 +36,18 @@ export class SecretStore {
   #failure: Error | null = null;
   /** The timeout of the async call in flight, which all waiters share. */
   #timeout: NodeJS.Timeout | null = null;
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<RefreshCallback>();
   /** Numbers the calls, so that a late result never replaces a newer one. */
-  #calls = 0;
+  #callCount = 0;
   #currentCall = 0;
   /** `open` has called the source in this turn of the event loop, so the first connections need not call it again. */
   #isFresh = false;
-  #warned_ms = Number.NEGATIVE_INFINITY;
+  #last_warning_ms = Number.NEGATIVE_INFINITY;
 
-  private constructor(source: SecretSource, first: unknown, options: SecretStoreOptions) {
+  private constructor(source: SecretSource, initialValue: unknown, options: SecretStoreOptions) {
     this.#source = source;
     this.#options = options;
-    this.#current = this.#parse(first);
+    this.#current = this.#parse(initialValue);
   }
 
   /** Reads a synchronous source for the first time. @throws ConcordError INVALID */
@@ -60,11 +60,11 @@ export class SecretStore {
   static async open(source: SecretSource, wait_ms: number, options: SecretStoreOptions = {}): Promise<SecretStore> {
     if (typeof source !== 'function') return SecretStore.from(source, options);
     let timer: NodeJS.Timeout | undefined;
-    const first = await new Promise((resolve, reject) => {
-      timer = setTimeout(() => reject(timedOut(wait_ms)), Math.min(wait_ms, TIMER_MS_MAX));
-      Promise.resolve(callSource(source)).then(resolve, (error) => reject(sourceFailed(error)));
+    const initialValue = await new Promise((resolve, reject) => {
+      timer = setTimeout(() => reject(timeoutError(wait_ms)), Math.min(wait_ms, TIMER_MS_MAX));
+      Promise.resolve(callSource(source)).then(resolve, (error) => reject(sourceError(error)));
     }).finally(() => clearTimeout(timer));
-    const store = new SecretStore(source, first, options);
+    const store = new SecretStore(source, initialValue, options);
     store.#isFresh = true;
     setImmediate(() => {
       store.#isFresh = false;
@@ -85,13 +85,13 @@ export class SecretStore {
   }
 
   /** Reads the source again and calls `done` once, synchronously unless the source is async. Never throws. */
-  refresh(done: Waiter): Timer {
+  refresh(done: RefreshCallback): Timer {
     const source = this.#source;
     if (typeof source !== 'function' || this.#isFresh) {
       done(null);
-      return FINISHED;
+      return NOOP_TIMER;
     }
-    const waiter: Waiter = (error) => done(error);
+    const waiter: RefreshCallback = (error) => done(error);
     this.#waiters.add(waiter);
     if (this.#timeout === null) this.#read(source);
     else this.#timeout.ref();
@@ -105,7 +105,7 @@ export class SecretStore {
   }
 
   #read(source: () => unknown): void {
-    const call = ++this.#calls;
+    const call = ++this.#callCount;
     let value: unknown;
     try {
       value = callSource(source);
@@ -118,10 +118,10 @@ export class SecretStore {
       return;
     }
     const { timeout_ms = READ_TIMEOUT_MS } = this.#options;
-    this.#timeout = setTimeout(() => this.#finish(timedOut(timeout_ms)), timeout_ms);
+    this.#timeout = setTimeout(() => this.#finish(timeoutError(timeout_ms)), timeout_ms);
     Promise.resolve(value).then(
       (result) => this.#accept(call, result),
-      (error) => this.#reject(call, sourceFailed(error)),
+      (error) => this.#reject(call, sourceError(error)),
     );
   }
 
@@ -139,7 +139,7 @@ export class SecretStore {
   }
 
   #reject(call: number, error: Error): void {
-    if (call === this.#calls && (this.#timeout !== null || this.#waiters.size > 0)) this.#finish(error);
+    if (call === this.#callCount && (this.#timeout !== null || this.#waiters.size > 0)) this.#finish(error);
   }
 
   #finish(error: Error | null): void {
@@ -152,16 +152,17 @@ export class SecretStore {
 
   #warn({ message }: Error): void {
     const now_ms = performance.now();
-    if (now_ms - this.#warned_ms < WARNING_INTERVAL_MS) return;
-    this.#warned_ms = now_ms;
+    if (now_ms - this.#last_warning_ms < WARNING_INTERVAL_MS) return;
+    this.#last_warning_ms = now_ms;
     const text = `cannot log in to reconnect, and will retry: ${message}`;
     if (this.#options.warn !== undefined) this.#options.warn(text);
     else emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_SECRET_UNREADABLE' });
   }
 
   #parse(value: unknown): Secrets {
-    const standard = typeof this.#source === 'function' ? 'the result of the `secret` function' : 'the `secret` option';
-    return parseSecrets(value, this.#options.origin ?? standard);
+    const defaultOrigin =
+      typeof this.#source === 'function' ? 'the result of the `secret` function' : 'the `secret` option';
+    return parseSecrets(value, this.#options.origin ?? defaultOrigin);
   }
 }
 
@@ -169,12 +170,12 @@ function callSource(source: () => unknown): unknown {
   try {
     return source();
   } catch (error) {
-    throw sourceFailed(error);
+    throw sourceError(error);
   }
 }
 
 /** The original error is not attached as `cause`, because it can contain the secret. */
-function sourceFailed(error: unknown): ConcordError {
+function sourceError(error: unknown): ConcordError {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG') return error;
   let cause: string;
   try {
@@ -186,6 +187,6 @@ function sourceFailed(error: unknown): ConcordError {
   return new ConcordError('INVALID', `the \`secret\` function failed: ${line}`);
 }
 
-function timedOut(timeout_ms: number): ConcordError {
+function timeoutError(timeout_ms: number): ConcordError {
   return new ConcordError('UNREACHABLE', `the \`secret\` function did not return within ${timeout_ms} ms`);
 }

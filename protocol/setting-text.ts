@@ -7,10 +7,10 @@ export function unquote(text: string): string {
 
 /** Why a value cannot be meant literally; null if it can. */
 export function findStrayText(text: string): string | null {
-  const shown = JSON.stringify(text);
-  if (text.includes('\r')) return `${shown} contains a carriage return; save the file with LF line endings`;
-  if (/\p{Cc}/u.test(text)) return `${shown} contains a control character; remove it`;
-  if (text !== text.trim()) return `${shown} begins or ends with a space; remove it`;
+  const quoted = JSON.stringify(text);
+  if (text.includes('\r')) return `${quoted} contains a carriage return; save the file with LF line endings`;
+  if (/\p{Cc}/u.test(text)) return `${quoted} contains a control character; remove it`;
+  if (text !== text.trim()) return `${quoted} begins or ends with a space; remove it`;
   if (/^["'“”‘’]|["”]$/.test(text)) return `the quotes in ${text} are part of the value; remove them`;
   return null;
 }
@@ -30,7 +30,7 @@ export function quoteForPasting(text: string): string {
 }
 
 /** The hint for a YAML syntax error in a file that has an IPv6 address without quotes; '' if it has none. */
-export function hintAtUnquotedAddress(yaml: string): string {
+export function unquotedAddressHint(yaml: string): string {
   const [, address] = /^[^#"'\n]*?(\[[\da-f:.]+\]:\d+)/im.exec(yaml) ?? [];
   return address === undefined ? '' : `; an IPv6 address needs quotes: "${address}"`;
 }

@@ -7,7 +7,7 @@ import { REPLICAS_DEFAULT, REPLICAS_MAX } from './replication.js';
 import { SHARDS_DEFAULT } from './shards.js';
 
 /** What kinds of settings hold: a relative path counts from the file that contains it, else from the working directory. */
-interface Kinds {
+interface SettingTypes {
   readonly text: string;
   readonly path: string;
   readonly address: string;
@@ -21,7 +21,7 @@ interface Kinds {
 }
 
 /** How one setting is declared. */
-export interface Setting<K extends keyof Kinds = keyof Kinds> {
+export interface SettingDeclaration<K extends keyof SettingTypes = keyof SettingTypes> {
   readonly kind: K;
   /** Left out: it has to be given. '' and empty lists stand for nothing. */
   readonly default?: K extends 'number' ? number : K extends 'yes' ? boolean : string;
@@ -310,31 +310,31 @@ export const SETTINGS = {
     meaning:
       'enable fault injection and buffer every disk write until its sync, so that kill -9 simulates a power failure',
   },
-} as const satisfies Readonly<Record<string, Setting>>;
+} as const satisfies Readonly<Record<string, SettingDeclaration>>;
 
 export type SettingName = keyof typeof SETTINGS;
 
 /** What a node is told, complete. */
-export type SettingValues = { readonly [N in SettingName]: Kinds[(typeof SETTINGS)[N]['kind']] };
+export type SettingValues = { readonly [N in SettingName]: SettingTypes[(typeof SETTINGS)[N]['kind']] };
 
 /** The settings with their declarations, for whoever goes through all of them. */
-export const ALL_SETTINGS = Object.entries(SETTINGS) as readonly (readonly [SettingName, Setting])[];
+export const ALL_SETTINGS = Object.entries(SETTINGS) as readonly (readonly [SettingName, SettingDeclaration])[];
 
 /** The value of `log_file` that selects standard output. */
-export const STANDARD_OUTPUT = 'stdout';
+export const LOG_TO_STDOUT = 'stdout';
 
 /** `--election-ms` of `election_ms`. */
-export function flagOf(name: string): string {
+export function toFlagName(name: string): string {
   return `--${name.replaceAll('_', '-')}`;
 }
 
 /** Of variables with this beginning a node takes its settings. */
-export const VARIABLE_PREFIX = 'CONCORD_NODE_';
+export const ENV_VAR_PREFIX = 'CONCORD_NODE_';
 
 /** `CONCORD_NODE_ELECTION_MS` of `election_ms`. */
-export function variableOf(name: string): string {
-  return VARIABLE_PREFIX + name.toUpperCase();
+export function toEnvVarName(name: string): string {
+  return ENV_VAR_PREFIX + name.toUpperCase();
 }
 
 /** Where `concord-node setup` leaves them, and a service of the system reads them. */
-export const NODE_FILE = '/etc/concord/node.yaml';
+export const NODE_CONFIG_FILE = '/etc/concord/node.yaml';

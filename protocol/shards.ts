@@ -19,27 +19,28 @@ export function hashedPart(name: string): string {
  * The hash of a name: the CRC-32 of zlib over the UTF-8 bytes of its hashed part, 0 to 2^32 - 1. It spreads names that count upwards more
  * evenly than chance would.
  */
-export function hashOf(name: string): number {
+export function hashName(name: string): number {
   return crc32(hashedPart(name));
 }
 
 /** The shard of a name, 0 to `shards` - 1. Throws a RangeError when no cluster has so many shards. */
-export function shardOf(name: string, shards: number): number {
-  if (!Number.isInteger(shards) || shards < 1 || shards > LIMITS.shards_max) throw new RangeError(`${shards} shards`);
-  return hashOf(name) % shards;
+export function shardOf(name: string, shardCount: number): number {
+  if (!Number.isInteger(shardCount) || shardCount < 1 || shardCount > LIMITS.shards_max)
+    throw new RangeError(`${shardCount} shards`);
+  return hashName(name) % shardCount;
 }
 
 /** As many shards a node leads at most once leaders are spread over the nodes that are there: a quarter more than the mean, rounded up. */
-export function ledByOneMax(shards: number, nodes: number): number {
-  return Math.ceil((1.25 * shards) / Math.max(1, nodes));
+export function shardsPerLeaderMax(shardCount: number, nodeCount: number): number {
+  return Math.ceil((1.25 * shardCount) / Math.max(1, nodeCount));
 }
 
 /** The group that serves a shard: `s7`. */
-export function groupOfShard(shard: number): string {
+export function shardGroupName(shard: number): string {
   return `s${shard}`;
 }
 
 /** The groups of all shards, in their order. */
-export function groupsOfShards(shards: number): string[] {
-  return Array.from({ length: shards }, (_, shard) => groupOfShard(shard));
+export function shardGroupNames(shardCount: number): string[] {
+  return Array.from({ length: shardCount }, (_, shard) => shardGroupName(shard));
 }

@@ -5,22 +5,22 @@
 import timers from 'node:timers';
 
 /** What comes within this time says the same once more, ms: nobody presses a key again so soon, and npm needs 20 ms on a busy machine. */
-export const ECHO_MS = 200;
+export const SIGNAL_DEBOUNCE_MS = 200;
 
 /** Calls `task` once all that repeats the signal of just now has been heard, also by a program that computes meanwhile. */
-export function afterEchoes(task: () => void): void {
+export function afterDuplicateSignals(task: () => void): void {
   // What came by then is heard between the two.
-  timers.setTimeout(() => timers.setImmediate(task), ECHO_MS).unref();
+  timers.setTimeout(() => timers.setImmediate(task), SIGNAL_DEBOUNCE_MS).unref();
 }
 
 /** `listener`, which then is not called by a signal that only repeats another one. */
-export function withoutEchoes(listener: () => void): () => void {
-  let isRepeated = false;
+export function debounceSignal(listener: () => void): () => void {
+  let isDebouncing = false;
   return () => {
-    if (isRepeated) return;
-    isRepeated = true;
-    afterEchoes(() => {
-      isRepeated = false;
+    if (isDebouncing) return;
+    isDebouncing = true;
+    afterDuplicateSignals(() => {
+      isDebouncing = false;
     });
     listener();
   };

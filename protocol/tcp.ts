@@ -4,9 +4,9 @@ import dns from 'node:dns';
 import net from 'node:net';
 import timers from 'node:timers';
 import { formatAddress, parseAddress } from './address.js';
-import { machineClock } from './clock.js';
+import { createMachineClock } from './clock.js';
 import type { Env, Network, Random, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
-import { createResolver, type Destination } from './resolver.js';
+import { createResolver, type ResolvingConnectOptions } from './resolver.js';
 
 // Kept from the beginning: tests of a program put false ones in their place, and nothing would be sent nor end in time.
 const { setTimeout, clearTimeout, setImmediate } = timers;
@@ -14,14 +14,14 @@ const { setTimeout, clearTimeout, setImmediate } = timers;
 /** Timers of Node stand still while the machine sleeps: set anew so often, they ring so much too late at most, ms. */
 const TIMER_MS_MAX = 1000;
 /** TCP probes a silent connection after this, so that one whose other end lost power is noticed at last. */
-const PROBE_MS = 60_000;
+const KEEPALIVE_DELAY_MS = 60_000;
 /** Sockets read into this memory, one after the other: new memory for each read takes longer than a small request. */
-const ROOM = Buffer.allocUnsafeSlow(64 << 10);
+const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
 /** The beginnings of it that were read into, by their length: small requests come in few lengths, and each view takes time to make. */
-const SHORT_READS: Buffer[] = [];
-const SHORT_BYTES_MAX = 1024;
+const SHORT_VIEWS: Buffer[] = [];
+const SHORT_VIEW_BYTES_MAX = 1024;
 /** Random numbers drawn at once. */
-const RANDOM_BATCH = 256;
+const RANDOM_BATCH_SIZE = 256;
 
 const RESOLVER = createResolver({
   // The hints are those of `net.connect`.
@@ -35,7 +35,10 @@ const RESOLVER = createResolver({
 });
 
 /** The options to connect to `address` through the resolver of this process. @throws Error if it is no address */
-export function destinationOf(address: string, handlers: Pick<SocketHandlers, 'resolving'>): Destination {
+export function connectOptionsFor(
+  address: string,
+  handlers: Pick<SocketHandlers, 'resolving'>,
+): ResolvingConnectOptions {
   return RESOLVER.destination(parseAddress(address), (isResolving) => handlers.resolving?.(isResolving));
 }
 
@@ -45,21 +48,21 @@ export function realEnv(): Env {
 }
 
 function realScheduler(): Scheduler {
-  const now = machineClock();
+  const now = createMachineClock();
   return {
     now,
     defer(task) {
       setImmediate(task);
     },
     after(delay_ms, task) {
-      const due = now() + delay_ms;
+      const due_ms = now() + delay_ms;
       let handle: NodeJS.Timeout;
       // Timers of Node may be a millisecond early.
       const arm = () => {
-        handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due - now()), 0), TIMER_MS_MAX));
+        handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_MS_MAX));
       };
       const fire = () => {
-        if (now() < due) arm();
+        if (now() < due_ms) arm();
         else task();
       };
       arm();
@@ -72,28 +75,28 @@ function realScheduler(): Scheduler {
 export function realNetwork(): Network {
   return {
     connect(address, handlers) {
-      const socket = new net.Socket(reading(() => handlers));
+      const socket = new net.Socket(sharedReadOptions(() => handlers));
       try {
-        socket.connect(destinationOf(address, handlers));
+        socket.connect(connectOptionsFor(address, handlers));
       } catch (error) {
         socket.destroy(error as Error);
       }
       socket.once('connect', () => handlers.open());
-      tell(socket, handlers);
-      return wrap(socket, address);
+      forwardSocketEvents(socket, handlers);
+      return wrapSocket(socket, address);
     },
     listen(address, accept, done) {
-      const taken = (accepted: net.Socket) => {
+      const onAccept = (accepted: net.Socket) => {
         let handlers: SocketHandlers | null = null;
-        const socket = reopen(
+        const socket = reopenWithOptions(
           accepted,
-          reading(() => handlers),
+          sharedReadOptions(() => handlers),
         );
         const remote = formatAddress(socket.remoteAddress ?? '', socket.remotePort ?? 0);
-        handlers = accept(wrap(socket, remote));
-        tell(socket, handlers);
+        handlers = accept(wrapSocket(socket, remote));
+        forwardSocketEvents(socket, handlers);
       };
-      listenAt(address, taken, done);
+      listenAt(address, onAccept, done);
     },
   };
 }
@@ -101,10 +104,10 @@ export function realNetwork(): Network {
 /** Listens; what is accepted has not been read from. */
 export function listenAt(
   address: string,
-  taken: (accepted: net.Socket) => void,
+  onAccept: (accepted: net.Socket) => void,
   done: Parameters<Network['listen']>[2],
 ): void {
-  const server = net.createServer({ pauseOnConnect: true }, taken);
+  const server = net.createServer({ pauseOnConnect: true }, onAccept);
   server.once('error', (error) => done(error, null));
   try {
     server.listen({ ...parseAddress(address), exclusive: true }, () => {
@@ -114,9 +117,9 @@ export function listenAt(
       done(null, {
         address: formatAddress(bound.address, bound.port),
         // The port is free at once; `server.close` would wait for the connections too.
-        close(closed) {
+        close(onClosed) {
           server.close();
-          setImmediate(closed);
+          setImmediate(onClosed);
         },
       });
     });
@@ -126,11 +129,11 @@ export function listenAt(
 }
 
 /** Options of a socket that hands over what it has read. */
-function reading(handlers: () => SocketHandlers | null): net.SocketConstructorOpts {
+function sharedReadOptions(handlers: () => SocketHandlers | null): net.SocketConstructorOpts {
   const onread: net.OnReadOpts = {
-    buffer: ROOM,
+    buffer: READ_BUFFER,
     callback(length) {
-      handlers()?.data(beginning(length));
+      handlers()?.data(readBufferView(length));
       return true;
     },
   };
@@ -138,50 +141,51 @@ function reading(handlers: () => SocketHandlers | null): net.SocketConstructorOp
   return { onread } as net.SocketConstructorOpts;
 }
 
-function beginning(length: number): Buffer {
-  if (length > SHORT_BYTES_MAX) return ROOM.subarray(0, length);
-  SHORT_READS[length] ??= ROOM.subarray(0, length);
-  return SHORT_READS[length];
+function readBufferView(length: number): Buffer {
+  if (length > SHORT_VIEW_BYTES_MAX) return READ_BUFFER.subarray(0, length);
+  SHORT_VIEWS[length] ??= READ_BUFFER.subarray(0, length);
+  return SHORT_VIEWS[length];
 }
 
 /**
  * The same connection as a socket with options, which those that a server of Node accepts cannot be given. Node makes both kinds in this way
  * (lib/net.js, `onconnection`).
  */
-function reopen(accepted: net.Socket, options: net.SocketConstructorOpts): net.Socket {
-  const inner = accepted as { _handle?: unknown };
-  const handle = inner._handle;
-  inner._handle = null;
+function reopenWithOptions(accepted: net.Socket, options: net.SocketConstructorOpts): net.Socket {
+  const internals = accepted as { _handle?: unknown };
+  const handle = internals._handle;
+  internals._handle = null;
   return new net.Socket({ ...options, handle } as net.SocketConstructorOpts);
 }
 
 /** Tells what befalls a socket; what it reads comes in another way. */
-export function tell(socket: net.Socket, handlers: Pick<SocketHandlers, 'drain' | 'close'>): void {
+export function forwardSocketEvents(socket: net.Socket, handlers: Pick<SocketHandlers, 'drain' | 'close'>): void {
   let failure: Error | null = null;
   socket.on('drain', () => handlers.drain());
   socket.on('error', (error) => {
     failure = error;
   });
-  socket.once('close', () => handlers.close(withMessage(failure)));
+  socket.once('close', () => handlers.close(flattenAggregateError(failure)));
 }
 
 /** If all addresses of a name fail, Node.js reports an error whose message is empty. */
-export function withMessage(error: Error | null): Error | null {
+export function flattenAggregateError(error: Error | null): Error | null {
   if (!(error instanceof AggregateError) || error.message !== '') return error;
   const errors = error.errors as NodeJS.ErrnoException[];
   // ECONNREFUSED means that the node is not running, which is only known if no address timed out.
-  const { code } = errors.find((one) => one.code === 'ETIMEDOUT') ?? errors.find(isRefusal) ?? errors[0] ?? {};
+  const { code } =
+    errors.find((cause) => cause.code === 'ETIMEDOUT') ?? errors.find(isConnectionRefused) ?? errors[0] ?? {};
   const messages = errors.map(({ message }) => message).sort();
   return Object.assign(new Error(messages.join(', ')), { code });
 }
 
-function isRefusal({ code }: NodeJS.ErrnoException): boolean {
+function isConnectionRefused({ code }: NodeJS.ErrnoException): boolean {
   return code === 'ECONNREFUSED';
 }
 
-export function wrap(socket: net.Socket, remote: string): Socket {
+export function wrapSocket(socket: net.Socket, remote: string): Socket {
   socket.setNoDelay(true);
-  socket.setKeepAlive(true, PROBE_MS);
+  socket.setKeepAlive(true, KEEPALIVE_DELAY_MS);
   return {
     remote,
     buffered: () => socket.writableLength,
@@ -203,15 +207,15 @@ export function wrap(socket: net.Socket, remote: string): Socket {
 }
 
 function realRandom(): Random {
-  const batch = new Uint32Array(RANDOM_BATCH);
-  let left = 0;
+  const batch = new Uint32Array(RANDOM_BATCH_SIZE);
+  let remaining = 0;
   return {
     uint32() {
-      if (left === 0) {
+      if (remaining === 0) {
         randomFillSync(batch);
-        left = batch.length;
+        remaining = batch.length;
       }
-      return batch[--left] ?? 0;
+      return batch[--remaining] ?? 0;
     },
   };
 }

@@ -4,13 +4,13 @@
  * value is rejected if JSON would silently lose its contents. The protocol's own messages use the stricter codec.ts.
  */
 import { types } from 'node:util';
-import { isPlain } from './codec.js';
+import { isPlainObject } from './codec.js';
 import { ConcordError } from './errors.js';
 import { LIMITS } from './limits.js';
-import { createScratch, Writer } from './writer.js';
+import { createScratch, MsgpackWriter } from './writer.js';
 
 /** What to store instead, by the name of a type that is rejected. */
-const ADVICE: Readonly<Record<string, string>> = {
+const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   Map: 'use Object.fromEntries(map) or [...map]',
   Set: 'use [...set]',
   Error: 'use a plain object, such as { message: error.message }',
@@ -36,40 +36,40 @@ export function encodeValue(value: unknown): Buffer {
 /** Encodes one value at a time. It must not be reused after it has thrown. */
 class ValueEncoder {
   readonly #scratch = createScratch();
-  #writer = new Writer(this.#scratch);
+  #writer = new MsgpackWriter(this.#scratch);
   /** The keys and indexes that lead to the current value. */
   readonly #path: (string | number)[] = [];
   /** The arrays and objects that contain the current value. */
   readonly #ancestors: object[] = [];
-  #items = 0;
+  #itemCount = 0;
   /** Distinguishes this encoder's errors from those that the application's getters and `toJSON` methods throw. */
   #hasRejected = false;
 
-  encode(given: unknown): Buffer {
+  encode(input: unknown): Buffer {
     try {
-      const fast = new Writer(this.#scratch);
-      if (fast.tryValue(given)) return fast.copy();
+      const fastWriter = new MsgpackWriter(this.#scratch);
+      if (fastWriter.tryValue(input)) return fastWriter.copy();
     } catch {
       // An array has a getter that throws. The code below reports its path.
     }
-    this.#items = 0;
+    this.#itemCount = 0;
     try {
-      const value = resolve(given, '');
+      const value = toJsonValue(input, '');
       if (isOmitted(value)) this.#reject(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
       this.#write(value);
     } catch (cause) {
       if (this.#hasRejected) throw cause;
       const message = (cause as Partial<Error> | null | undefined)?.message;
       const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
-      throw Object.assign(this.#error('the value', advice), { cause });
+      throw Object.assign(this.#createError('the value', advice), { cause });
     }
     const bytes = this.#writer.copy();
-    this.#writer = new Writer(this.#scratch);
+    this.#writer = new MsgpackWriter(this.#scratch);
     return bytes;
   }
 
   #write(value: unknown): void {
-    if (++this.#items > LIMITS.items_max) {
+    if (++this.#itemCount > LIMITS.items_max) {
       this.#hasRejected = true;
       const message = `cannot store a value of more than ${LIMITS.items_max} items: split it, or store it as a string`;
       throw new ConcordError('TOO_BIG', message);
@@ -80,7 +80,7 @@ class ValueEncoder {
     else if (typeof value === 'bigint') this.#reject('a BigInt', 'convert it to a string or a number');
     else if (typeof value !== 'object' || value === null) this.#writer.nil();
     else if (Array.isArray(value)) this.#writeArray(value);
-    else if (isPlain(value)) this.#writeObject(value);
+    else if (isPlainObject(value)) this.#writeObject(value);
     else if (types.isUint8Array(value)) this.#writer.bytes(value);
     else if (types.isDate(value)) this.#writeDate(value);
     else this.#writeInstance(value);
@@ -103,15 +103,15 @@ class ValueEncoder {
     this.#writer.array(length);
     for (let i = 0; i < length; i++) {
       this.#path[depth] = i;
-      this.#write(resolve(array[i], i));
+      this.#write(toJsonValue(array[i], i));
     }
     this.#leave();
   }
 
   #writeInstance(instance: object): void {
-    const type = opaqueType(instance);
+    const type = findOpaqueType(instance);
     if (type !== undefined)
-      this.#reject(`${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`, ADVICE[type] ?? 'convert it to plain data');
+      this.#reject(`${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`, ADVICE_BY_TYPE[type] ?? 'convert it to plain data');
     this.#writeObject(instance);
   }
 
@@ -123,7 +123,7 @@ class ValueEncoder {
     let count = 0;
     for (const key of keys) {
       this.#path[depth] = key;
-      const value = resolve((object as Record<string, unknown>)[key], key);
+      const value = toJsonValue((object as Record<string, unknown>)[key], key);
       if (isOmitted(value)) continue;
       if (key === '__proto__') this.#reject('the key __proto__', 'rename it');
       this.#write(key);
@@ -148,25 +148,25 @@ class ValueEncoder {
     this.#path.pop();
   }
 
-  #reject(what: string, advice: string): never {
+  #reject(subject: string, advice: string): never {
     this.#hasRejected = true;
-    throw this.#error(what, advice);
+    throw this.#createError(subject, advice);
   }
 
-  #error(what: string, advice: string): ConcordError {
+  #createError(subject: string, advice: string): ConcordError {
     const path = this.#path.join('.');
-    const where = this.#path.length === 0 ? '' : ` at ${path}`;
-    return new ConcordError('INVALID', `cannot store ${what}${where}: ${advice}`, { details: { path } });
+    const location = this.#path.length === 0 ? '' : ` at ${path}`;
+    return new ConcordError('INVALID', `cannot store ${subject}${location}: ${advice}`, { details: { path } });
   }
 }
 
 /** Applies `toJSON` and unwraps boxed primitives, as JSON.stringify does. */
-function resolve(given: unknown, key: string | number): unknown {
-  if (typeof given === 'object' ? given === null : typeof given !== 'bigint' && typeof given !== 'function')
-    return given;
-  const { toJSON } = given as { readonly toJSON?: unknown };
-  const value: unknown = typeof toJSON === 'function' && usesToJson(given) ? toJSON.call(given, String(key)) : given;
-  if (typeof value !== 'object' || value === null || Array.isArray(value) || isPlain(value)) return value;
+function toJsonValue(input: unknown, key: string | number): unknown {
+  if (typeof input === 'object' ? input === null : typeof input !== 'bigint' && typeof input !== 'function')
+    return input;
+  const { toJSON } = input as { readonly toJSON?: unknown };
+  const value: unknown = typeof toJSON === 'function' && usesToJson(input) ? toJSON.call(input, String(key)) : input;
+  if (typeof value !== 'object' || value === null || Array.isArray(value) || isPlainObject(value)) return value;
   return types.isBoxedPrimitive(value) ? value.valueOf() : value;
 }
 
@@ -177,7 +177,7 @@ function resolve(given: unknown, key: string | number): unknown {
 function usesToJson(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return true;
   if (Array.isArray(value) || types.isUint8Array(value) || types.isDate(value)) return false;
-  return !isPlain(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
+  return !isPlainObject(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON');
 }
 
 /** JSON leaves these out of an object, and writes null for them in an array. */
@@ -186,7 +186,7 @@ function isOmitted(value: unknown): boolean {
 }
 
 /** The type of an instance whose contents are not in its enumerable properties; undefined for any other instance. */
-function opaqueType(instance: object): string | undefined {
+function findOpaqueType(instance: object): string | undefined {
   if (types.isMap(instance)) return 'Map';
   if (types.isSet(instance)) return 'Set';
   if (types.isNativeError(instance) || instance instanceof Error) return 'Error';

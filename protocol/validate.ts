@@ -1,19 +1,21 @@
 /** Checks the argument of a new request against the types and bounds that its operation declares (bounds.ts). */
-import { compileAccepts } from './accepts.js';
+import { compileFastValidator } from './accepts.js';
 import { decode } from './codec.js';
 import { ConcordError } from './errors.js';
-import { type Bound, type Field, FieldError, requestCodeOf } from './fields.js';
-import { OPERATIONS, operationOf } from './operations.js';
+import { type Field, type FieldBound, FieldError, requestCodeOf } from './fields.js';
+import { findOperation, OPERATIONS } from './operations.js';
 
-const ACCEPTS = new Map(Object.values(OPERATIONS).map(({ number, argument }) => [number, compileAccepts(argument)]));
+const FAST_VALIDATORS = new Map(
+  Object.values(OPERATIONS).map(({ number, argument }) => [number, compileFastValidator(argument)]),
+);
 
 /**
  * The error for a request whose argument is malformed or out of range; undefined if the argument is valid or the
  * operation is unknown. Must not be called during apply: committed entries can predate a bound.
  */
-export function whyInvalid(number: number, body: Buffer): ConcordError | undefined {
-  if (ACCEPTS.get(number)?.(body)) return undefined;
-  const declared = operationOf(number);
+export function validateArgument(operationNumber: number, body: Buffer): ConcordError | undefined {
+  if (FAST_VALIDATORS.get(operationNumber)?.(body)) return undefined;
+  const declared = findOperation(operationNumber);
   if (declared === undefined || declared.operation.ignoresArgument) return undefined;
   const { name, operation } = declared;
   let argument: unknown;
@@ -35,13 +37,13 @@ export function findViolation({ shape, bound }: Field<unknown>, value: unknown):
     case 'orNull':
       return value === null ? undefined : findViolation(shape.field, value);
     case 'either':
-      return findViolation(shape.items.find((item) => passes(item, value)) as Field<unknown>, value);
+      return findViolation(shape.items.find((item) => passesCheck(item, value)) as Field<unknown>, value);
     case 'list':
     case 'tuple':
-      for (const [i, inside] of (value as unknown[]).entries()) {
+      for (const [i, element] of (value as unknown[]).entries()) {
         const violation = findViolation(
           shape.kind === 'list' ? shape.item : (shape.items[i] as Field<unknown>),
-          inside,
+          element,
         );
         if (violation !== undefined) return violation;
       }
@@ -51,7 +53,7 @@ export function findViolation({ shape, bound }: Field<unknown>, value: unknown):
   }
 }
 
-function checkBound(bound: Bound, value: number | string | Buffer): FieldError | undefined {
+function checkBound(bound: FieldBound, value: number | string | Buffer): FieldError | undefined {
   if (bound.kind === 'value') return checkEncoded(bound.name, bound.decoded_max, value as Buffer);
   const { name, min, max, code } = bound;
   const [size, unit] = typeof value === 'number' ? [value, ''] : [value.length, ' characters'];
@@ -68,7 +70,7 @@ function checkEncoded(name: string, decoded_max: number, value: Buffer): FieldEr
   }
 }
 
-function passes(field: Field<unknown>, value: unknown): boolean {
+function passesCheck(field: Field<unknown>, value: unknown): boolean {
   try {
     field.check(value);
     return true;

@@ -1,5 +1,5 @@
 /** Where the time of a command went: what each part of it was spent on, and the way of an entry from the arrival of its command to the answer. */
-import type { EntryTimes } from './told.js';
+import type { EntryTimings } from './told.js';
 
 /**
  * What a part of a request's time was spent on.
@@ -15,7 +15,7 @@ import type { EntryTimes } from './told.js';
 export type WaitKind = 'way' | 'disk' | 'work' | 'line' | 'leader' | 'refused' | 'member';
 
 /** One interval of a request's time, and what it was spent on. */
-export interface Wait {
+export interface WaitInterval {
   /** What the time was spent on. */
   readonly what: WaitKind;
   /** Where the time was spent: a node ID, `client`, or a Raft group. */
@@ -29,65 +29,67 @@ export interface Wait {
 }
 
 /** How the one that asks is called among the nodes. */
-export const CLIENT = 'client';
+export const TRACE_CLIENT = 'client';
 
 /** How long an entry was at a member, from its arrival there until it was on the disk, ms; undefined when nobody knows. */
-export type StayAt = (member: string) => number | undefined;
+export type MemberDiskTime = (member: string) => number | undefined;
 
 /** What a leader did and waited for from the arrival of a command to its answer, without gaps. The answer that made the majority tells whom it waited for. */
-export function waitsOfEntry(
+export function breakDownEntry(
   leader: string,
   arrived: number,
-  answered: number,
-  times: EntryTimes,
-  stay: StayAt,
-): Wait[] {
-  const { appended, committed, members } = times;
-  if (appended === null || committed === null || committed > answered || committed < arrived)
-    return [work(leader, arrived, answered)];
-  const began = Math.max(appended, arrived);
-  const last = members.find(([, , at]) => at === committed);
-  if (last === undefined)
+  responded: number,
+  timings: EntryTimings,
+  diskTimeOf: MemberDiskTime,
+): WaitInterval[] {
+  const { appended, committed, members } = timings;
+  if (appended === null || committed === null || committed > responded || committed < arrived)
+    return [workInterval(leader, arrived, responded)];
+  const started = Math.max(appended, arrived);
+  const decidingMember = members.find(([, , time]) => time === committed);
+  if (decidingMember === undefined)
     return [
-      work(leader, arrived, began),
-      { what: 'disk', where: leader, who: '', from: began, to: committed },
-      work(leader, committed, answered),
+      workInterval(leader, arrived, started),
+      { what: 'disk', where: leader, who: '', from: started, to: committed },
+      workInterval(leader, committed, responded),
     ];
-  const [member, at] = last;
-  const left = Math.min(Math.max(at ?? began, began), committed);
+  const [member, time] = decidingMember;
+  const sent = Math.min(Math.max(time ?? started, started), committed);
   return [
-    work(leader, arrived, left),
-    ...waitsOfMember(leader, member, left, committed, stay(member)),
-    work(leader, committed, answered),
+    workInterval(leader, arrived, sent),
+    ...breakDownReplication(leader, member, sent, committed, diskTimeOf(member)),
+    workInterval(leader, committed, responded),
   ];
 }
 
 /** An entry on its way to a member, on the disk there, and the answer on its way back. Both ways count as equally long, for no two clocks agree. */
-export function waitsOfMember(
+export function breakDownReplication(
   leader: string,
   member: string,
-  left: number,
-  answered: number,
-  stay: number | undefined,
-): Wait[] {
-  if (stay === undefined) return [{ what: 'member', where: member, who: '', from: left, to: answered }];
-  const way = Math.max(0, answered - left - stay) / 2;
+  sent: number,
+  responded: number,
+  disk_ms: number | undefined,
+): WaitInterval[] {
+  if (disk_ms === undefined) return [{ what: 'member', where: member, who: '', from: sent, to: responded }];
+  const one_way_ms = Math.max(0, responded - sent - disk_ms) / 2;
   return [
-    { what: 'way', where: leader, who: member, from: left, to: left + way },
-    { what: 'disk', where: member, who: '', from: left + way, to: answered - way },
-    { what: 'way', where: leader, who: member, from: answered - way, to: answered },
+    { what: 'way', where: leader, who: member, from: sent, to: sent + one_way_ms },
+    { what: 'disk', where: member, who: '', from: sent + one_way_ms, to: responded - one_way_ms },
+    { what: 'way', where: leader, who: member, from: responded - one_way_ms, to: responded },
   ];
 }
 
-export function work(where: string, from: number, to: number): Wait {
+export function workInterval(where: string, from: number, to: number): WaitInterval {
   return { what: 'work', where, who: '', from, to };
 }
 
 /** What somebody waited for, in words: `the disk of n2`. */
-export function waitText({ what, where, who }: Pick<Wait, 'what' | 'where' | 'who'>): string {
+export function describeWait({ what, where, who }: Pick<WaitInterval, 'what' | 'where' | 'who'>): string {
   switch (what) {
     case 'way':
-      return where === CLIENT ? `the round trip to ${who}` : `the link between ${[where, who].sort().join(' and ')}`;
+      return where === TRACE_CLIENT
+        ? `the round trip to ${who}`
+        : `the link between ${[where, who].sort().join(' and ')}`;
     case 'disk':
       return `the disk of ${where}`;
     case 'line':
@@ -97,7 +99,7 @@ export function waitText({ what, where, who }: Pick<Wait, 'what' | 'where' | 'wh
     case 'refused':
       return `${where}, which returned ${who}`;
     case 'work':
-      return where === CLIENT ? 'the client' : where;
+      return where === TRACE_CLIENT ? 'the client' : where;
     case 'member':
       return where;
   }

@@ -8,14 +8,21 @@ import { ConcordError } from './errors.js';
 import { any } from './fields.js';
 import type { FrameWriter } from './frame.js';
 import { LIMITS } from './limits.js';
-import { fromArray, MESSAGES, type Message, type MessageName, type MessageOf, toArray } from './messages.js';
-import { ignoreFieldError, Reader } from './reader.js';
+import {
+  MESSAGES,
+  type Message,
+  type MessageName,
+  type MessageOf,
+  messageFromArray,
+  messageToArray,
+} from './messages.js';
+import { ignoreFieldError, MsgpackReader } from './reader.js';
 import { FILES, HASH, HASH_BYTES } from './services/files.js';
-import { ITEM_BYTES_MAX, Writer } from './writer.js';
+import { ITEM_BYTES_MAX, MsgpackWriter } from './writer.js';
 
 /** An upper bound for the numbers, flags and headers of a message. */
-const HEAD_BYTES_MAX = 64;
-const NOTHING = Buffer.alloc(0);
+const OVERHEAD_BYTES_MAX = 64;
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** A message is an array of `items`, the first of which is `number`. */
 interface MessageHeader {
@@ -36,12 +43,12 @@ const APPEND_REPLY = headerOf('append_reply');
 const CHUNK_WRITE = headerOf('chunk_write');
 const ANSWER = headerOf('answer');
 
-const reader = new Reader('the message');
+const reader = new MsgpackReader('the message');
 
 /** Messages with a field that holds any value: only those are checked before they are encoded, the others are right by their types. */
-const OPEN_MESSAGES: ReadonlySet<string> = new Set(
+const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
   Object.entries(MESSAGES)
-    .filter(([, type]) => Object.values(type.fields).some((field) => field === any))
+    .filter(([, schema]) => Object.values(schema.fields).some((field) => field === any))
     .map(([name]) => name),
 );
 
@@ -52,51 +59,51 @@ const OPEN_MESSAGES: ReadonlySet<string> = new Set(
 export function addMessage(frames: FrameWriter, message: Message): void {
   if (message.kind === 'chunk_write') {
     const { correlation, hash, data, spread } = message;
-    const head = beginHead(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
-    frames.addAround(head.view(), data, encodeBorrowed(spread));
+    const prefix = beginPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
+    frames.addZeroCopy(prefix.view(), data, encodeBorrowed(spread));
   } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
-    const head = beginHead(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
-    frames.addAround(head.view(), message.value, NOTHING);
+    const prefix = beginPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
+    frames.addZeroCopy(prefix.view(), message.value, EMPTY_BUFFER);
   } else {
-    const out = writeInPlace(frames, message);
-    if (out === undefined) frames.add(encodeMessage(message));
-    else frames.end(out.position);
+    const writer = writeInPlace(frames, message);
+    if (writer === undefined) frames.add(encodeMessage(message));
+    else frames.end(writer.position);
   }
 }
 
 /** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
-function writeInPlace(frames: FrameWriter, message: Message): Writer | undefined {
+function writeInPlace(frames: FrameWriter, message: Message): MsgpackWriter | undefined {
   switch (message.kind) {
     case 'command':
       return beginFrame(frames, COMMAND, message.envelope.length).uint(message.correlation).bytes(message.envelope);
     case 'read': {
       const { correlation, deadline_ms, group, name, fence, operation, body } = message;
-      const out = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + body.length);
-      return out.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation).bytes(body);
+      const writer = beginFrame(frames, READ, 3 * (group.length + name.length + fence.length) + body.length);
+      return writer.uint(correlation).uint(deadline_ms).text(group).text(name).text(fence).uint(operation).bytes(body);
     }
     case 'reply': {
       const { correlation, group, term, index, ok, result } = message;
-      const out = beginFrame(frames, REPLY, 3 * group.length + result.length);
-      return out.uint(correlation).text(group).uint(term).uint(index).flag(ok).bytes(result);
+      const writer = beginFrame(frames, REPLY, 3 * group.length + result.length);
+      return writer.uint(correlation).text(group).uint(term).uint(index).flag(ok).bytes(result);
     }
     case 'cache_read': {
       const { correlation, deadline_ms, key, flags } = message;
-      const out = beginFrame(frames, CACHE_READ, 3 * key.length);
-      return out.uint(correlation).uint(deadline_ms).text(key).uint(flags);
+      const writer = beginFrame(frames, CACHE_READ, 3 * key.length);
+      return writer.uint(correlation).uint(deadline_ms).text(key).uint(flags);
     }
     case 'append': {
       const { group, term, previousIndex, previousTerm, commit, runs } = message;
       let payload_max = 3 * group.length;
-      for (const run of runs) payload_max += ITEM_BYTES_MAX + run.length;
-      const out = beginFrame(frames, APPEND, payload_max);
-      out.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
-      for (const run of runs) out.bytes(run);
-      return out;
+      for (const batch of runs) payload_max += ITEM_BYTES_MAX + batch.length;
+      const writer = beginFrame(frames, APPEND, payload_max);
+      writer.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
+      for (const batch of runs) writer.bytes(batch);
+      return writer;
     }
     case 'append_reply': {
       const { group, term, rejected, match, hintIndex, hintTerm, repairing } = message;
-      const out = beginFrame(frames, APPEND_REPLY, 3 * group.length);
-      return out.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
+      const writer = beginFrame(frames, APPEND_REPLY, 3 * group.length);
+      return writer.text(group).uint(term).flag(rejected).uint(match).uint(hintIndex).uint(hintTerm).flag(repairing);
     }
     default:
       return undefined;
@@ -104,24 +111,24 @@ function writeInPlace(frames: FrameWriter, message: Message): Writer | undefined
 }
 
 /** `payload_max` must cover all strings and binaries: a writer that outgrows the frame's buffer would leave it. */
-function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): Writer {
-  return new Writer(frames.begin(HEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
+function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): MsgpackWriter {
+  return new MsgpackWriter(frames.begin(OVERHEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
 }
 
 /** Begins the part of a message that precedes a large binary, which is not copied. */
-function beginHead({ items, number }: MessageHeader, payload_max: number): Writer {
-  return new Writer(Buffer.allocUnsafe(HEAD_BYTES_MAX + payload_max)).array(items).uint(number);
+function beginPrefix({ items, number }: MessageHeader, payload_max: number): MsgpackWriter {
+  return new MsgpackWriter(Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
 /** The bytes of a message, in memory that the next call of any encoder writes over: copy them at once. @throws ConcordError INVALID */
 export function encodeMessage(message: Message): Buffer {
-  const fields = toArray(message);
-  if (OPEN_MESSAGES.has(message.kind)) checkEncodable(fields);
+  const fields = messageToArray(message);
+  if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
   return encodeBorrowed(fields);
 }
 
 /** Returns when a client may send `message`, whatever a program put into it. @throws ConcordError INVALID, TOO_BIG */
-export function checkMessage(message: MessageOf<'admin'>): void {
+export function checkAdminMessage(message: MessageOf<'admin'>): void {
   for (const [name, field] of Object.entries(MESSAGES[message.kind].fields)) {
     try {
       field.check((message as unknown as Record<string, unknown>)[name]);
@@ -129,7 +136,7 @@ export function checkMessage(message: MessageOf<'admin'>): void {
       throw new ConcordError('INVALID', `${name}: ${(error as Error).message}`);
     }
   }
-  const bytes = encodeMessage(message).length + HEAD_BYTES_MAX;
+  const bytes = encodeMessage(message).length + OVERHEAD_BYTES_MAX;
   if (bytes <= LIMITS.frame_bytes_max) return;
   throw new ConcordError('TOO_BIG', `message too large: ${bytes} bytes, the limit is ${LIMITS.frame_bytes_max}`);
 }
@@ -139,30 +146,30 @@ export function checkMessage(message: MessageOf<'admin'>): void {
  * for long makes a copy. All others have their own. @throws ConcordError BAD_MESSAGE, FieldError
  */
 export function decodeMessage(body: Buffer): Message {
-  return readHot(body) ?? fromArray(decode(body));
+  return decodeFast(body) ?? messageFromArray(decode(body));
 }
 
 /**
  * The fast path of `decodeMessage`. Returns undefined for other messages and for malformed ones, whose errors the
  * general path reports. A `read` waits for its confirmation, so its argument is copied.
  */
-export function readHot(body: Buffer): Message | undefined {
+export function decodeFast(body: Buffer): Message | undefined {
   try {
     switch (body[1]) {
       case COMMAND.number:
-        return readCommand(body);
+        return decodeCommand(body);
       case READ.number:
-        return readRead(body);
+        return decodeRead(body);
       case REPLY.number:
-        return readReply(body);
+        return decodeReply(body);
       case APPEND.number:
-        return readAppend(body);
+        return decodeAppend(body);
       case CHUNK_WRITE.number:
-        return readChunkWrite(body);
+        return decodeChunkWrite(body);
       case ANSWER.number:
-        return readBinaryAnswer(body);
+        return decodeBinaryAnswer(body);
       default:
-        return readPlain(body, 0, body.length);
+        return decodeInPlace(body, 0, body.length);
     }
   } catch (error) {
     return ignoreFieldError(error);
@@ -170,50 +177,50 @@ export function readHot(body: Buffer): Message | undefined {
 }
 
 /** As `readHot`, for the messages without binaries, which can be read within a larger buffer without retaining it. */
-export function readPlain(bytes: Buffer, start: number, end: number): Message | undefined {
+export function decodeInPlace(bytes: Buffer, start: number, end: number): Message | undefined {
   try {
-    if (bytes[start + 1] === CACHE_READ.number) return readCacheRead(bytes, start, end);
-    return bytes[start + 1] === APPEND_REPLY.number ? readAppendReply(bytes, start, end) : undefined;
+    if (bytes[start + 1] === CACHE_READ.number) return decodeCacheRead(bytes, start, end);
+    return bytes[start + 1] === APPEND_REPLY.number ? decodeAppendReply(bytes, start, end) : undefined;
   } catch (error) {
     return ignoreFieldError(error);
   }
 }
 
-function beginRead({ items }: MessageHeader, bytes: Buffer, start = 0, end = bytes.length): void {
-  reader.begin(bytes, start, items, end);
+function openMessage({ items }: MessageHeader, bytes: Buffer, start = 0, end = bytes.length): void {
+  reader.openArray(bytes, start, items, end);
   reader.u32();
 }
 
-function readCommand(body: Buffer): MessageOf<'command'> {
-  beginRead(COMMAND, body);
+function decodeCommand(body: Buffer): MessageOf<'command'> {
+  openMessage(COMMAND, body);
   const correlation = reader.u32();
-  return { kind: 'command', correlation, envelope: reader.rest(LIMITS.envelope_bytes_max) };
+  return { kind: 'command', correlation, envelope: reader.lastView(LIMITS.envelope_bytes_max) };
 }
 
-function readRead(body: Buffer): MessageOf<'read'> {
-  beginRead(READ, body);
+function decodeRead(body: Buffer): MessageOf<'read'> {
+  openMessage(READ, body);
   const correlation = reader.u32();
   const deadline_ms = reader.u32();
   const group = reader.text(LIMITS.group_length_max);
   const name = reader.text(LIMITS.name_length_max);
   const fence = reader.text(LIMITS.fence_length_max);
   const operation = reader.u32();
-  const argument = Buffer.from(reader.rest(LIMITS.body_bytes_max));
+  const argument = Buffer.from(reader.lastView(LIMITS.body_bytes_max));
   return { kind: 'read', correlation, deadline_ms, group, name, fence, operation, body: argument };
 }
 
-function readReply(body: Buffer): MessageOf<'reply'> {
-  beginRead(REPLY, body);
+function decodeReply(body: Buffer): MessageOf<'reply'> {
+  openMessage(REPLY, body);
   const correlation = reader.u32();
   const group = reader.text(LIMITS.group_length_max);
   const term = reader.u53();
   const index = reader.u53();
   const ok = reader.flag();
-  return { kind: 'reply', correlation, group, term, index, ok, result: reader.rest(LIMITS.frame_bytes_max) };
+  return { kind: 'reply', correlation, group, term, index, ok, result: reader.lastView(LIMITS.frame_bytes_max) };
 }
 
-function readCacheRead(bytes: Buffer, start: number, end: number): MessageOf<'cache_read'> {
-  beginRead(CACHE_READ, bytes, start, end);
+function decodeCacheRead(bytes: Buffer, start: number, end: number): MessageOf<'cache_read'> {
+  openMessage(CACHE_READ, bytes, start, end);
   const correlation = reader.u32();
   const deadline_ms = reader.u32();
   const key = reader.text(LIMITS.name_length_max);
@@ -222,22 +229,22 @@ function readCacheRead(bytes: Buffer, start: number, end: number): MessageOf<'ca
   return { kind: 'cache_read', correlation, deadline_ms, key, flags };
 }
 
-function readAppend(body: Buffer): MessageOf<'append'> {
-  beginRead(APPEND, body);
+function decodeAppend(body: Buffer): MessageOf<'append'> {
+  openMessage(APPEND, body);
   const group = reader.text(LIMITS.group_length_max);
   const term = reader.u53();
   const previousIndex = reader.u53();
   const previousTerm = reader.u53();
   const commit = reader.u53();
   const runs: Buffer[] = [];
-  for (let left = reader.list(LIMITS.runs_per_append_max); left > 0; left--)
+  for (let remaining = reader.arrayLength(LIMITS.runs_per_append_max); remaining > 0; remaining--)
     runs.push(reader.view(LIMITS.frame_bytes_max));
   reader.end();
   return { kind: 'append', group, term, previousIndex, previousTerm, commit, runs };
 }
 
-function readAppendReply(bytes: Buffer, start: number, end: number): MessageOf<'append_reply'> {
-  beginRead(APPEND_REPLY, bytes, start, end);
+function decodeAppendReply(bytes: Buffer, start: number, end: number): MessageOf<'append_reply'> {
+  openMessage(APPEND_REPLY, bytes, start, end);
   const group = reader.text(LIMITS.group_length_max);
   const term = reader.u53();
   const rejected = reader.flag();
@@ -249,8 +256,8 @@ function readAppendReply(bytes: Buffer, start: number, end: number): MessageOf<'
   return { kind: 'append_reply', group, term, rejected, match, hintIndex, hintTerm, repairing };
 }
 
-function readChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
-  beginRead(CHUNK_WRITE, body);
+function decodeChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
+  openMessage(CHUNK_WRITE, body);
   const correlation = reader.u32();
   const hash = HASH.check(Buffer.from(reader.view(HASH_BYTES)));
   const data = reader.view(FILES.limits.chunk_bytes_max.value);
@@ -259,9 +266,9 @@ function readChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
   return { kind: 'chunk_write', correlation, hash, data, spread };
 }
 
-function readBinaryAnswer(body: Buffer): MessageOf<'answer'> | undefined {
-  beginRead(ANSWER, body);
+function decodeBinaryAnswer(body: Buffer): MessageOf<'answer'> | undefined {
+  openMessage(ANSWER, body);
   const correlation = reader.u32();
   if (reader.peek() !== 'bytes') return undefined;
-  return { kind: 'answer', correlation, value: reader.rest(LIMITS.frame_bytes_max) };
+  return { kind: 'answer', correlation, value: reader.lastView(LIMITS.frame_bytes_max) };
 }

@@ -4,9 +4,9 @@ import { LIMITS } from './limits.js';
 /** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
 export const ITEM_BYTES_MAX = 9;
 /** Up to this many bytes, a loop copies faster than a native call. */
-const LOOP_BYTES_MAX = 24;
+const LOOP_COPY_BYTES_MAX = 24;
 /** Space for the small items that follow a large one, after the buffer has grown. */
-const SPARE_BYTES = 256;
+const HEADROOM_BYTES = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
@@ -26,31 +26,31 @@ export function bytesSize({ length }: Uint8Array): number {
 }
 
 /** Writes one value into the caller's buffer. If that buffer is too small, the writer continues in a larger copy. */
-export class Writer {
+export class MsgpackWriter {
   #buffer: Buffer;
-  #at: number;
-  #items = 0;
+  #offset: number;
+  #itemCount = 0;
   #ownsBuffer = false;
 
-  constructor(buffer: Buffer, at = 0) {
+  constructor(buffer: Buffer, offset = 0) {
     this.#buffer = buffer;
-    this.#at = at;
+    this.#offset = offset;
   }
 
   get position(): number {
-    return this.#at;
+    return this.#offset;
   }
 
   /** The written bytes, in the writer's buffer. */
   view(): Buffer {
     // Creating a view costs as much as writing a short value, so an exactly sized buffer is returned itself.
-    return this.#at === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#at);
+    return this.#offset === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#offset);
   }
 
   /** The written bytes, in memory of their own. */
   copy(): Buffer {
-    if (this.#ownsBuffer && this.#buffer.length - this.#at <= SPARE_BYTES) return this.view();
-    return copyOf(this.#buffer, 0, this.#at);
+    if (this.#ownsBuffer && this.#buffer.length - this.#offset <= HEADROOM_BYTES) return this.view();
+    return copyBytes(this.#buffer, 0, this.#offset);
   }
 
   nil(): this {
@@ -74,7 +74,7 @@ export class Writer {
     if ((value | 0) !== value) return this.#float(value);
     if (value >= -0x20) return this.#tag(value);
     if (value >= -0x80) return this.#tag8(0xd0, value);
-    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#tag(0xd2).#word(value);
+    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#tag(0xd2).#int32(value);
   }
 
   /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
@@ -94,10 +94,10 @@ export class Writer {
   bytes(bytes: Uint8Array): this {
     const { length } = bytes;
     const buffer = this.bytesHeader(length).#reserve(length);
-    const start = this.#at;
-    if (length > LOOP_BYTES_MAX) buffer.set(bytes, start);
+    const start = this.#offset;
+    if (length > LOOP_COPY_BYTES_MAX) buffer.set(bytes, start);
     else for (let i = 0; i < length; i++) buffer[start + i] = bytes[i] as number;
-    this.#at = start + length;
+    this.#offset = start + length;
     return this;
   }
 
@@ -118,11 +118,11 @@ export class Writer {
 
   /** Corrects the header at `start` of the map that was just written, which has `count` entries, not `declared`. */
   shrinkMap(start: number, declared: number, count: number): void {
-    const entries = new Writer(this.#buffer, start).map(declared).#at;
-    const moved = new Writer(this.#buffer, start).map(count).#at;
-    if (moved === entries) return;
-    this.#buffer.copyWithin(moved, entries, this.#at);
-    this.#at -= entries - moved;
+    const oldStart = new MsgpackWriter(this.#buffer, start).map(declared).#offset;
+    const newStart = new MsgpackWriter(this.#buffer, start).map(count).#offset;
+    if (newStart === oldStart) return;
+    this.#buffer.copyWithin(newStart, oldStart, this.#offset);
+    this.#offset -= oldStart - newStart;
   }
 
   /** Writes the standard timestamp extension in its shortest form. `ms`: since 1970, negative for earlier dates. */
@@ -131,9 +131,9 @@ export class Writer {
     const nanoseconds = (ms - seconds * 1000) * 1_000_000;
     const high = Math.floor(seconds / 2 ** 32);
     if (high === 0 && nanoseconds === 0) this.#tag8(0xd6, TIMESTAMP_TYPE);
-    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#word(nanoseconds * 4 + high);
-    else this.#tag8(0xc7, 12).#tag(TIMESTAMP_TYPE).#word(nanoseconds).#word(high);
-    return this.#word(seconds);
+    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#int32(nanoseconds * 4 + high);
+    else this.#tag8(0xc7, 12).#tag(TIMESTAMP_TYPE).#int32(nanoseconds).#int32(high);
+    return this.#int32(seconds);
   }
 
   /**
@@ -152,9 +152,9 @@ export class Writer {
   }
 
   #tryArray(items: readonly unknown[], depth: number): boolean {
-    this.#items += items.length;
+    this.#itemCount += items.length;
     // The outermost array is an item too.
-    if (depth === LIMITS.depth_max || this.#items >= LIMITS.items_max) return false;
+    if (depth === LIMITS.depth_max || this.#itemCount >= LIMITS.items_max) return false;
     this.array(items.length);
     for (let i = 0; i < items.length; i++) if (!this.tryValue(items[i], depth + 1)) return false;
     return true;
@@ -164,14 +164,14 @@ export class Writer {
     const { length } = text;
     if (length > FIXSTR_MAX) return false;
     const buffer = this.#reserve(1 + length);
-    let at = this.#at;
-    buffer[at++] = 0xa0 + length;
+    let offset = this.#offset;
+    buffer[offset++] = 0xa0 + length;
     for (let i = 0; i < length; i++) {
       const code = text.charCodeAt(i);
       if (code >= 0x80) return false;
-      buffer[at++] = code;
+      buffer[offset++] = code;
     }
-    this.#at = at;
+    this.#offset = offset;
     return true;
   }
 
@@ -179,24 +179,24 @@ export class Writer {
     if (length <= FIXSTR_MAX) this.#tag(0xa0 + length);
     else if (length < 0x100) this.#tag8(0xd9, length);
     else this.#tag16or32(0xda, length);
-    this.#at += this.#reserve(length).write(text, this.#at, length, length === text.length ? 'latin1' : 'utf8');
+    this.#offset += this.#reserve(length).write(text, this.#offset, length, length === text.length ? 'latin1' : 'utf8');
     return this;
   }
 
   #float(value: number): this {
-    this.#at = this.#tag(0xcb).#reserve(8).writeDoubleBE(value, this.#at);
+    this.#offset = this.#tag(0xcb).#reserve(8).writeDoubleBE(value, this.#offset);
     return this;
   }
 
   #tag(tag: number): this {
-    this.#reserve(1)[this.#at++] = tag;
+    this.#reserve(1)[this.#offset++] = tag;
     return this;
   }
 
   #tag8(tag: number, value: number): this {
     const buffer = this.#reserve(2);
-    buffer[this.#at++] = tag;
-    buffer[this.#at++] = value;
+    buffer[this.#offset++] = tag;
+    buffer[this.#offset++] = value;
     return this;
   }
 
@@ -206,22 +206,22 @@ export class Writer {
 
   /** The tag of each 32-bit form follows that of the 16-bit form. */
   #tag16or32(tag16: number, value: number): this {
-    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#word(value);
+    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#int32(value);
   }
 
   /** Writes the low 32 bits of an integer. */
-  #word(value: number): this {
-    this.#at = this.#reserve(4).writeInt32BE(value | 0, this.#at);
+  #int32(value: number): this {
+    this.#offset = this.#reserve(4).writeInt32BE(value | 0, this.#offset);
     return this;
   }
 
   #reserve(bytes: number): Buffer {
-    return this.#at + bytes > this.#buffer.length ? this.#grow(bytes) : this.#buffer;
+    return this.#offset + bytes > this.#buffer.length ? this.#grow(bytes) : this.#buffer;
   }
 
   #grow(bytes: number): Buffer {
-    const larger = Buffer.allocUnsafeSlow(Math.max(this.#at + bytes + SPARE_BYTES, 2 * this.#at));
-    this.#buffer.copy(larger, 0, 0, this.#at);
+    const larger = Buffer.allocUnsafeSlow(Math.max(this.#offset + bytes + HEADROOM_BYTES, 2 * this.#offset));
+    this.#buffer.copy(larger, 0, 0, this.#offset);
     this.#buffer = larger;
     this.#ownsBuffer = true;
     return larger;
@@ -229,10 +229,10 @@ export class Writer {
 }
 
 /** The bytes from `start` to `end`, in memory of their own. */
-export function copyOf(bytes: Buffer, start: number, end: number): Buffer {
+export function copyBytes(bytes: Buffer, start: number, end: number): Buffer {
   const copy = Buffer.allocUnsafe(end - start);
   // `copy` first creates a view of the range, which doubles the size up to which a loop is faster.
-  if (end - start > 2 * LOOP_BYTES_MAX) bytes.copy(copy, 0, start, end);
+  if (end - start > 2 * LOOP_COPY_BYTES_MAX) bytes.copy(copy, 0, start, end);
   else for (let i = start; i < end; i++) copy[i - start] = bytes[i] as number;
   return copy;
 }

@@ -5,11 +5,11 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { parse } from 'yaml';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { MEMBER_ADDRESSES_FILE, readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { filterValidAddresses, MEMBER_ADDRESSES_FILE, readMemberAddresses } from '../protocol/member-addresses.js';
 import { parseSecrets } from '../protocol/secret-text.js';
-import { hintAtUnquotedAddress } from '../protocol/setting-text.js';
-import { systemMessage } from '../protocol/system-message.js';
-import { TextError, textOf } from '../protocol/text.js';
+import { unquotedAddressHint } from '../protocol/setting-text.js';
+import { describeSystemError } from '../protocol/system-message.js';
+import { decodeTextFile, TextDecodingError } from '../protocol/text.js';
 import { rootOf } from '../protocol/tls/chain.js';
 import { ownHome } from './cluster/user-folder.js';
 import { nearest } from './grammar/nearest.js';
@@ -63,14 +63,14 @@ export function withKnownMembers(
   const isOwn =
     addresses.some((address) => members.includes(address)) ||
     (secretFile !== null && isSecretFor(secretFile, join(dirname(membersFile), 'cert.pem')));
-  return isOwn ? usableAddresses([...addresses, ...members]) : addresses;
+  return isOwn ? filterValidAddresses([...addresses, ...members]) : addresses;
 }
 
 /** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
 function isSecretFor(secretFile: string, certFile: string): boolean {
   try {
     const root = rootOf(new X509Certificate(readFileSync(certFile)));
-    return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.root.equals(root));
+    return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.authorityId.equals(root));
   } catch {
     // The login reports an unusable secret.
     return false;
@@ -89,20 +89,17 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
 function clustersIn(file: string): Readonly<Record<string, unknown>> {
   let text: string;
   try {
-    text = textOf(readFileSync(file));
+    text = decodeTextFile(readFileSync(file));
   } catch (error) {
-    if (error instanceof TextError) throw new ConcordError('BAD_CONFIG', `${file}, ${error.message}`);
+    if (error instanceof TextDecodingError) throw new ConcordError('BAD_CONFIG', `${file}, ${error.message}`);
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return {};
-    throw new ConcordError('BAD_CONFIG', `${file} cannot be read: ${systemMessage(error)}`);
+    throw new ConcordError('BAD_CONFIG', `${file} cannot be read: ${describeSystemError(error)}`);
   }
   let value: unknown;
   try {
     value = parse(text) ?? {};
   } catch (error) {
-    throw new ConcordError(
-      'BAD_CONFIG',
-      `${file}: ${(error as Error).message.trimEnd()}${hintAtUnquotedAddress(text)}`,
-    );
+    throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message.trimEnd()}${unquotedAddressHint(text)}`);
   }
   if (isMap(value)) return value;
   throw new ConcordError('BAD_CONFIG', `${file}: expected lines such as "prod: host:port,host:port"`);

@@ -7,11 +7,11 @@ import { dirname, join, resolve } from 'node:path';
 import { parse } from 'yaml';
 import { formatAddress, isAddress, parseAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import { MEMBER_ADDRESSES_FILE, readMemberAddresses, usableAddresses } from '../protocol/member-addresses.js';
+import { filterValidAddresses, MEMBER_ADDRESSES_FILE, readMemberAddresses } from '../protocol/member-addresses.js';
 import { parseQuantity } from '../protocol/quantity.js';
 import { unquote } from '../protocol/setting-text.js';
-import { NODE_FILE, SETTINGS, variableOf } from '../protocol/settings.js';
-import { textOf } from '../protocol/text.js';
+import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../protocol/settings.js';
+import { decodeTextFile } from '../protocol/text.js';
 import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
 import { tryOr } from './control-flow.js';
 import type { Login } from './session/login.js';
@@ -49,9 +49,9 @@ export function isReadable(path: string): boolean {
 
 /** Returns null if this machine has no node whose settings this user can read. @throws ConcordError BAD_CONFIG */
 export function findOwnNode(variables: Variables = process.env): OwnNode | null {
-  const named = variables[variableOf('config')] ?? '';
-  const hasVariables = named !== '' || Boolean(variables[variableOf('listen')]);
-  const file = named !== '' ? resolve(named) : isReadable(NODE_FILE) ? NODE_FILE : '';
+  const named = variables[toEnvVarName('config')] ?? '';
+  const hasVariables = named !== '' || Boolean(variables[toEnvVarName('listen')]);
+  const file = named !== '' ? resolve(named) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
   // An unreadable file that was named must be an error. Otherwise the command would start a local cluster.
   return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
 }
@@ -59,7 +59,7 @@ export function findOwnNode(variables: Variables = process.env): OwnNode | null 
 /** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
 export function readOwnNode(file: string, variables: Variables = process.env): OwnNode {
   const stored = file === '' ? {} : readSettings(file);
-  const variable = (name: string) => unquote(variables[variableOf(name)] ?? '');
+  const variable = (name: string) => unquote(variables[toEnvVarName(name)] ?? '');
   const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
   const text = (name: string) => String(value(name));
   const path = (name: string) => (text(name) === '' ? '' : resolve(variable(name) ? '.' : dirname(file), text(name)));
@@ -98,7 +98,7 @@ export function ownConnection(node: OwnNode): { readonly connect: readonly strin
 export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
   const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
   const recorded = [...storedAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
-  return usableAddresses([address, ...recorded, ...seeds]);
+  return filterValidAddresses([address, ...recorded, ...seeds]);
 }
 
 /** The addresses in the node's identity file (node/storage/identity.ts); none if it is lost or damaged. */
@@ -124,7 +124,7 @@ function localAddress(listen: string): string {
 /** @throws ConcordError BAD_CONFIG */
 function readSettings(file: string): Readonly<Record<string, unknown>> {
   try {
-    return parse(textOf(readFileSync(file))) ?? {};
+    return parse(decodeTextFile(readFileSync(file))) ?? {};
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
   }

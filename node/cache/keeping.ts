@@ -1,5 +1,5 @@
 /** Chooses the node that keeps the writes of this node's cache until they are in the log, and keeps writes for others. */
-import { Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer } from '../../protocol/alarms.js';
 import type { Controller } from '../../protocol/client/cache/controller.js';
 import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { LineRecord } from '../../protocol/client/cache/line.js';
@@ -54,8 +54,8 @@ export class Keeping {
   readonly #peers: CachePeers;
   readonly #unheard: Unheard;
   readonly #stops: Stops;
-  readonly #again = new Reminder(() => this.choose());
-  readonly #silent = new Reminder(() => this.#suspect());
+  readonly #again = new CallbackTimer(() => this.choose());
+  readonly #silent = new CallbackTimer(() => this.#suspect());
   /** The session of each node's cache, by the name of the node; and the newest session that was looked at. */
   readonly #caches = new Map<string, number>();
   #seen = 0;
@@ -97,7 +97,7 @@ export class Keeping {
    */
   choose(): void {
     const { alarms } = this.#host;
-    alarms.setWithOthers(this.#again, LOOK_MS);
+    alarms.setAligned(this.#again, LOOK_MS);
     this.#host.watchAll();
     const ended = [...this.#caches].filter(([, session]) => !this.#peers.isOpen(session));
     for (const [id] of ended) this.#caches.delete(id);

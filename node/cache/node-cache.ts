@@ -1,5 +1,5 @@
 /** The cache of this node, as its clients use it. */
-import { type Alarm, Reminder, UNSET } from '../../protocol/alarms.js';
+import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
 import type { Line, LineRecord } from '../../protocol/client/cache/line.js';
 import { alone, readChange, type Wanted } from '../../protocol/client/cache/wire.js';
@@ -34,10 +34,10 @@ const NOT_HELD = encode(null);
 type CacheRead = MessageOf<'cache_read'>;
 
 /** A request that could not be answered at once. */
-class Request implements Alarm {
+class Request implements HeapTimer {
   at_ms = 0;
-  slot = UNSET;
-  readonly final = false;
+  slot = UNSET_SLOT;
+  readonly skipsGrace = false;
   readonly client: Client;
   readonly correlation: number;
   readonly key: string;
@@ -46,7 +46,7 @@ class Request implements Alarm {
   readonly number: number;
   /** The flags of a read; 0 for a write. */
   readonly flags: number;
-  readonly ring: () => void;
+  readonly fire: () => void;
 
   constructor(
     client: Client,
@@ -59,7 +59,7 @@ class Request implements Alarm {
     this.writer = message.kind === 'cache_write' ? message.session : 0;
     this.number = message.kind === 'cache_write' ? message.number : 0;
     this.flags = message.kind === 'cache_read' ? message.flags : 0;
-    this.ring = () => late(this);
+    this.fire = () => late(this);
   }
 }
 
@@ -103,7 +103,7 @@ export class NodeCache implements HostHandlers<Request> {
   readonly #waiting = new Set<Request>();
   /** Those of them that are traced. */
   readonly #traced = new Set<Request>();
-  readonly #doubt = new Reminder(() => this.#turnAway());
+  readonly #doubt = new CallbackTimer(() => this.#turnAway());
   /** Index of the last entry of `c` whose sessions were looked at. */
   #applied = 0;
 
@@ -202,11 +202,11 @@ export class NodeCache implements HostHandlers<Request> {
     const until_ms = alarms.now() + deadline_ms;
     this.host.do(run);
     this.#touch();
-    const look = new Reminder(() => {
+    const look = new CallbackTimer(() => {
       if (isDone(controller) || alarms.now() >= until_ms) done(answer(controller, this.backup));
       else alarms.set(look, LOOK_MS);
     });
-    look.ring();
+    look.fire();
   }
 
   /** The node that keeps what is written here until it is in the log; '' for none. */
@@ -317,7 +317,7 @@ export class NodeCache implements HostHandlers<Request> {
     }
     this.#waiting.add(request);
     this.host.alarms.set(request, message.deadline_ms);
-    if (this.#doubt.slot === UNSET) this.host.alarms.set(this.#doubt, DOUBT_MS);
+    if (this.#doubt.slot === UNSET_SLOT) this.host.alarms.set(this.#doubt, DOUBT_MS);
     return request;
   }
 

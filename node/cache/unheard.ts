@@ -2,7 +2,7 @@
  * Caches that this node no longer hears, and whose records it keeps. They may be dead, and this node may be the next: so it writes their records to the log at
  * once. Their lines stay closed until their sessions have ended, because they may also be alive.
  */
-import { Reminder, UNSET } from '../../protocol/alarms.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { Backups } from './backups.js';
 
@@ -29,7 +29,7 @@ export class Unheard {
   /** Sessions of silent caches whose records have been written, or are being written. */
   readonly #owners = new Set<number>();
   readonly #saving = new Set<number>();
-  readonly #again = new Reminder(() => this.look());
+  readonly #again = new CallbackTimer(() => this.look());
 
   constructor(host: Pick<CacheHost<unknown>, 'alarms' | 'save'>, peers: Audible, backups: Backups) {
     this.#host = host;
@@ -44,7 +44,7 @@ export class Unheard {
 
   /** Called when a record is kept: begins to check. */
   watch(): void {
-    if (this.#again.slot === UNSET) this.#host.alarms.set(this.#again, LOOK_MS);
+    if (this.#again.slot === UNSET_SLOT) this.#host.alarms.set(this.#again, LOOK_MS);
   }
 
   /** Called when members may have come or gone, and regularly. */

@@ -3,7 +3,7 @@
  * removed: only entries that a flushed checkpoint covers, and not all of those, because members that were away for a short while may still need them.
  */
 
-import { Durations, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Cut } from '../services/cut.js';
@@ -88,7 +88,7 @@ export class Checkpoints {
   /** Checkpoints written since this node was started. */
   written = 0;
   /** The duration of each checkpoint until it was flushed. */
-  readonly times = new Durations();
+  readonly times = new DurationHistogram();
   /** Bytes of rows of each checkpoint. */
   readonly sizes = new Histogram();
   readonly #store: StateStore;

@@ -1,5 +1,5 @@
 /** What a replica counts while it works: plain numbers, read when somebody asks for metrics. */
-import { Durations, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { Leadership } from './leadership.js';
 import type { Tally } from './tally.js';
 
@@ -8,9 +8,9 @@ export class ReplicaCounts {
   readonly commands: Tally;
   readonly leadership: Leadership;
   /** From the arrival of a command to its answer. */
-  readonly commandTimes = new Durations();
+  readonly commandTimes = new DurationHistogram();
   /** From the arrival of a read to its answer. */
-  readonly readTimes = new Durations();
+  readonly readTimes = new DurationHistogram();
   /** Entries proposed together. */
   readonly proposals = new Histogram();
   /** Payload of entries proposed. */

@@ -1,5 +1,5 @@
 /** Requests counted by what was asked and what came of it. */
-import { operationOf } from '../../protocol/operations.js';
+import { findOperation } from '../../protocol/operations.js';
 
 /** What may come of a request. */
 export const OUTCOMES = { done: 0, refused: 1, pending: 2, failed: 3, unknown: 4 } as const;
@@ -12,7 +12,7 @@ const WIDTH = Object.keys(OUTCOMES).length;
 /** Commands by which clients keep order among their own, and those that the caches of nodes send: nobody asked for the work that they are. */
 const UPKEEP = /^(?:session|lane|line)\.|^lock\.news$/;
 const WORK: readonly number[] = Array.from({ length: OPERATIONS_MAX }, (_, number) => number).filter((number) => {
-  const name = operationOf(number)?.name;
+  const name = findOperation(number)?.name;
   return name !== undefined && !UPKEEP.test(name);
 });
 
@@ -39,7 +39,7 @@ export class Tally {
   rows(): { operation: string; outcome: string; count: number }[] {
     const rows = new Map<string, { operation: string; outcome: string; count: number }>();
     for (let number = 0; number < OPERATIONS_MAX; number++) {
-      const operation = operationOf(number)?.name ?? 'other';
+      const operation = findOperation(number)?.name ?? 'other';
       for (const [outcome, place] of Object.entries(OUTCOMES)) {
         const count = this.#counts[number * WIDTH + place] ?? 0;
         if (count === 0) continue;

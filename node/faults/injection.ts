@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Fault } from '../../protocol/node-state.js';
-import { type Declared, OPERATIONS, type OperationName, operationOf } from '../../protocol/operations.js';
+import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { FaultyLinks } from '../network/faulty-links.js';
 import type { Files, World } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';
@@ -69,7 +69,7 @@ export class FaultInjection {
   readonly #files: Files;
   readonly #data: string;
   /** The operation that throws, if any. */
-  #throwing: Declared | undefined;
+  #throwing: DeclaredOperation | undefined;
 
   /** For state machines: throws after the handler of the chosen operation has changed the state, as a bug might. */
   readonly afterOperation = (number: number): void => {
@@ -144,7 +144,7 @@ export class FaultInjection {
     const name = named('operation', text(LIMITS.name_length_max), argument);
     if (!Object.hasOwn(OPERATIONS, name))
       throw new FieldError(`unknown operation ${name}; expected a name such as queue.produce or lock.acquire`);
-    this.#throwing = operationOf(OPERATIONS[name as OperationName].number);
+    this.#throwing = findOperation(OPERATIONS[name as OperationName].number);
   }
 
   #heal(argument: Argument): void {
@@ -193,18 +193,18 @@ export class FaultInjection {
 }
 
 const WAY: Field<'both' | 'out' | 'in'> = {
-  holds: 'both, out or in',
+  typeName: 'both, out or in',
   check(value) {
     if (value === 'both' || value === 'out' || value === 'in') return value;
-    throw new FieldError(`expected ${this.holds}`);
+    throw new FieldError(`expected ${this.typeName}`);
   },
 };
 
 const PERCENT: Field<number> = {
-  holds: 'a number from 0 to 100',
+  typeName: 'a number from 0 to 100',
   check(value) {
     if (typeof value === 'number' && value >= 0 && value <= 100) return value;
-    throw new FieldError(`expected ${this.holds}`);
+    throw new FieldError(`expected ${this.typeName}`);
   },
 };
 

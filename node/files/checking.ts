@@ -1,5 +1,5 @@
 /** Checks whether the chunks of files are here and undamaged, and fetches missing or damaged ones from other nodes. */
-import { type Alarms, Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
@@ -35,9 +35,9 @@ export class Checking {
   readonly #fetching: Fetching;
   /** Called with a version when no node could give one of its chunks. */
   readonly #lost: (version: number) => void;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
 
-  constructor(own: OwnChunks, fetching: Fetching, lost: (version: number) => void, alarms: Alarms) {
+  constructor(own: OwnChunks, fetching: Fetching, lost: (version: number) => void, alarms: TimerHeap) {
     this.#own = own;
     this.#fetching = fetching;
     this.#lost = lost;
@@ -49,7 +49,7 @@ export class Checking {
     const next = (after: string) => {
       const files = names();
       if (files === null) {
-        this.#alarms.set(new Reminder(() => next(after)), NAMES_MS);
+        this.#alarms.set(new CallbackTimer(() => next(after)), NAMES_MS);
         return;
       }
       const [path, row] = files.fileAfter(after) ?? [];

@@ -1,11 +1,11 @@
 /** The bytes of files on this node: serves requests of clients and other nodes, and sees by itself to it that this node has every chunk that it should. */
-import { Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer } from '../../protocol/alarms.js';
 import { decode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
-import { operationOf } from '../../protocol/operations.js';
+import { findOperation } from '../../protocol/operations.js';
 import { FILES } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
@@ -136,7 +136,7 @@ export class NodeFiles {
    * valid. Returns false if there is nothing to wait for: the only chunk is here, or the command names no chunks.
    */
   verify({ operation, body }: Envelope, done: (error: ConcordError | null) => void): boolean {
-    const declared = operationOf(operation)?.operation;
+    const declared = findOperation(operation)?.operation;
     if (declared?.staged === undefined) return false;
     const { path, root: hash, size, nodes } = declared.staged(decode(body));
     const root = hashText(hash);
@@ -363,7 +363,7 @@ export class NodeFiles {
       if (error === null) answer(value);
       else refuse(error);
     };
-    const late = new Reminder(() =>
+    const late = new CallbackTimer(() =>
       end(new ConcordError('DEADLINE', 'timed out before enough nodes had stored the file')),
     );
     this.#others.alarms.set(late, deadline_ms);

@@ -2,7 +2,7 @@
  * Reads chunks from other nodes and writes chunks to them. This node connects to them as a client, on links of its own, so that no heartbeat waits behind these
  * bytes.
  */
-import type { Alarms } from '../../protocol/alarms.js';
+import type { TimerHeap } from '../../protocol/alarms.js';
 import type { Link } from '../../protocol/client/links/link.js';
 import type { Links, LinksWatcher } from '../../protocol/client/links/links.js';
 import { Ask, Questions } from '../../protocol/client/session/ask.js';
@@ -43,7 +43,7 @@ export interface OthersHost {
 }
 
 export class Others implements LinksWatcher {
-  readonly alarms: Alarms;
+  readonly alarms: TimerHeap;
   readonly links: Links;
   readonly #questions: Questions;
   readonly #host: OthersHost;

@@ -1,5 +1,5 @@
 /** The regular work on the chunks of a node: removing those that nobody needs, and checking that the others are here and undamaged. */
-import { type Alarms, Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { type Checking, Findings, type Pause } from './checking.js';
 import type { Collecting, CollectingHost } from './collecting.js';
 import { ABSENCE_SHARE } from './settings.js';
@@ -24,7 +24,7 @@ export class Rounds {
   /** What all checks have found together. */
   readonly findings = new Findings();
   readonly #host: RoundsHost;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #collecting: Collecting;
   readonly #checking: Checking;
   readonly #keep_ms: number;
@@ -38,9 +38,9 @@ export class Rounds {
   /** True when the last round found no unneeded chunk, and none can have become one since. */
   #isClean = false;
   #started = false;
-  readonly #look = new Reminder(() => this.#collect());
+  readonly #look = new CallbackTimer(() => this.#collect());
 
-  constructor(host: RoundsHost, alarms: Alarms, collecting: Collecting, checking: Checking, keep_ms: number) {
+  constructor(host: RoundsHost, alarms: TimerHeap, collecting: Collecting, checking: Checking, keep_ms: number) {
     this.#host = host;
     this.#alarms = alarms;
     this.#collecting = collecting;
@@ -101,7 +101,7 @@ export class Rounds {
   }
 
   #every(first_ms: number, next_ms: number, deep: boolean): void {
-    const again = new Reminder(() =>
+    const again = new CallbackTimer(() =>
       this.#checking.all(
         () => this.#host.names(),
         { deep, mend: true },
@@ -118,7 +118,7 @@ export class Rounds {
     let since = this.#alarms.now();
     return (next) => {
       const ms = Math.max(PAUSE_MS_MIN, PAUSE_TIMES * (this.#alarms.now() - since));
-      const goOn = new Reminder(() => {
+      const goOn = new CallbackTimer(() => {
         since = this.#alarms.now();
         next();
       });

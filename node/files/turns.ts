@@ -1,5 +1,5 @@
 /** Lets clients that append to the same file take turns: each appends to the version that the one before it has put. */
-import { type Alarms, Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 
 /** Longest wait for the version of the previous writer, ms: it may have ended, or be cut off. */
 const PUT_MS = 1000;
@@ -8,17 +8,17 @@ interface Line {
   readonly waiting: (() => void)[];
   /** The version that the writer is about to replace; null while it still prepares the new one. */
   replaced: number | null;
-  readonly late: Reminder;
+  readonly late: CallbackTimer;
 }
 
 export class Turns {
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   /** The newest version of a file; 0: there is none. */
   readonly #versionOf: (path: string) => number;
   /** By path. */
   readonly #lines = new Map<string, Line>();
 
-  constructor(alarms: Alarms, versionOf: (path: string) => number) {
+  constructor(alarms: TimerHeap, versionOf: (path: string) => number) {
     this.#alarms = alarms;
     this.#versionOf = versionOf;
   }
@@ -30,7 +30,7 @@ export class Turns {
       line.waiting.push(begin);
       return;
     }
-    this.#lines.set(path, { waiting: [], replaced: null, late: new Reminder(() => this.#next(path)) });
+    this.#lines.set(path, { waiting: [], replaced: null, late: new CallbackTimer(() => this.#next(path)) });
     begin();
   }
 

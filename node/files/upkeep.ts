@@ -2,7 +2,7 @@
  * Sees to it that this node has the bytes of all versions of files, and tells the other nodes which versions it has. Versions have rising numbers, so the work
  * goes on from the last version that was looked at: it is in proportion to what is new or was found missing.
  */
-import { Reminder, UNSET } from '../../protocol/alarms.js';
+import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILES } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
@@ -52,11 +52,11 @@ export class Upkeep {
   #isGoing = false;
   /** True when this node had no room for a fetched chunk. Without this, it would fetch the same chunks again and again. */
   #isFull = false;
-  readonly #again = new Reminder(() => {
+  readonly #again = new CallbackTimer(() => {
     this.#isFull = false;
     this.retry();
   });
-  readonly #telling = new Reminder(() => this.#tell());
+  readonly #telling = new CallbackTimer(() => this.#tell());
   #isTelling = false;
   /** True when there is news that the other nodes were not told yet. */
   #news = false;
@@ -147,7 +147,7 @@ export class Upkeep {
         this.#missing.set(number, false);
         this.#isFull ||= error.code === 'NO_SPACE';
         this.#say(TELL_MS);
-        if (this.#again.slot === UNSET) this.#others.alarms.set(this.#again, AGAIN_MS);
+        if (this.#again.slot === UNSET_SLOT) this.#others.alarms.set(this.#again, AGAIN_MS);
       }
       this.#go();
     };
@@ -180,7 +180,8 @@ export class Upkeep {
   #say(within_ms: number): void {
     if (within_ms === TELL_MS) this.#news = true;
     const { alarms } = this.#others;
-    if (this.#isTelling || (this.#telling.slot !== UNSET && this.#telling.at_ms <= alarms.now() + within_ms)) return;
+    if (this.#isTelling || (this.#telling.slot !== UNSET_SLOT && this.#telling.at_ms <= alarms.now() + within_ms))
+      return;
     alarms.set(this.#telling, within_ms);
   }
 

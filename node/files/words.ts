@@ -2,7 +2,7 @@
  * Admin words about the bytes of files on this node. `verify`, `repair` and `scrub` may take long, so clients ask again until they are done; `locate` tells
  * where the bytes of a file begin.
  */
-import { type Alarms, Reminder } from '../../protocol/alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { flag, text } from '../../protocol/fields.js';
 import { FILES } from '../../protocol/services/files.js';
@@ -38,14 +38,14 @@ interface Run {
 }
 
 export class FileWords {
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #checking: Checking;
   readonly #names: () => Files | null;
   readonly #store: ChunkStore;
   /** By word and argument. */
   readonly #runs = new Map<string, Run>();
 
-  constructor(alarms: Alarms, checking: Checking, names: () => Files | null, store: ChunkStore) {
+  constructor(alarms: TimerHeap, checking: Checking, names: () => Files | null, store: ChunkStore) {
     this.#store = store;
     this.#alarms = alarms;
     this.#checking = checking;
@@ -74,7 +74,7 @@ export class FileWords {
       run.waiting = run.waiting.filter((one) => one !== tell);
       answer({ ...run.findings, done: run.done });
     };
-    const late = new Reminder(tell);
+    const late = new CallbackTimer(tell);
     if (run.done) {
       this.#runs.delete(key);
       tell();
@@ -100,7 +100,7 @@ export class FileWords {
     const end = () => {
       run.done = true;
       if (run.waiting.length > 0) this.#runs.delete(key);
-      else this.#alarms.set(new Reminder(() => this.#forget(key, run)), KEPT_MS);
+      else this.#alarms.set(new CallbackTimer(() => this.#forget(key, run)), KEPT_MS);
       for (const tell of [...run.waiting]) tell();
     };
     this.#runs.set(key, run);

@@ -1,12 +1,12 @@
 /** Writes to the log on disk: the saves of all groups go into one batch. While a batch is being synced, the next one is collected (group commit). */
-import { Durations, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Run } from '../raft/run.js';
 import type { Batch, Log, LogPlace } from '../storage/log.js';
 
 export class Disk {
   /** The time until each batch was durable. */
-  readonly appends = new Durations();
+  readonly appends = new DurationHistogram();
   /** Bytes of the runs in each batch. */
   readonly batchBytes = new Histogram();
   readonly #log: Log;

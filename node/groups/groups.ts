@@ -1,8 +1,8 @@
 /** Drives all replicas of a node through the steps of a loop iteration: propose, take the output, apply. */
 import type { Envelope } from '../../protocol/envelope.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { majorityOf } from '../../protocol/replication.js';
-import { groupsOfShards } from '../../protocol/shards.js';
+import { shardGroupNames } from '../../protocol/shards.js';
 import { Leadership } from '../counts/leadership.js';
 import { ReplicaCounts } from '../counts/replica-counts.js';
 import { Slowest } from '../counts/slowest.js';
@@ -117,9 +117,9 @@ export class Groups {
     this.multi = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
     this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.userChanged(change));
-    this.coordination = this.#add(COORDINATION, this.#machines.services.machine, options);
+    this.coordination = this.#add(COORDINATION_GROUP, this.#machines.services.machine, options);
     this.#tasks = new LeaderTasks(this, options.settings.election_ms, host);
-    for (const id of groupsOfShards(options.shards))
+    for (const id of shardGroupNames(options.shards))
       this.#tasks.addShard(this.#add(id, this.#machines.reset(id), options));
     this.#dirtyLimit = new DirtyLimit(this.replicas(), options.memory_budget);
   }

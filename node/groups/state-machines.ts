@@ -1,5 +1,5 @@
 /** Creates the state machines of a node's Raft groups, and connects them to the state store. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupId } from '../raft/types.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
 import { prefixOf } from '../services/cut.js';
@@ -53,7 +53,7 @@ export class StateMachines {
 
   /** Returns an empty state machine, which replaces any earlier one of the Raft group. */
   reset(id: GroupId): GroupMachine {
-    if (id !== COORDINATION) return this.#createShard(id);
+    if (id !== COORDINATION_GROUP) return this.#createShard(id);
     this.services = this.#createServices();
     return this.services.machine;
   }

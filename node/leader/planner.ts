@@ -2,7 +2,7 @@
  * Plans the cron schedules of a shard. When a schedule is new or has just run, the leader proposes an entry with its
  * next time. A new leader, or one whose clocks were set back, also reviews all existing plans.
  */
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import { PLANS_MAX, planEntry, WALL_PLANS_MAX, type WallPlan, wallPlanEntry } from '../services/entry.js';
@@ -56,7 +56,7 @@ class Batch {
   }
 
   add({ queue, name, made, last }: Unplanned, { next, problem }: NextRun): void {
-    this.plans.push([queue, name, made, last, next, clip(problem, LIMITS.message_length_max)]);
+    this.plans.push([queue, name, made, last, next, clipText(problem, LIMITS.message_length_max)]);
     this.#characters += queue.length + name.length + problem.length;
   }
 }

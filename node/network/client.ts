@@ -1,10 +1,10 @@
 /** A client's connection, as seen by the parts of a node that answer requests. */
 import type { Hops } from '../../protocol/client/session/hops.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
-import type { Need } from '../../protocol/rights.js';
+import type { AccessRequirement } from '../../protocol/rights.js';
 
 /** The user that has logged in, and the SHA-256 of the secret that was shown. */
 export interface Login {
@@ -15,7 +15,7 @@ export interface Login {
 /** A request in words, and what it needs. */
 export interface Asked {
   readonly what: string;
-  readonly needs: readonly Need[];
+  readonly needs: readonly AccessRequirement[];
   /** Who has sent it, as it says itself; null where it says nothing of it. */
   readonly principal: string | null;
 }
@@ -70,7 +70,7 @@ export function fail(client: Client, correlation: number, error: ConcordError): 
 /** An error as the fields of a `failure`. */
 export function failureOf(error: ConcordError): Omit<MessageOf<'failure'>, 'kind' | 'correlation'> {
   const { code, definite, details } = error;
-  return { code, message: clip(error.message, LIMITS.message_length_max), definite, details };
+  return { code, message: clipText(error.message, LIMITS.message_length_max), definite, details };
 }
 
 /**

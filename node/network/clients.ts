@@ -1,5 +1,5 @@
 /** The connections of clients: their running requests, and the limits at which a connection is no longer read. */
-import { type Connection, noTraffic } from '../../protocol/connection.js';
+import { type Connection, createTrafficCounters } from '../../protocol/connection.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -163,7 +163,7 @@ export class ClientConnection implements Client {
     this.#underWay--;
     if (this.#share !== undefined && !this.#isClosed) this.#ended('correlation' in message ? message.correlation : 0);
     if (this.#heavy.size > 0 && 'correlation' in message) this.#answered(message.correlation);
-    const fits = message.kind !== 'reply' || this.connection.waiting + message.result.length <= RESULTS_BYTES_MAX;
+    const fits = message.kind !== 'reply' || this.connection.pendingBytes + message.result.length <= RESULTS_BYTES_MAX;
     const isWanted = this.#open === undefined || !('correlation' in message) || this.#open.end(message.correlation);
     if (isWanted) this.#send(fits ? message : tooMuch(message.correlation));
     if (this.#traced !== undefined && 'correlation' in message) this.#told(message.correlation);
@@ -218,7 +218,11 @@ export class ClientConnection implements Client {
 
   /** The client may have read what was sent. */
   drained(): void {
-    while (this.#waiting.length > 0 && this.#long < LONG_MAX && this.connection.waiting < LIMITS.outgoing_bytes_pause) {
+    while (
+      this.#waiting.length > 0 &&
+      this.#long < LONG_MAX &&
+      this.connection.pendingBytes < LIMITS.outgoing_bytes_pause
+    ) {
       this.#long++;
       this.#waiting.shift()?.(() => {
         this.#long--;
@@ -267,7 +271,7 @@ function isOfNode(name: string): boolean {
 
 /** All client connections of a node. */
 export class Clients {
-  readonly traffic = noTraffic();
+  readonly traffic = createTrafficCounters();
   /** Connections since the start. */
   opened = 0;
   readonly #clients = new Set<ClientConnection>();
@@ -297,7 +301,7 @@ export class Clients {
     const client = new ClientConnection(connection, name, ++this.opened, login, shared, user?.share);
     this.#clients.add(client);
     if (isOfNode(name)) this.#ofNodes++;
-    connection.countInto(this.traffic);
+    connection.shareCounters(this.traffic);
     return client;
   }
 
@@ -345,7 +349,7 @@ export class Clients {
 
   /** The most bytes that wait to be sent to any client. */
   get outgoing(): number {
-    return Math.max(0, ...[...this.#clients].map(({ connection }) => connection.waiting));
+    return Math.max(0, ...[...this.#clients].map(({ connection }) => connection.pendingBytes));
   }
 
   all(): IterableIterator<ClientConnection> {

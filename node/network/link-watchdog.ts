@@ -3,7 +3,7 @@
  * long partition it retransmits only about once a minute.
  */
 import type { Connection } from '../../protocol/connection.js';
-import { deadline } from '../../protocol/deadline.js';
+import { startDeadline } from '../../protocol/deadline.js';
 import type { Scheduler, Timer } from '../../protocol/env.js';
 
 /** Interval between checks, ms. Silence is counted in checks, so that a stall of this process counts only once. */
@@ -41,10 +41,10 @@ export class LinkWatchdog {
 
   #schedule(): void {
     if (this.#timer !== null || this.#watched.size === 0) return;
-    this.#timer = deadline(this.#scheduler, CHECK_MS, () => {
+    this.#timer = startDeadline(this.#scheduler, CHECK_MS, () => {
       this.#timer = null;
       for (const [connection, watched] of this.#watched)
-        if (connection.open) check(connection, watched);
+        if (connection.isOpen) check(connection, watched);
         else this.#watched.delete(connection);
       this.#schedule();
     });
@@ -52,9 +52,9 @@ export class LinkWatchdog {
 }
 
 function check(connection: Connection, watched: Watched): void {
-  const { received } = connection;
-  watched.silence_ms = received === watched.received ? watched.silence_ms + CHECK_MS : 0;
-  watched.received = received;
+  const { receivedBytes } = connection;
+  watched.silence_ms = receivedBytes === watched.received ? watched.silence_ms + CHECK_MS : 0;
+  watched.received = receivedBytes;
   if (watched.silence_ms === 0) return;
   if (watched.silence_ms >= watched.silence_ms_max * (connection.isSlow ? SLOW_FACTOR : 1))
     watched.onSilent(watched.silence_ms);

@@ -2,7 +2,7 @@
 
 import type { CloseReason, Connection } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { groupsOf } from '../../protocol/groups.js';
+import { allGroupNames } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { ownValue } from '../../protocol/records.js';
@@ -232,7 +232,7 @@ export class Members {
    */
   #hear({ id, features }: Pick<MessageOf<'hello'>, 'id' | 'features'>): ConcordError | null {
     const { starts, repairing, shards, bootstrapped } = this.identity;
-    const refills = repairing.length > 0 && repairing.length >= groupsOf(shards).length;
+    const refills = repairing.length > 0 && repairing.length >= allGroupNames(shards).length;
     if (refills || !isOlderCopy(starts, featureOf(features, 'met'), this.features.has(id))) {
       this.features.record(id, features);
       return null;

@@ -183,7 +183,7 @@ export class Network {
         details: { id },
       });
     };
-    const judge = (hello: MessageOf<'hello'>, connection: Connection) => {
+    const authorize = (hello: MessageOf<'hello'>, connection: Connection) => {
       if (socket.certified !== false) return admit(hello, connection);
       if (hello.role === 'peer') {
         const error = new ConcordError(
@@ -202,7 +202,7 @@ export class Network {
           answer = found;
           this.loginsFailed++;
           this.#handlers.audit?.loginFailed(socket.remote, secret, found);
-        } else if (!connection.isGreeting) {
+        } else if (!connection.isHandshaking) {
           // The connection has ended during the login, so there is nothing to welcome or to relay.
           return;
         } else if (this.clients.of(found.user) >= this.clients_max / 2) {
@@ -214,7 +214,7 @@ export class Network {
           login = found;
           answer = admit(hello, connection);
         }
-        if (isLater && answer !== null) connection.decide(answer);
+        if (isLater && answer !== null) connection.respondToHello(answer);
       });
       isLater = true;
       return answer;
@@ -222,9 +222,9 @@ export class Network {
     return accept(
       socket,
       this.#world.scheduler,
-      { judge },
+      { authorize },
       {
-        ready: (connection, hello) => {
+        onReady: (connection, hello) => {
           if (hello.role === 'peer') {
             peer = hello.id;
             this.peers.adopt(peer, hello.address, connection);
@@ -234,11 +234,11 @@ export class Network {
             this.#handlers.clientUp(client);
           }
         },
-        message: (_, message) => {
+        onMessage: (_, message) => {
           if (client !== undefined) this.#handlers.clientMessage(client, message);
           else if (peer !== null) this.members.receive(peer, message);
         },
-        close: (connection, reason) => {
+        onClose: (connection, reason) => {
           this.#newcomers.delete(socket);
           if (client !== undefined) {
             this.clients.remove(client);
@@ -246,8 +246,8 @@ export class Network {
           }
           if (peer !== null) this.peers.closed(peer, connection, reason);
         },
-        drained: () => client?.drained(),
-        dirty: (connection) => this.#handlers.dirty(connection),
+        onDrain: () => client?.drained(),
+        onDirty: (connection) => this.#handlers.dirty(connection),
       },
     );
   }

@@ -4,11 +4,17 @@
  * A link that goes silent is replaced (link-watchdog.ts), and every known address of a member is tried (peer-addresses.ts).
  */
 import { isAddress, parseAddress } from '../../protocol/address.js';
-import { type CloseReason, type Connection, dial, noTraffic, type Traffic } from '../../protocol/connection.js';
-import { deadline } from '../../protocol/deadline.js';
+import {
+  type CloseReason,
+  type Connection,
+  createTrafficCounters,
+  dial,
+  type TrafficCounters,
+} from '../../protocol/connection.js';
+import { startDeadline } from '../../protocol/deadline.js';
 import type { Env, Timer } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { causeOfRejection } from '../../protocol/failure-cause.js';
+import { classifyRejection } from '../../protocol/failure-cause.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { LinkFailure } from '../../protocol/node-state.js';
 import type { FaultyLinks } from './faulty-links.js';
@@ -70,7 +76,7 @@ interface Peer {
   /** How often the link went down. */
   lost: number;
   /** Counts for all connections of the member. */
-  readonly traffic: Traffic;
+  readonly traffic: TrafficCounters;
 }
 
 /** The host of an address. An IPv4 address may come in the form of IPv6. */
@@ -153,8 +159,8 @@ export class Peers {
   }
 
   /** Counts of what was sent to and received from a member. */
-  trafficOf(id: string): Traffic {
-    return this.#peers.get(id)?.traffic ?? noTraffic();
+  trafficOf(id: string): TrafficCounters {
+    return this.#peers.get(id)?.traffic ?? createTrafficCounters();
   }
 
   /** How often the link to a member went down. */
@@ -164,7 +170,7 @@ export class Peers {
 
   /** Bytes that wait to be sent to a member. */
   outgoing(id: string): number {
-    return this.#peers.get(id)?.connection?.waiting ?? 0;
+    return this.#peers.get(id)?.connection?.pendingBytes ?? 0;
   }
 
   /** The address at which clients reach a member. */
@@ -234,10 +240,10 @@ export class Peers {
     peer.connection = connection;
     peer.timer?.cancel();
     peer.timer = null;
-    connection.countInto(peer.traffic);
+    connection.shareCounters(peer.traffic);
     // An attempt that has sent its hello stays: the member will replace this link with it.
     peer.hedgeTimer?.cancel();
-    for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.connecting) attempt.destroy();
+    for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
     peer.addresses.connected(advertised, dialled);
     if (!peer.wasUp && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
@@ -277,7 +283,7 @@ export class Peers {
       delay_ms: REDIAL_MS_MIN,
       timer: null,
       lost: 0,
-      traffic: noTraffic(),
+      traffic: createTrafficCounters(),
     };
     this.#peers.set(id, peer);
     return peer;
@@ -327,7 +333,7 @@ export class Peers {
     if (peer.dialling === null) peer.dialling = attempt;
     else peer.hedge = attempt;
     if (!this.#dials(peer) && peer.addresses.isRoundOver) return;
-    peer.hedgeTimer = deadline(this.#env.scheduler, this.#options.hedge_ms, () => {
+    peer.hedgeTimer = startDeadline(this.#env.scheduler, this.#options.hedge_ms, () => {
       if (peer.connection === null && peer.dialling !== null) this.#dial(peer);
     });
   }
@@ -349,7 +355,7 @@ export class Peers {
   #connect(peer: Peer, address: string): Connection {
     let isWelcomed = false;
     return dial(this.#env, address, this.#handlers.hello(peer.id), {
-      ready: (connection, welcome) => {
+      onReady: (connection, welcome) => {
         if (!this.#handlers.welcomed(peer.id, welcome, connection)) return;
         isWelcomed = true;
         if (peer.hedge === connection) {
@@ -359,19 +365,19 @@ export class Peers {
         peer.dialling = null;
         this.adopt(peer.id, welcome.address, connection, address);
       },
-      message: (_, message) => this.#handlers.message(peer.id, message),
-      close: (connection, reason) => {
+      onMessage: (_, message) => this.#handlers.message(peer.id, message),
+      onClose: (connection, reason) => {
         const isCurrent = connection === peer.dialling || connection === peer.hedge;
         if (isCurrent && !isWelcomed) this.#failed(peer, address, connection, reason);
         this.closed(peer.id, connection, reason);
       },
-      dirty: (connection) => this.#handlers.dirty(connection),
+      onDirty: (connection) => this.#handlers.dirty(connection),
     });
   }
 
   #failed(peer: Peer, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
     if (this.#stopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
-    const cause = failureCause ?? (error === null ? 'network' : causeOfRejection(error));
+    const cause = failureCause ?? (error === null ? 'network' : classifyRejection(error));
     // Only the first address is reported, or the cause would change with every attempt.
     if (address === peer.addresses.all[0])
       this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });

@@ -39,7 +39,7 @@ export class Relays {
       if (this.#isCut(hello.to)) from.destroy();
       else if (!to.write(Buffer.from(chunk))) from.pause();
     };
-    const here = client.handOver({
+    const here = client.handOffSocket({
       open() {},
       data: (chunk) => pass(chunk, here, there),
       drain: () => there.resume(),

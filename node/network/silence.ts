@@ -36,7 +36,7 @@ export class Silence {
     for (const client of this.#clients()) {
       if (client.login === null) continue;
       isLeft = true;
-      const { received: bytes } = client.connection;
+      const { receivedBytes: bytes } = client.connection;
       const heard = this.#heard.get(client);
       if (heard?.bytes !== bytes) this.#heard.set(client, { bytes, since: now });
       else if (now - heard.since >= LIMITS.silence_ms_max)

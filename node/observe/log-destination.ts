@@ -2,8 +2,8 @@
 import { constants, fstatSync, openSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { STANDARD_OUTPUT } from '../../protocol/settings.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { LOG_TO_STDOUT } from '../../protocol/settings.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { LOG_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** Errors that end when space is freed. The node starts, and the log is opened later. */
@@ -11,13 +11,13 @@ const DISK_FULL: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT'])
 
 /** `path` is the setting `log_file`. @throws ConcordError BAD_CONFIG if the file cannot be opened */
 export function openDestination(path: string, data: string, bytes_max: number): LogFile {
-  if (path === STANDARD_OUTPUT || (path === '' && isSupervised())) return new LogFile(openStandardOutput());
+  if (path === LOG_TO_STDOUT || (path === '' && isSupervised())) return new LogFile(openStandardOutput());
   const rotation = { path: path || join(data, 'node.log'), bytes_max };
   try {
     return new LogFile(openSync(rotation.path, LOG_OPEN_FLAGS, LOG_MODE), rotation);
   } catch (error) {
     if (DISK_FULL.has((error as NodeJS.ErrnoException).code)) return new LogFile(null, rotation);
-    throw openError(rotation.path, (error as NodeJS.ErrnoException).code, systemMessage(error));
+    throw openError(rotation.path, (error as NodeJS.ErrnoException).code, describeSystemError(error));
   }
 }
 
@@ -26,7 +26,7 @@ export function openDestination(path: string, data: string, bytes_max: number): 
  * @throws ConcordError BAD_CONFIG
  */
 export function checkDestination(path: string, data: string): void {
-  if (path === '' || path === STANDARD_OUTPUT) return;
+  if (path === '' || path === LOG_TO_STDOUT) return;
   // The node creates the data directory and its parents before it opens the log.
   const isCreated = (directory: string) => `${data}/`.startsWith(join(directory, '/'));
   let isDirectory = isCreated(path);
@@ -35,13 +35,13 @@ export function checkDestination(path: string, data: string): void {
     if (!isCreated(dirname(path))) statSync(`${dirname(path)}/`);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'EACCES') throw openError(path, code, systemMessage(error));
+    if (code !== 'EACCES') throw openError(path, code, describeSystemError(error));
   }
   if (isDirectory) throw openError(path, 'EISDIR', 'it is a directory');
 }
 
 function openError(path: string, code: string | undefined, reason: string): ConcordError {
-  const other = `set log_file to another file or to ${STANDARD_OUTPUT}`;
+  const other = `set log_file to another file or to ${LOG_TO_STDOUT}`;
   const remedy = code === 'ENOENT' ? `create the directory ${dirname(path)}` : 'make its directory writable';
   const advice = code === 'EISDIR' || code === 'ENOTDIR' ? other : `${remedy}, or ${other}`;
   return new ConcordError('BAD_CONFIG', `cannot open the log ${path}: ${reason}; ${advice}`);

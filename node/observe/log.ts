@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type Logger, pino } from 'pino';
-import { makeFolder } from '../../protocol/durable-folder.js';
+import { createDirectory } from '../../protocol/durable-folder.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { SETTINGS, type SettingValues } from '../../protocol/settings.js';
 import { openDestination } from './log-destination.js';
@@ -41,7 +41,7 @@ const WARNINGS: ReadonlySet<string> = new Set([
 /** Creates the data directory `folder` and opens the log. @throws ConcordError BAD_CONFIG if the log cannot be opened */
 export function openNodeLog(folder: string, node: string, settings: LogSettings = {}): NodeLog {
   const { log_level = 'info', log_file = '', log_file_bytes = SETTINGS.log_file_bytes.default } = settings;
-  makeFolder(dirname(resolve(folder)));
+  createDirectory(dirname(resolve(folder)));
   // Its own name becomes durable with the identity in it.
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   const file = openDestination(log_file, folder, log_file_bytes);

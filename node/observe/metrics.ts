@@ -5,11 +5,11 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Distribution, Histogram } from '../../protocol/histogram.js';
 import {
-  type LabelsOf,
   METRIC_PREFIX,
   METRICS,
+  type MetricLabels,
   type MetricName,
-  type MetricOf,
+  type MetricNameOfKind,
   type MetricPage,
   type MetricRow,
 } from '../../protocol/metrics.js';
@@ -51,12 +51,12 @@ export interface Series {
 
 /** Adds metrics that have a row for each of several things. */
 interface Each<L extends string> {
-  add(name: By<L> & MetricOf<'counter' | 'gauge'>, read: (id: string) => number): void;
-  limited(name: By<L> & MetricOf<'limited'>, limit: number, read: (id: string) => number): void;
+  add(name: By<L> & MetricNameOfKind<'counter' | 'gauge'>, read: (id: string) => number): void;
+  limited(name: By<L> & MetricNameOfKind<'limited'>, limit: number, read: (id: string) => number): void;
 }
 
 /** The metrics whose only label is `L`. */
-type By<L extends string> = { [N in MetricName]: keyof LabelsOf<N> extends L ? N : never }[MetricName];
+type By<L extends string> = { [N in MetricName]: keyof MetricLabels<N> extends L ? N : never }[MetricName];
 
 export class Metrics {
   readonly #series: Series[] = [];
@@ -67,16 +67,21 @@ export class Metrics {
   }
 
   /** A counter or a gauge, read when it is asked for. */
-  add<N extends MetricOf<'counter' | 'gauge'>>(name: N, labels: LabelsOf<N>, read: () => number): void {
+  add<N extends MetricNameOfKind<'counter' | 'gauge'>>(name: N, labels: MetricLabels<N>, read: () => number): void {
     this.#add({ name, labels, rows: () => [row(name, '', labels, read())] });
   }
 
   /** A gauge beside its limit. */
-  limited<N extends MetricOf<'limited'>>(name: N, labels: LabelsOf<N>, limit: number, read: () => number): void {
+  limited<N extends MetricNameOfKind<'limited'>>(
+    name: N,
+    labels: MetricLabels<N>,
+    limit: number,
+    read: () => number,
+  ): void {
     this.#add({ name, labels, rows: () => [row(name, '', labels, read()), row(name, '_limit', labels, limit)] });
   }
 
-  histogram<N extends MetricOf<'histogram'>>(name: N, labels: LabelsOf<N>, histogram: Histogram): void {
+  histogram<N extends MetricNameOfKind<'histogram'>>(name: N, labels: MetricLabels<N>, histogram: Histogram): void {
     const buckets = () => [
       ...histogram.buckets().map(([bound, count]) => {
         const le = bound === Number.POSITIVE_INFINITY ? '+Inf' : String(bound);
@@ -87,7 +92,7 @@ export class Metrics {
     this.#add({ name, labels, rows: () => spread(name, labels, histogram), buckets });
   }
 
-  summary<N extends MetricOf<'summary'>>(name: N, labels: LabelsOf<N>, distribution: Distribution): void {
+  summary<N extends MetricNameOfKind<'summary'>>(name: N, labels: MetricLabels<N>, distribution: Distribution): void {
     this.#add({ name, labels, rows: () => spread(name, labels, distribution) });
   }
 
@@ -99,7 +104,11 @@ export class Metrics {
   }
 
   /** A gauge for each of a few names that are not known before they are told: at most `NAMES_MAX` of them. */
-  named<N extends MetricOf<'gauge'>>(name: N, label: keyof LabelsOf<N> & string, read: () => readonly Named[]): void {
+  named<N extends MetricNameOfKind<'gauge'>>(
+    name: N,
+    label: keyof MetricLabels<N> & string,
+    read: () => readonly Named[],
+  ): void {
     const rows = () =>
       read()
         .slice(0, NAMES_MAX)
@@ -108,9 +117,9 @@ export class Metrics {
   }
 
   /** A gauge whose rows come and go. `read` must return few enough for one answer. */
-  varying<N extends MetricOf<'gauge'>>(
+  varying<N extends MetricNameOfKind<'gauge'>>(
     name: N,
-    read: () => readonly (readonly [labels: LabelsOf<N>, value: number])[],
+    read: () => readonly (readonly [labels: MetricLabels<N>, value: number])[],
     traits: Pick<Series, 'isPrivate' | 'isPerQueue'> = {},
   ): void {
     this.#add({

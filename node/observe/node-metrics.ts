@@ -4,7 +4,7 @@ import { CHANGES, type History } from '../../protocol/client/cache/history.js';
 import type { Histogram } from '../../protocol/histogram.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { majorityOf } from '../../protocol/replication.js';
-import { waitText } from '../../protocol/waits.js';
+import { describeWait } from '../../protocol/waits.js';
 import { dirtyMax, RUNS_MAX } from '../checkpoints/checkpoints.js';
 import { BODIES_SHARE } from '../checkpoints/state-keeper.js';
 import type { NodeFiles } from '../files/node-files.js';
@@ -108,7 +108,7 @@ function addRequests(metrics: Metrics, { groups, commands, reads, network }: Par
 function causesOf(groups: Groups): Map<string, number> {
   const causes = new Map<string, number>();
   for (const wait of groups.slowCommands().flatMap(({ waits }) => waits))
-    causes.set(waitText(wait), (causes.get(waitText(wait)) ?? 0) + wait.ms);
+    causes.set(describeWait(wait), (causes.get(describeWait(wait)) ?? 0) + wait.ms);
   return causes;
 }
 

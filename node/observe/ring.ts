@@ -1,6 +1,6 @@
 /** What a node says of the ring: how the shards lie on the members, and why a name lives where it does. As far as it knows the map. */
 import { ConcordError } from '../../protocol/errors.js';
-import { groupsOfShards } from '../../protocol/shards.js';
+import { shardGroupNames } from '../../protocol/shards.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import { explain, whyInWords } from '../shards/explain.js';
 
@@ -22,7 +22,7 @@ export type RingAnswer =
 export function ringAnswer(map: ClusterMap, name: string): RingAnswer {
   const { facts } = map;
   if (facts === undefined) throw new ConcordError('NOT_FOUNDED');
-  const placements = groupsOfShards(facts.shards).flatMap((group) => map.placement(group) ?? []);
+  const placements = shardGroupNames(facts.shards).flatMap((group) => map.placement(group) ?? []);
   const members = [...map.members()];
   if (name === '') {
     const all = placements.reduce((sum, { replicas }) => sum + replicas.length, 0);

@@ -2,7 +2,7 @@
  * Each leader of a shard changes its members to those that the map of the cluster wants, and reports when that is done. A node that leads more shards than its
  * share transfers some, one after the other, to the nodes that should lead them.
  */
-import { ledByOneMax } from '../../protocol/shards.js';
+import { shardsPerLeaderMax } from '../../protocol/shards.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
@@ -107,7 +107,7 @@ export class GroupMover {
     const able = members.filter(({ id }) => this.#host.mayLead(id)).length;
     // No event tells that a member can lead again.
     if (able < members.length) this.#lookAt = Math.min(this.#lookAt, now + TELL_AGAIN_MS);
-    if (led.length <= ledByOneMax(shards, able)) return;
+    if (led.length <= shardsPerLeaderMax(shards, able)) return;
     const others = led.filter(
       ({ placement: { leader, settled } }) =>
         settled && leader !== '' && leader !== this.#host.self && this.#host.mayLead(leader),

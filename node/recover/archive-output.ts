@@ -9,7 +9,7 @@ import { isatty } from 'node:tty';
 import { isBackup } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { usage } from '../startup/own-identity.js';
 
 const HEAD_BYTES = 16;
@@ -59,7 +59,7 @@ export class ArchiveOutput {
     } catch (error) {
       if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
       const name = this.isStandardOutput ? 'standard output' : this.#path;
-      throw new ConcordError('LOCAL_FILE', `the backup cannot be written to ${name}: ${systemMessage(error)}`);
+      throw new ConcordError('LOCAL_FILE', `the backup cannot be written to ${name}: ${describeSystemError(error)}`);
     }
   }
 

@@ -1,6 +1,6 @@
 /** Checks the directories that an operator has named for a recovery. */
 import { statSync } from 'node:fs';
-import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/folder-lock.js';
 import { called } from '../startup/join.js';
 import { usage } from '../startup/own-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';
@@ -47,7 +47,7 @@ export async function identifyDirectories(
 
 /** @throws ConcordError USAGE if a node runs on the directory */
 export async function requireStopped(directory: string): Promise<void> {
-  const isRunning = await isFolderLocked(directory, 'node').catch((error: FileError) => {
+  const isRunning = await isDirectoryLocked(directory, 'node').catch((error: FileError) => {
     // Connecting to the lock's socket needs write permission, which a read-only copy lacks.
     if (error.code === 'EACCES' || error.code === 'EROFS') return false;
     throw error;

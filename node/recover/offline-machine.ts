@@ -1,6 +1,6 @@
 /** The state machine of one Raft group outside a node, on the rows of a state store that this process may write. */
 import { decode } from '../../protocol/codec.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { restore } from '../checkpoints/restore.js';
 import { GroupRows, type RowReads } from '../groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
@@ -29,7 +29,7 @@ export class OfflineMachine {
   private constructor(store: StateStore, group: string, space: number) {
     this.#store = store;
     this.#space = space;
-    if (group === COORDINATION) {
+    if (group === COORDINATION_GROUP) {
       this.#tables = new Tables();
       this.machine = coordinationMachine(this.#tables).machine;
       return;

@@ -1,10 +1,10 @@
 /** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
-import { BackupWriter, KIND } from '../../protocol/backup.js';
+import { BackupWriter, RECORD_KIND } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
-import { groupsOfShards } from '../../protocol/shards.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { shardGroupNames } from '../../protocol/shards.js';
 import { fileRoots } from '../checkpoints/backups.js';
 import type { Configuration } from '../raft/types.js';
 import { errorText, isContainable } from '../replicas/stop.js';
@@ -63,13 +63,13 @@ export class ClusterRecovery {
       for (const problem of survivor.problems) warn(`${directory}: ${problem}`);
       this.#chunkReaders.push(await ChunkReader.open(`${directory}/files`));
     }
-    const map = (await this.#recoverGroup(COORDINATION, () => true))?.machine.service(ClusterMap);
+    const map = (await this.#recoverGroup(COORDINATION_GROUP, () => true))?.machine.service(ClusterMap);
     if (map?.facts === undefined)
       throw new ConcordError(
         'INVALID',
         'no directory has an intact replica of Raft group c, which holds the cluster map, the users and the file names: add the directory of another node, or restore a backup',
       );
-    for (const shard of groupsOfShards(map.facts.shards)) {
+    for (const shard of shardGroupNames(map.facts.shards)) {
       const isCurrent = ({ survivor, configuration }: SurvivingReplica) =>
         isCurrentReplica(survivor.identity.node, configuration, map.placement(shard));
       if ((await this.#recoverGroup(shard, isCurrent)) === null) this.missingShards.push(shard);
@@ -88,12 +88,12 @@ export class ClusterRecovery {
     const writer = new BackupWriter();
     const [coordination, ...shards] = this.groups as [RecoveredGroup, ...RecoveredGroup[]];
     yield writer.begin('concord', shards.length + this.missingShards.length);
-    for (const shard of this.missingShards) yield writer.addMissing(shard);
+    for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, head } of [...shards, coordination]) {
-      yield writer.add(KIND.group, encode([group, encodeHead(head)]));
+      yield writer.add(RECORD_KIND.group, encode([group, encodeHead(head)]));
       const chunks = new Chunks(survivor.store.read(head.space, null));
       try {
-        for (let rows = chunks.take(); rows !== null; rows = chunks.take()) yield writer.add(KIND.rows, rows);
+        for (let rows = chunks.take(); rows !== null; rows = chunks.take()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {
         chunks.close();
       }
@@ -101,7 +101,7 @@ export class ClusterRecovery {
     const files = fileRoots(coordination.survivor.store, coordination.head.space);
     for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
       if (chunk === null) this.missingChunks++;
-      else yield writer.add(KIND.chunk, chunk);
+      else yield writer.add(RECORD_KIND.chunk, chunk);
     }
     yield writer.end();
   }

@@ -4,7 +4,7 @@
  */
 import { constants } from 'node:fs';
 import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
-import { groupsOf } from '../../protocol/groups.js';
+import { allGroupNames } from '../../protocol/groups.js';
 import { describeRun, type FoundRun } from '../groups/group-core.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
@@ -70,7 +70,7 @@ export class Survivor {
   /** Finds the replicas. Damage is recorded in `problems`. @throws for an unknown format or a missing permission */
   async open(): Promise<void> {
     const { shards, repairing } = this.identity;
-    const groups = groupsOf(shards).filter((group) => !repairing.includes(group));
+    const groups = allGroupNames(shards).filter((group) => !repairing.includes(group));
     if (repairing.length > 0) this.problems.push(`${describeGroups(repairing)} under repair, and not used`);
     if (groups.length === 0) return;
     const corrupt = await this.#openStore();

@@ -2,7 +2,7 @@
 import type { BackupContents } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { fileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
 import { hashText } from '../services/files/rows.js';
@@ -40,7 +40,7 @@ export async function trialRestore(world: World, from: string, data: string): Pr
       shards: heads.size - 1,
       ...counts,
       missing_shards: restored.missingShards,
-      missing_chunks: await countMissingChunks(store, heads.get(COORDINATION) as CheckpointHead, `${data}/files`),
+      missing_chunks: await countMissingChunks(store, heads.get(COORDINATION_GROUP) as CheckpointHead, `${data}/files`),
     };
   } finally {
     await new Promise<void>((resolve) => store.close(resolve));

@@ -4,7 +4,7 @@
  */
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
@@ -630,6 +630,6 @@ function resultOf(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean
   if (outcome.form === 'result') return { ok: true, result: outcome.bytes };
   return {
     ok: false,
-    result: encode([outcome.code, clip(outcome.message, LIMITS.message_length_max), outcome.details]),
+    result: encode([outcome.code, clipText(outcome.message, LIMITS.message_length_max), outcome.details]),
   };
 }

@@ -1,7 +1,7 @@
 /** A command that took long, and whom its leader waited for meanwhile. */
 import type { SlowWait } from '../../protocol/node-state.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { waitsOfEntry } from '../../protocol/waits.js';
+import { breakDownEntry } from '../../protocol/waits.js';
 import type { EntryTimes } from '../raft/view.js';
 
 export interface SlowCommand {
@@ -46,7 +46,7 @@ export function slowWaits(
     return left === null || back === null ? undefined : Math.max(0, back - left - trip(member));
   };
   const sums = new Map<string, SlowWait>();
-  for (const { what, where, who, from, to } of waitsOfEntry(leader, arrived, answered, times, stay)) {
+  for (const { what, where, who, from, to } of breakDownEntry(leader, arrived, answered, times, stay)) {
     const key = `${what} ${where} ${who}`;
     sums.set(key, { what, where, who, ms: (sums.get(key)?.ms ?? 0) + to - from });
   }

@@ -1,6 +1,6 @@
 /** Which exceptions stop only one replica or request, and how a stopped replica describes itself. */
 import { ConcordError } from '../../protocol/errors.js';
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
 import { InvariantError } from '../raft/types.js';
 import type { LogPosition } from '../services/machine.js';
@@ -19,7 +19,7 @@ export function isContainable(error: unknown): boolean {
 }
 
 export function errorText(error: unknown): string {
-  return clip(error instanceof Error ? error.message : String(error), ERROR_LENGTH_MAX);
+  return clipText(error instanceof Error ? error.message : String(error), ERROR_LENGTH_MAX);
 }
 
 export function stopOf(

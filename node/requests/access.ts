@@ -1,7 +1,7 @@
 /** Whether a client may have what it asks for. Whoever showed the certificate of a node may, and everybody where there are none. */
 import { ConcordError } from '../../protocol/errors.js';
-import { needText } from '../../protocol/rights.js';
-import { hashOf, readSecret } from '../../protocol/secret.js';
+import { formatRequirement } from '../../protocol/rights.js';
+import { hashSecret, parseSecret } from '../../protocol/secret.js';
 import type { Groups } from '../groups/groups.js';
 import type { Asked, Login } from '../network/client.js';
 import type { Sessions } from '../services/sessions.js';
@@ -28,13 +28,13 @@ const ASK_MS_MAX = 2000;
  * learns which users there are.
  */
 export function logIn(groups: Groups, now: number, secret: Buffer, done: (found: Login | ConcordError) => void): void {
-  const user = readSecret(secret.toString())?.user;
+  const user = parseSecret(secret.toString())?.user;
   const failed = new ConcordError('LOGIN_FAILED');
   if (user === undefined) {
     done(failed);
     return;
   }
-  const login: Login = { user, hash: hashOf(secret) };
+  const login: Login = { user, hash: hashSecret(secret) };
   const isKnown = () => !groups.coordination.suspended && groups.users.knows(user, login.hash);
   if (isKnown()) done(login);
   else groups.coordination.confirm(now + ASK_MS_MAX, (refused) => done(refused ?? (isKnown() ? login : failed)));
@@ -75,8 +75,8 @@ export function whyForbidden(
   const owns = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
   const missing = missingOf(rights, needs, owns);
   if (missing === undefined) return null;
-  const details = { user, operation: what, needs: needText(missing) };
-  return new ConcordError('FORBIDDEN', `${what}: user ${user} lacks the permission \`${needText(missing)}\``, {
+  const details = { user, operation: what, needs: formatRequirement(missing) };
+  return new ConcordError('FORBIDDEN', `${what}: user ${user} lacks the permission \`${formatRequirement(missing)}\``, {
     details,
   });
 }

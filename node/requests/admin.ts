@@ -2,12 +2,12 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { FieldError, flag, orNull, text, u53 } from '../../protocol/fields.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import type { Told } from '../../protocol/told.js';
+import type { RequestTimings } from '../../protocol/told.js';
 import { isCacheWord } from '../cache/orders.js';
 import { type FaultInjection, type FaultWord, isFaultWord } from '../faults/injection.js';
 import { isFileWord } from '../files/words.js';
@@ -136,7 +136,7 @@ export class Admin {
     const argument = asRecord(given);
     if (word === 'status') respond(null, host.status());
     else if (word === 'sessions') {
-      ledReplicaOf(host, COORDINATION);
+      ledReplicaOf(host, COORDINATION_GROUP);
       respond(null, host.sessions(u53.check(argument['after'] ?? 0)));
     } else if (word === 'metrics') {
       const pattern = nameText.check(argument['pattern'] ?? '');
@@ -273,7 +273,7 @@ export class Admin {
     const arrived = now();
     const traced = new Traced(() => {
       const { by, stored, hops } = traced;
-      respond(null, { arrived, answered: now(), by, stored, hops: hops?.all ?? [] } satisfies Told);
+      respond(null, { arrived, answered: now(), by, stored, hops: hops?.all ?? [] } satisfies RequestTimings);
     });
     client.trace(u53.check(argument['request']), traced);
   }

@@ -4,12 +4,12 @@ import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import {
   DEFAULT_QUEUE,
-  type Declared,
+  type DeclaredOperation,
+  findOperation,
   OPERATIONS,
   type OperationName,
-  operationOf,
 } from '../../protocol/operations.js';
-import type { Need } from '../../protocol/rights.js';
+import type { AccessRequirement } from '../../protocol/rights.js';
 import { askedOf } from './needs.js';
 
 /** An audited request. The text fields are those of `AuditLine`. */
@@ -61,7 +61,7 @@ export function actionOfCommand(envelope: Envelope): Action | undefined {
 }
 
 function describe(asked: Pick<Envelope, 'operation' | 'name' | 'body'>, request: string): Action {
-  const { name: action, operation, service } = operationOf(asked.operation) as Declared;
+  const { name: action, operation, service } = findOperation(asked.operation) as DeclaredOperation;
   const argument = attempt(() => operation.argument.check(decode(asked.body)) as readonly unknown[]);
   const [subject, , secretsKept] = argument ?? [];
   const target = service.home === 'shard' ? asked.name || DEFAULT_QUEUE : textOf(subject);
@@ -93,12 +93,12 @@ function textOf(value: unknown): string {
   return typeof value === 'object' || value === undefined ? '' : String(value);
 }
 
-function isPrivileged(need: Need): boolean {
+function isPrivileged(need: AccessRequirement): boolean {
   return 'level' in need && (need.level === 'operate' || need.level === 'join' || need.level === 'backup');
 }
 
 /** Permissions that depend on the argument cannot be computed from an empty body, and throw. */
-function alwaysNeedsOperator(needs: (body: Buffer, name: string) => readonly Need[]): boolean {
+function alwaysNeedsOperator(needs: (body: Buffer, name: string) => readonly AccessRequirement[]): boolean {
   return attempt(() => needs(Buffer.alloc(0), '').some(isPrivileged)) ?? false;
 }
 

@@ -2,9 +2,9 @@
 import type { Scheduler } from '../../protocol/env.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import type { Message } from '../../protocol/messages.js';
-import { readSecret } from '../../protocol/secret.js';
+import { parseSecret } from '../../protocol/secret.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { type Client, onAnswer } from '../network/client.js';
 import { hostOf } from '../network/peers.js';
@@ -92,7 +92,7 @@ export class Audit {
 
   /** Logs a rejected hello. The user is the name in the secret, which is only a claim. */
   loginFailed(address: string, secret: Buffer, { code }: ConcordError): void {
-    this.#logLogin(readSecret(secret.toString())?.user ?? null, address, code);
+    this.#logLogin(parseSecret(secret.toString())?.user ?? null, address, code);
   }
 
   /**
@@ -146,5 +146,5 @@ function outcomeOf(response: Message): string {
 
 /** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
 function cleaned(text: string, length_max = TEXT_LENGTH_MAX): string {
-  return clip(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
+  return clipText(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

@@ -2,8 +2,8 @@
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
-import { OPERATIONS, operationOf } from '../../protocol/operations.js';
-import { whyInvalid } from '../../protocol/validate.js';
+import { findOperation, OPERATIONS } from '../../protocol/operations.js';
+import { validateArgument } from '../../protocol/validate.js';
 import { OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
@@ -134,7 +134,7 @@ export class Commands {
       fail(client, correlation, elsewhere);
       return;
     }
-    const invalid = whyInvalid(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
+    const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
     if (invalid === undefined) {
       if (isVerified || !replica.raft.leads || !this.#verify(client, message, envelope))
         this.#enter(client, correlation, envelope, bytes, replica);
@@ -187,7 +187,7 @@ export class Commands {
       // Only who has opened it may use it.
       client.user === undefined ? 0 : session,
     );
-    const grows = operationOf(operation)?.operation.grows(body) ?? false;
+    const grows = findOperation(operation)?.operation.grows(body) ?? false;
     const command = {
       client,
       correlation,
@@ -352,7 +352,7 @@ export class Commands {
     if (operation === OPEN && client.user !== undefined) return OWNED_SINCE;
     return closes > 0 && this.#groups.sessions.isCacheOfOther(closes, session)
       ? LEAVING_SINCE
-      : (operationOf(operation)?.operation.since ?? 1);
+      : (findOperation(operation)?.operation.since ?? 1);
   }
 
   #park(command: Command, until: number): void {

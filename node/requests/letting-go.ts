@@ -4,7 +4,7 @@
  * leader checks the hold. `lock.release` and `line.give` cannot, and need no permission at all.
  */
 import type { Envelope } from '../../protocol/envelope.js';
-import { type OperationName, operationOf } from '../../protocol/operations.js';
+import { findOperation, type OperationName } from '../../protocol/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { Locks } from '../services/locks/locks.js';
@@ -27,7 +27,7 @@ const RETRIED: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
 
 /** True for an operation that can end a hold. A rejection of it must consume its sequence number (rejection.ts). */
 export function canLetGo(operation: number): boolean {
-  return RETRIED.has(operationOf(operation)?.name);
+  return RETRIED.has(findOperation(operation)?.name);
 }
 
 /** True if the command only gives up or weakens something that its session holds in the applied state of `machine`. */
@@ -36,7 +36,7 @@ export function isLettingGo(machine: GroupMachine, { operation, session, name, f
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
     machine.service(Queues)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
-  const declared = operationOf(operation)?.name;
+  const declared = findOperation(operation)?.name;
   switch (declared) {
     case 'queue.ack': {
       const [receipts = [], followUps = []] = readArgument(declared, body) ?? [];

@@ -1,14 +1,21 @@
 /** What a request needs to be allowed, whatever it is about: told by the declaration of its operation, or here. */
 import { decodeEnvelope } from '../../protocol/envelope.js';
-import { readFence } from '../../protocol/fence.js';
+import { parseFence } from '../../protocol/fence.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
-import { operationOf } from '../../protocol/operations.js';
-import { type Need, OPERATE, READ_ALL, reads, TAKE_BACKUPS, writes } from '../../protocol/rights.js';
+import { findOperation } from '../../protocol/operations.js';
+import {
+  type AccessRequirement,
+  BACKUP_ACCESS,
+  OPERATE_ACCESS,
+  READ_ALL_ACCESS,
+  readAccess,
+  writeAccess,
+} from '../../protocol/rights.js';
 import type { Asked } from '../network/client.js';
 
 /** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
-const READS_BYTES: readonly Need[] = [{ level: 'read', kind: 'file', name: null }];
-const WRITES_BYTES: readonly Need[] = [{ level: 'write', kind: 'file', name: null }];
+const READS_BYTES: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
+const WRITES_BYTES: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
 
 /** Admin words that only look. All others change something, or cost a node much. */
 const LOOKING: ReadonlySet<string> = new Set(['status', 'log', 'metrics', 'sessions', 'ring', 'lines', 'faults']);
@@ -18,7 +25,7 @@ export function askedOf(message: Message): Asked {
   try {
     return asked(message);
   } catch {
-    return { what: message.kind, needs: OPERATE, principal: null };
+    return { what: message.kind, needs: OPERATE_ACCESS, principal: null };
   }
 }
 
@@ -28,7 +35,11 @@ export function isMonitoring(message: Message): boolean {
 }
 
 function asked(message: Message): Asked {
-  const needs = (...some: readonly Need[]): Asked => ({ what: message.kind, needs: some, principal: null });
+  const needs = (...some: readonly AccessRequirement[]): Asked => ({
+    what: message.kind,
+    needs: some,
+    principal: null,
+  });
   switch (message.kind) {
     case 'command': {
       const { operation, body, name, fence, principal } = decodeEnvelope(message.envelope);
@@ -37,9 +48,9 @@ function asked(message: Message): Asked {
     case 'read':
       return ofOperation(message.operation, message.body, message.name, message.fence);
     case 'cache_read':
-      return needs(reads('key', message.key));
+      return needs(readAccess('key', message.key));
     case 'cache_write':
-      return needs(writes('key', message.key));
+      return needs(writeAccess('key', message.key));
     case 'chunks_have':
     case 'chunk_read':
     case 'chunk_piece':
@@ -49,41 +60,41 @@ function asked(message: Message): Asked {
     case 'chunks_spread':
       return needs(...WRITES_BYTES);
     case 'file_append':
-      return needs(writes('file', message.path));
+      return needs(writeAccess('file', message.path));
     case 'keepalive':
       return needs({ session: message.session });
     case 'subscribe':
-      return needs(...READ_ALL);
+      return needs(...READ_ALL_ACCESS);
     case 'admin':
       return { what: message.word, needs: ofWord(message), principal: null };
     default:
-      return needs(...OPERATE);
+      return needs(...OPERATE_ACCESS);
   }
 }
 
 /** A group remembers the greatest token that anybody sends it: one too high would keep all holders of that lock out. So whoever names one needs the lock. */
 function ofOperation(operation: number, body: Buffer, name: string, fence: string): Asked {
-  const declared = operationOf(operation);
-  if (declared === undefined) return { what: `operation ${operation}`, needs: OPERATE, principal: null };
+  const declared = findOperation(operation);
+  if (declared === undefined) return { what: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
   const needs = declared.operation.needs(body, name);
-  const lock = fence === '' ? undefined : (readFence(fence)?.lock ?? '');
+  const lock = fence === '' ? undefined : (parseFence(fence)?.lock ?? '');
   return {
     what: declared.name,
-    needs: lock === undefined ? needs : [...needs, writes('lock', lock)],
+    needs: lock === undefined ? needs : [...needs, writeAccess('lock', lock)],
     principal: null,
   };
 }
 
-function ofWord({ word, argument }: MessageOf<'admin'>): readonly Need[] {
+function ofWord({ word, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
   // With a key, the response is about that key only.
   const key = word === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
-  if (typeof key === 'string' && key !== '') return [reads('key', key)];
+  if (typeof key === 'string' && key !== '') return [readAccess('key', key)];
   if (word === INVITED) return [{ level: 'join' }];
-  if (word === 'backup' || (word === 'cache' && isFullFlush(argument))) return TAKE_BACKUPS;
+  if (word === 'backup' || (word === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
   // The times of his own requests, and of entries, whose indexes tell nothing of what is in them.
   if (word === 'trace') return [];
   const isLooking = LOOKING.has(word) || (word === 'cache' && Object.keys(argument ?? {}).length === 0);
-  return isLooking ? READ_ALL : OPERATE;
+  return isLooking ? READ_ALL_ACCESS : OPERATE_ACCESS;
 }
 
 /** A backup begins by flushing every cache. Any further argument of `cache` would change a setting. */

@@ -4,7 +4,7 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
-import { OPERATIONS, operationOf } from '../../protocol/operations.js';
+import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { CACHE } from '../../protocol/services/cache.js';
 import { OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
@@ -86,7 +86,7 @@ export class Reads {
       this.#groups.reads.count(operation, (budget?.spend(answer) ?? answer()) ? OUTCOMES.done : OUTCOMES.refused);
       return undefined;
     } catch (error) {
-      const { code, message: text } = this.#host.failed(operationOf(operation)?.name ?? 'a read', error);
+      const { code, message: text } = this.#host.failed(findOperation(operation)?.name ?? 'a read', error);
       return new ConcordError(code, text, { definite: true });
     }
   }

@@ -6,7 +6,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
-import { OPERATIONS, REFUSAL } from '../../protocol/operations.js';
+import { ERROR_RESULT, OPERATIONS } from '../../protocol/operations.js';
 import { type Client, failureOf } from '../network/client.js';
 
 const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
@@ -44,6 +44,6 @@ export function reportingVoidAs(client: Client, error: ConcordError): Client {
 /** The error code of a reply in which a state machine has rejected a command; undefined for any other response. */
 export function refusalCodeOf(response: Message): string | undefined {
   if (response.kind !== 'reply' || response.ok) return undefined;
-  const [code] = REFUSAL.check(decode(response.result));
+  const [code] = ERROR_RESULT.check(decode(response.result));
   return code;
 }

@@ -3,7 +3,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import type { Message } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import type { Right } from '../../protocol/rights.js';
+import type { Permission } from '../../protocol/rights.js';
 import type { Scoping } from '../../protocol/services/scoped.js';
 
 type Request = Pick<Envelope, 'operation' | 'body'>;
@@ -19,7 +19,7 @@ const SCOPED = new Map(
  * Returns undefined if the request is not a listing, is malformed, or lists a kind of names for which the user has no
  * permission. The returned request must still pass the permission check.
  */
-export function scopeListing(message: Message, rights: readonly Right[]): Message | undefined {
+export function scopeListing(message: Message, rights: readonly Permission[]): Message | undefined {
   try {
     if (message.kind === 'read') return withScope(message, rights);
     if (message.kind !== 'command') return undefined;
@@ -30,7 +30,7 @@ export function scopeListing(message: Message, rights: readonly Right[]): Messag
   }
 }
 
-function withScope<R extends Request>(request: R, rights: readonly Right[]): R | undefined {
+function withScope<R extends Request>(request: R, rights: readonly Permission[]): R | undefined {
   const scoped = SCOPED.get(request.operation);
   if (scoped === undefined) return undefined;
   const patterns = rights

@@ -2,14 +2,14 @@
  * What sessions have in a Raft group beyond the request that was checked: waiting commands and holds. Each needs a
  * permission for as long as it lasts. Services only list their claims; group-machine.ts ends the forbidden ones.
  */
-import { type Need, needText, type Right } from '../../protocol/rights.js';
+import { type AccessRequirement, formatRequirement, type Permission } from '../../protocol/rights.js';
 import type { Revocation } from './entry.js';
 import { type Effects, type Outcome, type Position, refusal } from './machine.js';
 import { missingOf } from './users/rights.js';
 
 export interface Claim {
   readonly session: number;
-  readonly need: Need;
+  readonly need: AccessRequirement;
 }
 
 /** A pending command. A command that needs several permissions is listed once for each. */
@@ -34,7 +34,7 @@ export interface ClaimSource {
 /** Finds the claims that users' permissions no longer cover, for a leader's checks and when a revocation is applied. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
-  readonly #rights = new Map<number, readonly Right[]>();
+  readonly #rights = new Map<number, readonly Permission[]>();
 
   constructor(revocations: readonly Revocation[]) {
     for (const { rights, sessions } of revocations) for (const session of sessions) this.#rights.set(session, rights);
@@ -52,6 +52,6 @@ export class RevocationCheck {
 
 /** The outcome of a wait that has lost its permission. */
 export function revokedWait({ need }: Claim): Outcome {
-  const needs = needText(need);
+  const needs = formatRequirement(need);
   return refusal('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
 }

@@ -3,7 +3,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Right } from '../../protocol/rights.js';
+import type { Permission } from '../../protocol/rights.js';
 import { packRights, RIGHTS, unpackRights } from '../../protocol/services/users.js';
 
 /** Kind bytes. 0 to 15 belong to the consensus core. Numbers are never used twice. */
@@ -78,7 +78,7 @@ export type Move = readonly [group: string, epoch: number, replicas: readonly st
 
 /** The permissions that a user has left, and that user's sessions. */
 export interface Revocation {
-  readonly rights: readonly Right[];
+  readonly rights: readonly Permission[];
   readonly sessions: readonly number[];
 }
 

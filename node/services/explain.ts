@@ -1,7 +1,7 @@
 /** Describes entries of the log for people: short, in one line, safe to print. */
 import { decode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
-import { DEFAULT_QUEUE, type Declared, operationOf } from '../../protocol/operations.js';
+import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/operations.js';
 import { decodeEntry, type Housekeeping, type Move } from './entry.js';
 
 /** The description of an entry. */
@@ -73,17 +73,17 @@ export function explainEntry(bytes: Buffer): Explanation {
 export function operationNameOf(bytes: Buffer): string {
   const entry = decodeEntry(bytes);
   if (entry === undefined || !('envelope' in entry)) return entry?.kind ?? 'unknown';
-  return operationOf(entry.envelope.operation)?.name ?? 'unknown';
+  return findOperation(entry.envelope.operation)?.name ?? 'unknown';
 }
 
 function commandText(envelope: Envelope): string {
   const fence = envelope.fence === '' ? '' : ` --fence ${envelope.fence}`;
-  const declared = operationOf(envelope.operation);
+  const declared = findOperation(envelope.operation);
   if (declared === undefined) return `operation ${envelope.operation}${fence}`;
   return `${operationText(declared, envelope)}${fence}`;
 }
 
-function operationText({ name: word, operation }: Declared, { name, lane, body }: Envelope): string {
+function operationText({ name: word, operation }: DeclaredOperation, { name, lane, body }: Envelope): string {
   try {
     return operation.explain(decode(body), name, lane);
   } catch {

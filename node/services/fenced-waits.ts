@@ -9,7 +9,7 @@
 import type { Fence } from '../../protocol/fence.js';
 import { text, tuple, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { writes } from '../../protocol/rights.js';
+import { writeAccess } from '../../protocol/rights.js';
 import type { WaitClaim } from './claims.js';
 import { pairKey, tupleKey } from './keys.js';
 import { plainRow } from './stored-table.js';
@@ -60,7 +60,7 @@ export class FencedWaits {
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
       for (const [[, lane], [lock]] of this.#byCommand.scan([session, 0], [session + 1, 0]))
-        yield { session, lane, need: writes('lock', lock) };
+        yield { session, lane, need: writeAccess('lock', lock) };
   }
 
   /** A command has its outcome. */

@@ -3,7 +3,7 @@
  * fenced command with a smaller token is refused, and so is a fenced read: so a client that reads and then writes with its fence never overwrites the work of a
  * later holder.
  */
-import { type Fence, fenceText } from '../../protocol/fence.js';
+import { type Fence, formatFence } from '../../protocol/fence.js';
 import { stringKey, tupleKey } from './keys.js';
 import { type Holdings, type Outcome, refusal } from './machine.js';
 import { numberRow } from './stored-table.js';
@@ -112,5 +112,5 @@ export class Fences {
 export function fenced(fence: Fence, seen: number, floor = 0): Outcome {
   const why =
     fence.token < seen ? `the newer token ${seen} has already been used` : `tokens below ${floor} are no longer held`;
-  return refusal('FENCED', `fencing token ${fenceText(fence)} is stale: ${why}`, { ...fence, seen });
+  return refusal('FENCED', `fencing token ${formatFence(fence)} is stale: ${why}`, { ...fence, seen });
 }

@@ -1,6 +1,6 @@
 /** The state machine of one group: its services, and the lanes of sessions that run each command once. All replicas that get the same entries have the same state. */
 import type { Envelope } from '../../protocol/envelope.js';
-import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { LANES } from '../../protocol/services/lanes.js';
 import { type ClaimSource, type HoldClaim, RevocationCheck, revokedWait, type WaitClaim } from './claims.js';
@@ -497,7 +497,7 @@ export class GroupMachine {
   /** The fence of a command, whose token counts as seen from now on; undefined when the command has none. Or the refusal of the command. */
   #fenceOf({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
     if (text === '') return undefined;
-    const fence = readFence(text);
+    const fence = parseFence(text);
     if (fence === undefined) return refusal('INVALID', FENCE_RULE);
     const refused = this.fences.see(fence, at.index);
     if (refused !== undefined) return refused;

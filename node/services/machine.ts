@@ -1,8 +1,8 @@
 /** The interface of a replicated state machine, which all services share and the node drives. Pure and deterministic. */
 import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { clip } from '../../protocol/fields.js';
+import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { MetricType } from '../../protocol/metric.js';
+import type { MetricDeclaration } from '../../protocol/metric.js';
 import type { METRICS, MetricName } from '../../protocol/metrics.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/services/service.js';
 import type { Housekeeping } from './entry.js';
@@ -120,7 +120,7 @@ export interface Holding {
 
 /** Metrics of a group that have a limit. */
 export type HoldingName = {
-  [N in MetricName]: (typeof METRICS)[N] extends MetricType<'limited', 'group'> ? N : never;
+  [N in MetricName]: (typeof METRICS)[N] extends MetricDeclaration<'limited', 'group'> ? N : never;
 }[MetricName];
 
 /** What a service or a group keeps. The names are always the same. */
@@ -240,7 +240,7 @@ export function result(bytes: Buffer): Outcome {
 /** A refusal. The default message is that of the catalogue. A message that is too long for a reply is truncated. */
 export function refusal(code: ErrorCode, message: string = CODES[code].meaning, details: ErrorDetails = {}): Refusal {
   const { message_length_max: max } = LIMITS;
-  return { form: 'refusal', code, message: message.length > max ? clip(message, max) : message, details };
+  return { form: 'refusal', code, message: message.length > max ? clipText(message, max) : message, details };
 }
 
 /** The refusal of a command that would have to wait, when too many of its session wait already: see `Effects.mayWait`. */

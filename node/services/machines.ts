@@ -1,5 +1,5 @@
 /** Builds the state machines from their services: the one of `c`, and the one of a shard. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { Values } from './cache/entries.js';
 import { LineCounts, type LineLimits, Lines } from './cache/lines.js';
 import { ClusterMap } from './cluster/cluster-map.js';
@@ -74,7 +74,7 @@ export function coordinationMachine(
   const files = new Files(tables, () => cluster.members(), limits.files, forgotten, cluster);
   const users = new Users(tables, sessions, limits.users, userChanged);
   const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
-  const machine = new GroupMachine(COORDINATION, tables, services, sessions, limits.lanes, fences);
+  const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }
 

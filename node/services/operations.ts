@@ -2,7 +2,7 @@
 import { decode } from '../../protocol/codec.js';
 import { FieldError } from '../../protocol/fields.js';
 import type { Form, Operation } from '../../protocol/services/service.js';
-import { whyInvalid } from '../../protocol/validate.js';
+import { validateArgument } from '../../protocol/validate.js';
 import {
   type Command,
   type Effects,
@@ -49,7 +49,8 @@ export class Operations {
 
   /** Answers a read that did not come through the log, so that the declared bounds apply to it. */
   read(asked: Asked, now: Instant, effects: Effects): Outcome {
-    const invalid = this.find(asked.operation)?.form === 'read' ? whyInvalid(asked.operation, asked.body) : undefined;
+    const invalid =
+      this.find(asked.operation)?.form === 'read' ? validateArgument(asked.operation, asked.body) : undefined;
     return invalid === undefined ? this.run('read', asked, now, effects, true) : refusal(invalid.code, invalid.message);
   }
 

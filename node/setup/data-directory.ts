@@ -1,7 +1,7 @@
 /** The data directory as setup and reset see it. It can be a mount point that also holds files of others. */
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/folder-lock.js';
 import { called } from '../startup/join.js';
 import { usage } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
@@ -22,7 +22,7 @@ export function readStoredIdentity(data: string): Promise<Identity | null> {
 
 /** @throws ConcordError USAGE if a node is using the directory */
 export async function checkStopped(data: string): Promise<void> {
-  if (existsSync(data) && (await isFolderLocked(data, 'node')))
+  if (existsSync(data) && (await isDirectoryLocked(data, 'node')))
     throw usage(`a node is running on ${data}: stop it, and run this again`);
 }
 

@@ -2,8 +2,8 @@
 import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'yaml';
-import { syncFolder } from '../../protocol/durable-folder.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { syncDirectory } from '../../protocol/durable-folder.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import { SETUP_HEADER } from '../startup/founding.js';
@@ -12,7 +12,7 @@ import { SETUP_HEADER } from '../startup/founding.js';
  * The folder of certificate and key. It belongs to the node, which replaces them when they are renewed. It is none of the data, which people copy and move, and
  * the settings are not in it: a node can change neither what it is told nor what runs as root.
  */
-export const CERTIFICATES = join(dirname(NODE_FILE), 'certificates');
+export const CERTIFICATES = join(dirname(NODE_CONFIG_FILE), 'certificates');
 
 /** Settings, by their names in the configuration file. */
 export type NodeSettings = Readonly<Record<string, unknown>>;
@@ -29,8 +29,8 @@ export function writeNode(files: PemFiles, settings: NodeSettings, owner: Owner)
   const paths = pemPaths(CERTIFICATES);
   writePemFiles(paths, files);
   for (const path of [CERTIFICATES, ...Object.values(paths)]) chownSync(path, owner.uid, owner.gid);
-  for (const path of [...Object.values(paths), CERTIFICATES]) syncFolder(path);
-  replaceFile(NODE_FILE, fileText({ ...settings, ...paths }));
+  for (const path of [...Object.values(paths), CERTIFICATES]) syncDirectory(path);
+  replaceFile(NODE_CONFIG_FILE, fileText({ ...settings, ...paths }));
 }
 
 /** The text of the configuration file. */
@@ -40,17 +40,17 @@ export function fileText(settings: NodeSettings): string {
 
 /** True when this machine was set up before. */
 export function isSetUp(): boolean {
-  return existsSync(NODE_FILE);
+  return existsSync(NODE_CONFIG_FILE);
 }
 
 /** False if the settings were written by hand. */
 export function isWrittenBySetup(): boolean {
-  return readFileSync(NODE_FILE, 'utf8').startsWith(SETUP_HEADER);
+  return readFileSync(NODE_CONFIG_FILE, 'utf8').startsWith(SETUP_HEADER);
 }
 
 /** Writes a file atomically and durably. */
 export function replaceFile(path: string, text: string): void {
   writeFileSync(`${path}.tmp`, text, { flush: true });
   renameSync(`${path}.tmp`, path);
-  syncFolder(dirname(path));
+  syncDirectory(dirname(path));
 }

@@ -1,8 +1,8 @@
 /** Writes the data directory, the certificate and the settings of a planned node. A failure leaves nothing behind. */
 import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { NODE_FILE } from '../../protocol/settings.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
 import { called } from '../startup/join.js';
@@ -22,7 +22,7 @@ export async function install({ config, settings, certificate }: Plan, from: str
   const { data } = config;
   const isFirst = 'peers' in settings;
   const user = hasSystemd() ? SERVICE_USER : 'root';
-  for (const directory of [data, dirname(NODE_FILE), ...(hasSystemd() ? [dirname(UNIT)] : [])])
+  for (const directory of [data, dirname(NODE_CONFIG_FILE), ...(hasSystemd() ? [dirname(UNIT)] : [])])
     checkWritable(directory);
   await checkStopped(data);
   const stored = await readStoredIdentity(data);
@@ -79,7 +79,7 @@ function checkWritable(directory: string): void {
   try {
     accessSync(existing, constants.W_OK);
   } catch (error) {
-    throw usage(`setup must write to ${directory}, but cannot: ${systemMessage(error)}`);
+    throw usage(`setup must write to ${directory}, but cannot: ${describeSystemError(error)}`);
   }
 }
 

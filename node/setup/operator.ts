@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { isMap, parseDocument } from 'yaml';
 import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret } from '../../protocol/client/user-secrets.js';
-import { drawSecret, readSecrets, type Secret } from '../../protocol/secret.js';
+import { generateSecret, parseSecretList, type Secret } from '../../protocol/secret.js';
 import { usage } from '../startup/own-identity.js';
 
 const USER_LENGTH_MAX = 64;
@@ -51,7 +51,8 @@ export function checkOperator({ name, home }: SystemUser): void {
 export function forgetOperator(who: SystemUser, node: { readonly id: string; readonly cluster: string }): void {
   const folder = join(who.home, '.config', 'concord');
   const [secret, clusters] = [join(folder, `${node.cluster}.secret`), join(folder, 'clusters.yaml')];
-  if (!existsSync(secret) || readSecrets(readFileSync(secret, 'utf8'))?.[0].user !== operatorName(who, node.id)) return;
+  if (!existsSync(secret) || parseSecretList(readFileSync(secret, 'utf8'))?.[0].user !== operatorName(who, node.id))
+    return;
   rmSync(secret);
   if (!existsSync(clusters)) return;
   const document = parseDocument(readFileSync(clusters, 'utf8'));
@@ -69,12 +70,12 @@ function operatorName({ name }: SystemUser, id: string): string {
 /** Makes the caller an operator on this machine. Returns the name of the cluster for `--connect`. */
 export async function introduce(
   cluster: Cluster,
-  common: Pick<Secret, 'tls_name' | 'root'>,
+  common: Pick<Secret, 'tls_name' | 'authorityId'>,
   who: SystemUser,
   node: { readonly id: string; readonly cluster: string; readonly address: string },
 ): Promise<string> {
   // Each machine has a secret of its own, so that a lost machine can be locked out alone.
-  const secret = drawSecret(operatorName(who, node.id), common);
+  const secret = generateSecret(operatorName(who, node.id), common);
   await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
   // A repeated setup replaces the secret of the interrupted one.
   await addSecret(cluster, secret, true);

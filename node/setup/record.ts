@@ -5,13 +5,13 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { pemPaths } from '../../protocol/tls/certificate-files.js';
 import { checkStopped, clearData } from './data-directory.js';
 import { CERTIFICATES, replaceFile } from './files.js';
 import { removeService, removeServiceUser } from './service.js';
 
-const RECORD = join(dirname(NODE_FILE), 'setup.json');
+const RECORD = join(dirname(NODE_CONFIG_FILE), 'setup.json');
 
 export interface SetupRecord {
   readonly isFinished: boolean;
@@ -43,8 +43,9 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
   for (const directory of directories) removeIfEmpty(directory);
   // Files that remain must not pass to whichever user gets the same uid next.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
-  for (const path of [NODE_FILE, RECORD]) for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
-  for (const directory of [CERTIFICATES, dirname(NODE_FILE)]) removeIfEmpty(directory);
+  for (const path of [NODE_CONFIG_FILE, RECORD])
+    for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
+  for (const directory of [CERTIFICATES, dirname(NODE_CONFIG_FILE)]) removeIfEmpty(directory);
 }
 
 function removeIfEmpty(directory: string): void {

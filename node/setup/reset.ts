@@ -5,7 +5,7 @@ import { Command } from 'commander';
 import { parse } from 'yaml';
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -35,7 +35,7 @@ export async function reset(words: readonly string[]): Promise<void> {
     return;
   }
   if (record === null && !isWrittenBySetup())
-    throw usage(`${NODE_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
+    throw usage(`${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
   // The operator may have moved the data since setup, so the settings count, not the record.
   const config = isSetUp() ? readSettings() : null;
   const named = config?.data ?? record?.data ?? null;
@@ -56,11 +56,11 @@ export async function reset(words: readonly string[]): Promise<void> {
 /** Release 0.2.0 could write invalid settings, which must not prevent a reset. */
 function readSettings(): NodeConfig {
   try {
-    return readConfig(['--config', NODE_FILE], '', { ...surroundings(), variables: {} });
+    return readConfig(['--config', NODE_CONFIG_FILE], '', { ...surroundings(), variables: {} });
   } catch (error) {
-    const { id, data } = Object(parse(readFileSync(NODE_FILE, 'utf8'))) as Record<string, unknown>;
+    const { id, data } = Object(parse(readFileSync(NODE_CONFIG_FILE, 'utf8'))) as Record<string, unknown>;
     if (typeof id !== 'string' || typeof data !== 'string') throw error;
-    return validate({ id, data: resolve(dirname(NODE_FILE), data) });
+    return validate({ id, data: resolve(dirname(NODE_CONFIG_FILE), data) });
   }
 }
 

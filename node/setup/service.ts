@@ -4,7 +4,7 @@ import { existsSync, realpathSync, rmSync } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { parseAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import type { NodeConfig } from '../config.js';
 import { usage } from '../startup/own-identity.js';
 import { CERTIFICATES, type Owner, replaceFile } from './files.js';
@@ -34,7 +34,7 @@ export function planService(config: NodeConfig): string {
     readable: [config.data, config.cert, config.key, config.ca].flatMap((path) => [path, resolveLinks(path)]),
     hasLowPort: ports.some((port) => port <= PRIVILEGED_PORT_MAX),
   });
-  checkAccess(program, [dirname(config.data), dirname(NODE_FILE)].map(nearestExisting));
+  checkAccess(program, [dirname(config.data), dirname(NODE_CONFIG_FILE)].map(nearestExisting));
   return unit;
 }
 

@@ -8,12 +8,12 @@ import { type Cluster, connect } from '../../protocol/client/index.js';
 import { invitationAdvice, invitationText, invite, readInvitation } from '../../protocol/client/invitation.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { REPLICAS_DEFAULT } from '../../protocol/replication.js';
-import { decodeText } from '../../protocol/secret-text.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { decodeAsciiText } from '../../protocol/secret-text.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -38,7 +38,7 @@ const SPREAD_MS_MAX = 60_000;
 /** Longest wait for an invitation on a machine that is set up, ms. A supervisor can leave standard input open. */
 const INVITATION_MS_MAX = 2000;
 const LOOK_MS = 500;
-const NODE_WORDS = ['--config', NODE_FILE];
+const NODE_WORDS = ['--config', NODE_CONFIG_FILE];
 const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
 const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
@@ -112,7 +112,7 @@ async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
     const identity = await readStoredIdentity(config.data);
     if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is already set up');
   }
-  say(`this machine is already set up (see ${NODE_FILE}): nothing was changed`);
+  say(`this machine is already set up (see ${NODE_CONFIG_FILE}): nothing was changed`);
   if (isInvited || options.from !== undefined)
     say(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
@@ -122,7 +122,7 @@ async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
 }
 
 async function isNodeRunning(): Promise<boolean> {
-  return await isFolderLocked(readTold(NODE_WORDS, '', surroundings()).config.data, 'node');
+  return await isDirectoryLocked(readTold(NODE_WORDS, '', surroundings()).config.data, 'node');
 }
 
 /**
@@ -138,7 +138,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
   // Without root, the certificate is unreadable.
   if (!(await isFromOtherCluster(invitation).catch(() => false))) return true;
   throw usage(
-    `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_FILE}. To join, ` +
+    `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_CONFIG_FILE}. To join, ` +
       `first ${RESET_ADVICE}. To keep this machine's node, run setup without the invitation`,
   );
 }
@@ -146,7 +146,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
 async function isFromOtherCluster(invitation: string): Promise<boolean> {
   const { secret } = readInvitation(invitation);
   const own = await readCertificates(readSettings().config);
-  return own === null || own.name !== secret.tls_name || !own.authorities.some((id) => id.equals(secret.root));
+  return own === null || own.name !== secret.tls_name || !own.authorities.some((id) => id.equals(secret.authorityId));
 }
 
 function updateService(): void {
@@ -187,7 +187,7 @@ async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
     bytes = Buffer.concat([bytes, chunk]);
     if (/\S.*\n/s.test(bytes.toString('latin1'))) break;
   }
-  const line = decodeText(bytes).trim().split(/\r?\n/)[0] ?? '';
+  const line = decodeAsciiText(bytes).trim().split(/\r?\n/)[0] ?? '';
   // `echo $INVITATION` with an unset variable must not start a new cluster.
   if (line === '' && bytes.length > 0)
     throw usage('the invitation on standard input is blank. To start a new cluster, add </dev/null');
@@ -200,7 +200,7 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
   if (credentials === null) throw new ConcordError('START_FAILED', 'the node has no certificate');
   const { id, advertise: address, cluster: name } = config;
   await using cluster = await connected(credentials, address);
-  const common = { tls_name: credentials.name, root: credentials.root };
+  const common = { tls_name: credentials.name, authorityId: credentials.root };
   const known = await introduce(cluster, common, caller(), { id, cluster: name, address });
   if (isFirst)
     return [

@@ -1,5 +1,5 @@
 /** The text of the systemd unit. */
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { usage } from '../startup/own-identity.js';
 
 export interface UnitOptions {
@@ -36,7 +36,7 @@ StartLimitIntervalSec=0
 [Service]
 User=${user}
 Environment=UV_THREADPOOL_SIZE=8 MALLOC_ARENA_MAX=2
-ExecStart=${program.map((path) => quote(path)).join(' ')} --config ${NODE_FILE}
+ExecStart=${program.map((path) => quote(path)).join(' ')} --config ${NODE_CONFIG_FILE}
 # Reloads the certificate and reopens the log file.
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always

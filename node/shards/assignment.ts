@@ -3,7 +3,7 @@
  * nodes with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm with potentials (Ahuja, Magnanti and Orlin, Network
  * Flows, 9.7 and 14.4).
  */
-import { domainSizes, evenSpread, type ZoneOf } from '../../protocol/replication.js';
+import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/replication.js';
 
 /** At most `most` replicas are in one failure domain, and at most `fullest` domains have that many. */
 export interface ZoneLimit {
@@ -12,14 +12,14 @@ export interface ZoneLimit {
 }
 
 /** The limit that only the most even spreads of `replicas` over `nodes` satisfy. */
-export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneOf, replicas: number): ZoneLimit {
-  const counts = evenSpread(domainSizes(nodes, zoneOf), replicas);
+export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
+  const counts = spreadEvenly(domainSizes(nodes, zoneOf), replicas);
   const [most = 0] = counts;
   return { most, fullest: counts.filter((count) => count === most).length };
 }
 
 /** False if every choice of `nodes` is spread equally well: they share one zone, or no two share any. */
-export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneOf): boolean {
+export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneLookup): boolean {
   const domains = domainSizes(nodes, zoneOf).length;
   return domains > 1 && domains < nodes.length;
 }

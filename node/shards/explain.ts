@@ -1,6 +1,6 @@
 /** Explains as data why a queue or a key is where it is: each step from its name to its nodes. */
-import { domainOf, NO_ZONES, type ZoneOf } from '../../protocol/replication.js';
-import { groupOfShard, hashedPart, hashOf, shardOf } from '../../protocol/shards.js';
+import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
+import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
 import type { Placement } from './plan.js';
 import { makeRing, nodesBehind } from './ring.js';
 
@@ -34,10 +34,10 @@ export function explain(
   name: string,
   placements: readonly Placement[],
   nodes: readonly string[],
-  zoneOf: ZoneOf = NO_ZONES,
+  zoneOf: ZoneLookup = NO_ZONES,
 ): Explanation {
   const shard = shardOf(name, placements.length);
-  const group = groupOfShard(shard);
+  const group = shardGroupName(shard);
   const { replicas = [], leader = null } = placements[shard] ?? {};
   const order = nodesBehind(makeRing(nodes), group);
   const held = order.filter((node) => replicas.includes(node));
@@ -45,7 +45,7 @@ export function explain(
   const leads = (node: string) => placements.filter((placement) => placement.leader === node).length;
   return {
     hashed: hashedPart(name),
-    hash: hashOf(name),
+    hash: hashName(name),
     group,
     replicas: judge(order, held, holds, zoneOf),
     leader: judge(held, leader === null ? [] : [leader], leads),
@@ -63,7 +63,7 @@ function judge(
     const load = loadOf(node);
     if (chosen.includes(node)) return { node, load, verdict: 'chosen' };
     const further = order.slice(place + 1).filter((other) => chosen.includes(other));
-    const sharesZone = (other: string) => domainOf(other, zoneOf) === domainOf(node, zoneOf);
+    const sharesZone = (other: string) => failureDomainOf(other, zoneOf) === failureDomainOf(node, zoneOf);
     if (chosen.some(sharesZone) && !further.some(sharesZone)) return { node, load, verdict: 'zone' };
     return { node, load, verdict: further.every((other) => loadOf(other) <= load) ? 'full' : 'room' };
   });

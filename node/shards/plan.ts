@@ -3,8 +3,8 @@
  * load; the plan has the least total cost. Between equal plans, the ring decides. Whoever carries out a part of the plan and then plans anew gets the same
  * plan: that part has saved as much as it cost, and there is always exactly one best plan.
  */
-import { domainOf, NO_ZONES, type ZoneOf } from '../../protocol/replication.js';
-import { groupOfShard } from '../../protocol/shards.js';
+import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/replication.js';
+import { shardGroupName } from '../../protocol/shards.js';
 import { assign, hasZoneChoice, type Option, type ZoneLimit, zoneLimitOf } from './assignment.js';
 import { makeRing, nodesBehind, positionOf, type Ring } from './ring.js';
 
@@ -43,10 +43,10 @@ export function planPlacements(
   nodes: readonly string[],
   copies: number,
   down: readonly string[] = [],
-  zoneOf: ZoneOf = NO_ZONES,
+  zoneOf: ZoneLookup = NO_ZONES,
 ): Placement[] {
   const ring = makeRing(nodes);
-  const options = present.map((_, shard) => optionsOf(ring, groupOfShard(shard)));
+  const options = present.map((_, shard) => optionsOf(ring, shardGroupName(shard)));
   const holders = present.map((placement) => placement.replicas);
   const count = Math.min(copies, ring.nodes.length);
   const isZoned = hasZoneChoice(ring.nodes, zoneOf);
@@ -58,7 +58,7 @@ export function planPlacements(
     return (isZoned && ready.length >= count ? ready : all).map(({ node, cost }) => ({
       node,
       cost: waits(node) ? cost + WAIT : cost,
-      domain: domainOf(node, zoneOf),
+      domain: failureDomainOf(node, zoneOf),
     }));
   });
   const limitOf = (choice: readonly Option[]) =>

@@ -1,8 +1,8 @@
 /** Checks that a request goes to the shard to which the name of its queue or key hashes: nobody would find what another shard stored under that name. */
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Destination, placeOfQueue } from '../../protocol/groups.js';
-import { operationOf } from '../../protocol/operations.js';
+import { type Destination, routeQueue } from '../../protocol/groups.js';
+import { findOperation } from '../../protocol/operations.js';
 import { producesMore, QUEUES } from '../../protocol/services/queues.js';
 
 /** Operations that put messages into a queue. */
@@ -35,18 +35,18 @@ export function whyElsewhere(
   shards: number,
   held: (queue: string) => number,
 ): ConcordError | undefined {
-  const service = operationOf(operation)?.service;
+  const service = findOperation(operation)?.service;
   if (LISTINGS.has(operation)) return undefined;
   if (service !== QUEUES) {
     // A request without a name is about the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
-    const home = placeOfQueue(name, shards).group;
+    const home = routeQueue(name, shards).group;
     const details = { key: name, group: home };
     return home === group
       ? undefined
       : new ConcordError('INVALID', `key ${name} belongs to shard ${home}, not ${group}`, { details });
   }
-  const place = placeOfQueue(name, shards);
+  const place = routeQueue(name, shards);
   if (place.group === group && operation === ACK.number && body !== undefined) return whyApart(place, body, shards);
   if (place.group === group || (!FILLS.has(operation) && held(place.name) > 0)) return undefined;
   const details = { queue: place.name, group: place.group };
@@ -57,7 +57,7 @@ export function whyElsewhere(
 function whyApart({ group, name }: Destination, body: Buffer, shards: number): ConcordError | undefined {
   if (!producesMore(body)) return undefined;
   for (const [to] of productsIn(body)) {
-    const place = placeOfQueue(to, shards);
+    const place = routeQueue(to, shards);
     if (place.group === group) continue;
     const message = `queue ${place.name} is in shard ${place.group}, but ${name} is in ${group}: put the same {tag} in both names to keep them in one shard`;
     return new ConcordError('INVALID', message, { details: { queue: place.name, group: place.group } });

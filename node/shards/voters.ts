@@ -1,12 +1,12 @@
 /** Chooses the voters of `c`, the group that every member takes part in. */
 import {
-  domainFailuresSurvived,
-  domainOf,
+  domainFailureTolerance,
   domainSizes,
-  evenSpread,
+  failureDomainOf,
   NO_ZONES,
   REPLICAS_DEFAULT,
-  type ZoneOf,
+  spreadEvenly,
+  type ZoneLookup,
 } from '../../protocol/replication.js';
 
 /** What matters about a member when voters are chosen. */
@@ -36,7 +36,7 @@ export function votersAmong(
   members: readonly Candidate[],
   present: readonly string[],
   replicas = REPLICAS_DEFAULT,
-  zoneOf: ZoneOf = NO_ZONES,
+  zoneOf: ZoneLookup = NO_ZONES,
 ): string[] {
   const count = voterCount(
     members.map(({ id }) => id),
@@ -47,7 +47,7 @@ export function votersAmong(
   const tier = ({ id, up, lost }: Candidate) => (lost ? 2 : 0) + (up || (present.includes(id) && !shrinks) ? 0 : 1);
   const rank = ({ id, up }: Candidate) => (present.includes(id) ? 0 : 2) + (up ? 0 : 1);
   const chosen = new Map<string, number>();
-  const crowding = ({ id }: Candidate) => chosen.get(domainOf(id, zoneOf)) ?? 0;
+  const crowding = ({ id }: Candidate) => chosen.get(failureDomainOf(id, zoneOf)) ?? 0;
   const compare = (a: Candidate, b: Candidate) =>
     tier(a) - tier(b) || crowding(a) - crowding(b) || rank(a) - rank(b) || a.since - b.since || (a.id < b.id ? -1 : 1);
   const left = [...members];
@@ -56,7 +56,7 @@ export function votersAmong(
     const next = left.sort(compare).shift();
     if (next === undefined) break;
     voters.push(next.id);
-    chosen.set(domainOf(next.id, zoneOf), crowding(next) + 1);
+    chosen.set(failureDomainOf(next.id, zoneOf), crowding(next) + 1);
   }
   return voters.sort();
 }
@@ -65,12 +65,12 @@ export function votersAmong(
  * `c` survives at least as many node failures as a shard. It has more voters than that requires only if they cost no
  * tolerance of zone failures: with zones of 3, 1 and 1 members, three voters survive the loss of a zone and five do not.
  */
-function voterCount(members: readonly string[], replicas: number, zoneOf: ZoneOf): number {
+function voterCount(members: readonly string[], replicas: number, zoneOf: ZoneLookup): number {
   const [, usual = 3] = VOTERS.find(([least]) => members.length >= least) ?? [];
   const copies = Math.min(replicas, members.length);
   const fewest = Math.max(3, copies % 2 === 1 ? copies : copies - 1);
   const sizes = domainSizes(members, zoneOf);
-  const survived = (count: number) => domainFailuresSurvived(evenSpread(sizes, count));
+  const survived = (count: number) => domainFailureTolerance(spreadEvenly(sizes, count));
   let best = fewest;
   for (let count = fewest + 2; count <= usual; count += 2) if (survived(count) >= survived(best)) best = count;
   return best;

@@ -4,10 +4,10 @@
  */
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
-import { type BackupRecord, backupRecords } from '../../protocol/backup.js';
+import { type BackupRecord, readBackupRecords } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 
 const READ_BYTES = 1 << 20;
 
@@ -31,10 +31,10 @@ export class BackupSource {
   async *records(): AsyncGenerator<BackupRecord, void, undefined> {
     const pieces = this.#pieces();
     try {
-      yield* backupRecords(pieces);
+      yield* readBackupRecords(pieces);
     } catch (error) {
       if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.name}: ${error.message}`);
-      throw new ConcordError('LOCAL_FILE', `${this.name} cannot be read: ${systemMessage(error)}`);
+      throw new ConcordError('LOCAL_FILE', `${this.name} cannot be read: ${describeSystemError(error)}`);
     } finally {
       await pieces.return();
     }
@@ -75,7 +75,7 @@ export class BackupSource {
 
   async *#spool(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
     const failed = (error: unknown): never => {
-      const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${systemMessage(error)}`;
+      const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${describeSystemError(error)}`;
       throw new ConcordError('LOCAL_FILE', reason);
     };
     const path = `${this.#spoolDirectory}/.backup-${randomBytes(6).toString('hex')}`;

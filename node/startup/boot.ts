@@ -1,7 +1,7 @@
 /** Starts a node from its data folder: reads its identity, opens its data, then makes the node itself. */
 import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { groupsOf } from '../../protocol/groups.js';
+import { allGroupNames } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
 import { isComplete } from '../network/bootstrap.js';
 import { Node } from '../node.js';
@@ -115,20 +115,25 @@ function forgetIfDamaged(
     if (readError !== null || identity === null || Object.keys(identity.members).length === 0) return done(null);
     const isOlder = error instanceof OlderCopyError;
     const starts = isOlder ? startsOfRefilled(identity.starts, world.random) : identity.starts;
-    writeIdentity(world.files, data, { ...identity, starts, repairing: groupsOf(identity.shards) }, (writeError) => {
-      if (writeError !== null) return done(null);
-      // Everything in an older copy is true; only later data is missing.
-      if (isOlder) {
-        event('damaged', { part: 'folder', error: error.message });
-        done(null);
-        return;
-      }
-      world.stores.setAside(`${data}/base`, (_, aside) => {
-        if (aside === null) return done(null);
-        event('damaged', { part: 'base', error: error.message, aside });
-        done({ part: 'base', aside: basename(aside) });
-      });
-    });
+    writeIdentity(
+      world.files,
+      data,
+      { ...identity, starts, repairing: allGroupNames(identity.shards) },
+      (writeError) => {
+        if (writeError !== null) return done(null);
+        // Everything in an older copy is true; only later data is missing.
+        if (isOlder) {
+          event('damaged', { part: 'folder', error: error.message });
+          done(null);
+          return;
+        }
+        world.stores.setAside(`${data}/base`, (_, aside) => {
+          if (aside === null) return done(null);
+          event('damaged', { part: 'base', error: error.message, aside });
+          done({ part: 'base', aside: basename(aside) });
+        });
+      },
+    );
   });
 }
 

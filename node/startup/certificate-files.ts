@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { authoritiesOf, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import { beginOf, endOf } from '../../protocol/tls/chain.js';
@@ -140,7 +140,7 @@ export class CertificateKeeper implements OwnCertificate {
   async #read(): Promise<PemFiles> {
     const read = async (name: (typeof NAMES)[number]) => {
       const bytes = await readFile(this.#paths[name]).catch((error: unknown) => {
-        throw new Error(`${name} cannot be read: ${this.#paths[name]}: ${systemMessage(error)}`);
+        throw new Error(`${name} cannot be read: ${this.#paths[name]}: ${describeSystemError(error)}`);
       });
       return decodePem(name, bytes);
     };
@@ -181,7 +181,10 @@ export class CertificateKeeper implements OwnCertificate {
 
   #unwritable(error: unknown): ConcordError {
     const folder = dirname(this.#paths.cert);
-    return new ConcordError('BAD_CONFIG', `this node cannot replace the files in ${folder}: ${systemMessage(error)}`);
+    return new ConcordError(
+      'BAD_CONFIG',
+      `this node cannot replace the files in ${folder}: ${describeSystemError(error)}`,
+    );
   }
 }
 

@@ -3,7 +3,7 @@
  * remember may fit here. So all numbers that clients are given go on far behind those that the old cluster can have given since the backup. Pure.
  */
 import { decode, encode } from '../../protocol/codec.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { ENTRY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { FACTS_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
@@ -52,7 +52,7 @@ export function* firstRows(
   group: string,
   { node, address, incarnation, lowestToken }: NewCluster,
 ): IterableIterator<Row> {
-  if (group === COORDINATION) {
+  if (group === COORDINATION_GROUP) {
     const member = { id: node, address, incarnation, state: 'member', since: LEAP } as const;
     yield rowOf('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
     yield rowOf('files.changes', stringKey.encode('last'), encode(LEAP));

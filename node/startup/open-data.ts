@@ -3,7 +3,7 @@
  * That a repair is needed is recorded before anything is set aside.
  */
 import { basename } from 'node:path';
-import { groupsOf } from '../../protocol/groups.js';
+import { allGroupNames } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
 import { describeRun, type Found, type FoundRun } from '../groups/group-core.js';
 import { headsOf } from '../storage/checkpoint-head.js';
@@ -139,7 +139,7 @@ class Opener {
       const missing = listError !== null || !names.some((name) => parseSegmentName(name)?.finished === true);
       const { bootstrapped, repairing, shards } = this.#identity;
       // A log that was set aside is missing too.
-      if (missing && bootstrapped && repairing.length < groupsOf(shards).length)
+      if (missing && bootstrapped && repairing.length < allGroupNames(shards).length)
         return giveUp(new StorageError('ROT', folder, 0, 'the log is missing or empty'));
       let heads: Opened['heads'];
       try {
@@ -171,7 +171,7 @@ class Opener {
       this.#fail(error);
       return;
     }
-    this.#identity = { ...this.#identity, repairing: groupsOf(this.#identity.shards) };
+    this.#identity = { ...this.#identity, repairing: allGroupNames(this.#identity.shards) };
     writeIdentity(this.#world.files, data, this.#identity, (writeError) => {
       if (writeError !== null) return this.#fail(writeError);
       const aside: Done<string | null> = (asideError, path) => {

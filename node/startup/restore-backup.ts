@@ -2,11 +2,17 @@
  * Begins a new cluster with a backup: fills an empty data folder as if its node had been the only member, with all that the backup holds. The identity is
  * written last, so a folder that was not filled to the end belongs to no node.
  */
-import { type BackupRecord, clusterIn, decodeDate, decodeMissing, KIND } from '../../protocol/backup.js';
+import {
+  type BackupRecord,
+  decodeClusterRecord,
+  decodeDate,
+  decodeMissingShard,
+  RECORD_KIND,
+} from '../../protocol/backup.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { bytes, text, tuple } from '../../protocol/fields.js';
-import { COORDINATION, groupsOf } from '../../protocol/groups.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { ChunkStore } from '../files/chunk-store.js';
 import { nameOf } from '../files/chunks.js';
@@ -115,16 +121,20 @@ async function check(source: BackupSource): Promise<Summary> {
   const groups: string[] = [];
   const missingShards: string[] = [];
   for await (const record of source.records()) {
-    shards ??= clusterIn(record).shards;
-    if (record.kind === KIND.date) date = decodeDate(record);
-    if (record.kind === KIND.missing) missingShards.push(decodeMissing(record));
-    if (record.kind !== KIND.group) continue;
+    shards ??= decodeClusterRecord(record).shards;
+    if (record.kind === RECORD_KIND.date) date = decodeDate(record);
+    if (record.kind === RECORD_KIND.missing) missingShards.push(decodeMissingShard(record));
+    if (record.kind !== RECORD_KIND.group) continue;
     last = groupIn(record);
     groups.push(last.group);
   }
   const named = [...groups, ...missingShards];
-  const wanted = groupsOf(shards ?? 0);
-  if (last?.group !== COORDINATION || named.length !== wanted.length || !wanted.every((one) => named.includes(one)))
+  const wanted = allGroupNames(shards ?? 0);
+  if (
+    last?.group !== COORDINATION_GROUP ||
+    named.length !== wanted.length ||
+    !wanted.every((one) => named.includes(one))
+  )
     throw new ConcordError('LOCAL_FILE', `${source.name}: the backup is incomplete: some Raft groups are missing`);
   return { shards: shards ?? 0, coordination: last.head, missingShards, date };
 }
@@ -152,18 +162,18 @@ async function fill(
   let group: GroupWriter | null = null;
   try {
     for await (const record of source.records()) {
-      if (record.kind === KIND.rows) await group?.add(record.body);
+      if (record.kind === RECORD_KIND.rows) await group?.add(record.body);
       else {
         await group?.end();
         group = null;
       }
-      if (record.kind === KIND.group) {
+      if (record.kind === RECORD_KIND.group) {
         const { group: name, head: before } = groupIn(record);
         const head = newHead(before, cluster, heads.size + 1);
         heads.set(name, head);
         group = new GroupWriter(store, name, head, cluster, users, firstRows(name, cluster));
       }
-      if (record.kind === KIND.chunk) {
+      if (record.kind === RECORD_KIND.chunk) {
         const { body } = record;
         const write = called<void>((done) => chunks.write(nameOf(body), body, done));
         // A failure surfaces when the batch is awaited; until then it must not count as an unhandled rejection.

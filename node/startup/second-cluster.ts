@@ -7,7 +7,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { decode } from '../../protocol/codec.js';
 import type { Network, SocketHandlers } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { readHello } from '../../protocol/hello.js';
+import { parseHello } from '../../protocol/hello.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
@@ -91,7 +91,7 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
 /** A hello that arrives in pieces is missed. Its sender retries. */
 function helloIn(chunk: Buffer): Hello | null {
   try {
-    const hello = readHello(decode(chunk.subarray(LENGTH_BYTES)));
+    const hello = parseHello(decode(chunk.subarray(LENGTH_BYTES)));
     return hello instanceof ConcordError ? null : hello;
   } catch {
     return null;

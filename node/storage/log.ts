@@ -16,7 +16,7 @@
  * batch is durable, and no older one is removed before that.
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
-import { Durations } from '../../protocol/histogram.js';
+import { DurationHistogram } from '../../protocol/histogram.js';
 import { type Done, type FileError, isFull } from '../world/world.js';
 import { ReleasedError, StorageError } from './errors.js';
 import type { Inventory, Pin } from './inventory.js';
@@ -97,7 +97,7 @@ export function openLog<Head extends RunHead>(options: LogOptions<Head>, done: D
 
 export class Log {
   /** Durations of writes. Each write is a sync too. */
-  readonly syncs = new Durations();
+  readonly syncs = new DurationHistogram();
   /** Number of runs that were read. */
   reads = 0;
   readonly #scheduler: Scheduler;

@@ -2,9 +2,9 @@
 import { decode, encode } from '../codec.js';
 import type { Env } from '../env.js';
 import { ConcordError } from '../errors.js';
-import { type Destination, groupsOf, placeOf } from '../groups.js';
+import { allGroupNames, type Destination, routeOperation } from '../groups.js';
 import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName } from '../operations.js';
-import { checkMessage } from '../wire.js';
+import { checkAdminMessage } from '../wire.js';
 import { Caches } from './cache/caches.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import { RemoteFiles } from './files/files.js';
@@ -62,7 +62,7 @@ export class Client implements Cluster {
   }
 
   get groups(): readonly string[] {
-    return groupsOf(this.#connection.links.shards);
+    return allGroupNames(this.#connection.links.shards);
   }
 
   leaderOf(group: string): string {
@@ -105,7 +105,11 @@ export class Client implements Cluster {
   /** Where an operation goes that is about `name`. @throws ConcordError INVALID */
   #serving(operation: OperationName, name?: string | null): Destination {
     if (!Object.hasOwn(OPERATIONS, operation)) invalid(`unknown operation ${shown(operation)}`);
-    return placeOf(operation, nameOf('the queue name or key', name || DEFAULT_QUEUE), this.#connection.links.shards);
+    return routeOperation(
+      operation,
+      nameOf('the queue name or key', name || DEFAULT_QUEUE),
+      this.#connection.links.shards,
+    );
   }
 
   admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
@@ -117,7 +121,7 @@ export class Client implements Cluster {
         ({ kind: 'admin', correlation, deadline_ms, word, argument: sent }) as const;
       // As the argument is now: it may be sent more than once.
       const sent = decode(encode(argument));
-      checkMessage(message(0, 0));
+      checkAdminMessage(message(0, 0));
       return this.#connection.ask(terms, { effect: true, answers: 'answer', group: '' }, message, same);
     });
   }

@@ -2,7 +2,7 @@
 import { isAddress } from '../address.js';
 import { LIMITS } from '../limits.js';
 import { SecretStore } from '../secret-store.js';
-import { decodeText } from '../secret-text.js';
+import { decodeAsciiText } from '../secret-text.js';
 import { realEnv } from '../tcp.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
@@ -56,7 +56,7 @@ function caOf(ca: unknown): string | undefined {
   if (ca === undefined) return undefined;
   // A list is not declared, but tls.connect() takes one, and so it has always worked.
   if (Array.isArray(ca)) return ca.map(caOf).join('\n');
-  if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeText(ca).replace(/^\uFEFF/, '');
+  if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
   return invalid(`\`ca\` must be PEM text as a string or a Buffer, got ${shown(ca)}`);
 }
 

@@ -1,7 +1,7 @@
 /** Invitations of new nodes: `10.0.0.11:7101/join-1@concord/...`, members and a secret with which a machine may become one of them, for an hour. */
 import { isAddress } from '../address.js';
 import { ConcordError } from '../errors.js';
-import { drawSecret, hashOf, readSecret, type Secret } from '../secret.js';
+import { generateSecret, hashSecret, parseSecret, type Secret } from '../secret.js';
 import { listUsers } from './listings.js';
 import type { Cluster } from './types.js';
 
@@ -21,7 +21,7 @@ export function invitationText({ nodes, secret }: Invitation): string {
 export function readInvitation(text: string): Invitation {
   const slash = text.indexOf('/');
   const nodes = text.slice(0, Math.max(0, slash)).split(',');
-  const secret = readSecret(text.slice(slash + 1));
+  const secret = parseSecret(text.slice(slash + 1));
   if (secret !== undefined && nodes.every(isAddress)) return { nodes, secret };
   throw new ConcordError(
     'USAGE',
@@ -30,11 +30,11 @@ export function readInvitation(text: string): Invitation {
 }
 
 /** A new one, under the next free name. */
-export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' | 'root'>): Promise<Invitation> {
+export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' | 'authorityId'>): Promise<Invitation> {
   const { rows } = await listUsers(cluster, 'join-');
   const taken = rows.map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
-  const secret = drawSecret(`join-${Math.max(0, ...taken) + 1}`, common);
-  await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashOf(secret.text), GOOD_MS]);
+  const secret = generateSecret(`join-${Math.max(0, ...taken) + 1}`, common);
+  await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashSecret(secret.text), GOOD_MS]);
   const up = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);
   return { nodes: up.slice(0, 1), secret };
 }

@@ -1,7 +1,7 @@
 /** Adds secrets to users, and lists the certificate authority of each. Falls back on what release 0.2.0 supports. */
 import { isUnknownCommand } from '../errors.js';
 import type { ResultOf } from '../operations.js';
-import { hashOf, type Secret } from '../secret.js';
+import { hashSecret, type Secret } from '../secret.js';
 import { USERS } from '../services/users.js';
 import type { UserSecrets } from '../tls/authorities.js';
 import { listUsers } from './listings.js';
@@ -10,15 +10,15 @@ import type { CallOptions, CallResponse, Cluster } from './types.js';
 /** `replaces`: drop an earlier secret for the same authority, rather than the secret for another authority. */
 export async function addSecret(
   cluster: Cluster,
-  { user, text, root }: Secret,
+  { user, text, authorityId }: Secret,
   replaces = false,
   options?: CallOptions,
 ): Promise<CallResponse> {
   try {
-    return await cluster.command('user.secret', [user, hashOf(text), root, replaces], options);
+    return await cluster.command('user.secret', [user, hashSecret(text), authorityId, replaces], options);
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
-    return await cluster.command('user.set', [user, null, 1, hashOf(text), 0], options);
+    return await cluster.command('user.set', [user, null, 1, hashSecret(text), 0], options);
   }
 }
 

@@ -2,7 +2,7 @@
 import { identifier } from '../bounds.js';
 import { named, tuple, u53 } from '../fields.js';
 import { gauge } from '../metric.js';
-import { TAKE_BACKUPS } from '../rights.js';
+import { BACKUP_ACCESS } from '../rights.js';
 import { command } from './service.js';
 
 export const BACKUPS = {
@@ -18,7 +18,7 @@ export const BACKUPS = {
   operations: {
     'backup.done': command(182, {
       since: 4,
-      needs: TAKE_BACKUPS,
+      needs: BACKUP_ACCESS,
       argument: tuple(identifier('client_time', u53)),
       result: named('recorded time', u53),
       meaning:

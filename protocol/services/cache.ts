@@ -7,7 +7,7 @@ import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u5
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
-import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
 import { scoped } from './scoped.js';
 import { command, limit, type Naming, read } from './service.js';
 import { flagText, valueText } from './text.js';
@@ -132,7 +132,7 @@ const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('v
 
 const LIST_LINES = read(87, {
   since: 2,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: tuple(key, key, rows),
   takes: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
@@ -143,7 +143,7 @@ const LIST_LINES = read(87, {
 
 const LIST_KEYS = read(89, {
   since: 3,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: tuple(key, key, rows),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   meaning:
@@ -212,7 +212,7 @@ export const CACHE = {
     'line.take': command(80, {
       lasting: ['wait', 'hold'],
       since: 2,
-      needs: ([mode], name) => [mode === TAKE.S ? reads('key', name) : writes('key', name)],
+      needs: ([mode], name) => [mode === TAKE.S ? readAccess('key', name) : writeAccess('key', name)],
       about: KEY,
       argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
       takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
@@ -225,7 +225,9 @@ export const CACHE = {
       since: 2,
       // Returning a line affects and reveals only a hold of the caller's session.
       needs: (lines) =>
-        lines.flatMap(([key, , keep, , record]) => (record === null && keep !== HELD.E ? NOTHING : writes('key', key))),
+        lines.flatMap(([key, , keep, , record]) =>
+          record === null && keep !== HELD.E ? NO_PERMISSION : writeAccess('key', key),
+        ),
       argument: list(
         tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
         lines_per_command_max.value,
@@ -241,7 +243,7 @@ export const CACHE = {
     }),
     'line.recover': command(82, {
       since: 2,
-      needs: ([, , records]) => records.map(([key]) => writes('key', key)),
+      needs: ([, , records]) => records.map(([key]) => writeAccess('key', key)),
       argument: tuple(session, flag, list(tuple(key, record), lines_per_command_max.value)),
       takes: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
@@ -251,7 +253,7 @@ export const CACHE = {
     }),
     'line.save': command(88, {
       since: 3,
-      needs: ([, records]) => records.map(([key]) => writes('key', key)),
+      needs: ([, records]) => records.map(([key]) => writeAccess('key', key)),
       argument: tuple(session, list(tuple(key, record), lines_per_command_max.value)),
       takes: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
@@ -261,7 +263,7 @@ export const CACHE = {
     }),
     'line.reclaim': command(154, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(session, flag),
       result: u53,
       meaning:
@@ -271,7 +273,7 @@ export const CACHE = {
     'line.write': command(83, {
       lasting: ['wait'],
       since: 2,
-      needs: { ofName: (name) => writes('key', name) },
+      needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
       about: KEY,
       argument: tuple(value, expire_ms, CONDITION),
@@ -291,7 +293,7 @@ export const CACHE = {
     'line.update': command(147, {
       lasting: ['wait'],
       since: 4,
-      needs: { ofName: (name) => writes('key', name) },
+      needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
       about: KEY,
       argument: tuple(opaque('value', limits.value_bytes_max.value), version),
@@ -304,7 +306,7 @@ export const CACHE = {
       lasting: ['wait'],
       since: 2,
       about: KEY,
-      needs: { ofName: (name) => reads('key', name) },
+      needs: { fromName: (name) => readAccess('key', name) },
       argument: tuple(),
       takes: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
@@ -324,7 +326,7 @@ export const CACHE = {
     }),
     'line.find': read(86, {
       since: 2,
-      needs: { ofName: (name) => reads('key', name) },
+      needs: { fromName: (name) => readAccess('key', name) },
       argument: tuple(),
       ignoresArgument: true,
       result: orNull(

@@ -7,7 +7,7 @@ import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
 import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../replication.js';
-import { OPERATE, READ_ALL } from '../rights.js';
+import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../rights.js';
 import { command, read } from './service.js';
 
 /** `leaving`: it still takes part, while what it has moves away; it gets nothing new. `removed`: all that is left is its name. */
@@ -45,7 +45,7 @@ export const CLUSTER = {
   operations: {
     'member.join': command(64, {
       since: 1,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       grows: true,
       argument: tuple(id, address, incarnation),
       takes: 'invalid argument for member.join: expected [id, address, incarnation]',
@@ -62,7 +62,7 @@ export const CLUSTER = {
     }),
     'member.move': command(176, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(id, address, incarnation),
       takes: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
@@ -72,7 +72,7 @@ export const CLUSTER = {
     }),
     'member.leave': command(65, {
       since: 1,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(id),
       takes: 'invalid argument for member.leave: expected [id]',
       result: state,
@@ -82,7 +82,7 @@ export const CLUSTER = {
     }),
     'member.list': read(66, {
       since: 1,
-      needs: READ_ALL,
+      needs: READ_ALL_ACCESS,
       argument: tuple(),
       takes: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
@@ -92,7 +92,7 @@ export const CLUSTER = {
     }),
     'member.page': read(68, {
       since: 4,
-      needs: READ_ALL,
+      needs: READ_ALL_ACCESS,
       argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
       result: tuple(MEMBER_ROWS, named('more', flag)),
       meaning:
@@ -101,7 +101,7 @@ export const CLUSTER = {
     }),
     'member.zone': command(170, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
       result: named('changed', flag),
       meaning:
@@ -110,7 +110,7 @@ export const CLUSTER = {
     }),
     'shard.replicas': command(171, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
       result: named('previous', u32),
       meaning:
@@ -119,7 +119,7 @@ export const CLUSTER = {
     }),
     'shard.map': read(67, {
       since: 1,
-      needs: READ_ALL,
+      needs: READ_ALL_ACCESS,
       argument: tuple(),
       takes: 'invalid argument for shard.map: expected []',
       result: list(

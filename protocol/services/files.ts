@@ -10,8 +10,8 @@ import { clamped, identifier, ranged } from '../bounds.js';
 import {
   type Field,
   FieldError,
+  type FieldValue,
   flag,
-  type Held,
   list,
   named,
   oneOf,
@@ -20,11 +20,11 @@ import {
   tuple,
   u32,
   u53,
-  within,
+  withMaxLength,
 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
-import { OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
 import { scoped } from './scoped.js';
 import { command, limit, read, type StagedFile } from './service.js';
 
@@ -56,7 +56,7 @@ export const HASH_BYTES = 32;
 
 /** A SHA-256. */
 export const HASH: Field<Buffer> = {
-  holds: `${HASH_BYTES} bytes`,
+  typeName: `${HASH_BYTES} bytes`,
   shape: { kind: 'bytes', min: HASH_BYTES, max: HASH_BYTES },
   bound: { kind: 'value', name: 'hash', decoded_max: 0 },
   check(value) {
@@ -71,7 +71,7 @@ export const FILE_CLIENT = 'files:';
 /** How many nodes have to have all bytes of a file before it is put: a majority of the members, and two where there are two; or all of them. */
 export const SPREAD = ['quorum', 'all'] as const;
 
-const path = named('path', within(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
+const path = named('path', withMaxLength(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
 const hash = named('hash', HASH);
 const version = named('version', identifier('version', u53));
 const size = ranged('size', u53, 0, limits.file_bytes_max.value, 'TOO_BIG');
@@ -86,7 +86,7 @@ const PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_
 const PAIRS = list(PAIR, LIMITS.items_max);
 /** Names with a text each. */
 const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
-  holds: '[[name, text]...]',
+  typeName: '[[name, text]...]',
   shape: { kind: 'list', item: PAIR, max: limits.metadata_max.value },
   hasExtraRules: true,
   check(value) {
@@ -108,7 +108,7 @@ const description = named('description', DESCRIPTION);
 const PUT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
 const FOUND = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
-const stagedBy = ([path, root, size, , , , nodes]: Held<typeof PUT>): StagedFile => ({ path, root, size, nodes });
+const stagedBy = ([path, root, size, , , , nodes]: FieldValue<typeof PUT>): StagedFile => ({ path, root, size, nodes });
 
 type Condition = readonly ['version', number] | null;
 
@@ -122,7 +122,7 @@ const conditionText = (iff: Condition): string => (iff === null ? '' : ` --if-ve
 
 const LIST = read(118, {
   since: 2,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: tuple(
     text(limits.path_bytes_max.value),
     text(limits.path_bytes_max.value),
@@ -159,7 +159,7 @@ export const FILES = {
   operations: {
     'file.put': command(112, {
       since: 2,
-      needs: ([path]) => [writes('file', path)],
+      needs: ([path]) => [writeAccess('file', path)],
       grows: true,
       argument: PUT,
       staged: stagedBy,
@@ -172,7 +172,7 @@ export const FILES = {
     }),
     'file.remove': command(113, {
       since: 2,
-      needs: ([path]) => [writes('file', path)],
+      needs: ([path]) => [writeAccess('file', path)],
       argument: tuple(path, condition),
       takes: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
@@ -182,7 +182,7 @@ export const FILES = {
     }),
     'file.move': command(114, {
       since: 2,
-      needs: ([from, to]) => [writes('file', from), writes('file', to)],
+      needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
       argument: tuple(path, path, condition),
       takes: 'invalid argument for file.move: expected [from, to, condition]',
@@ -193,7 +193,7 @@ export const FILES = {
     }),
     'file.revert': command(115, {
       since: 2,
-      needs: ([path]) => [writes('file', path)],
+      needs: ([path]) => [writeAccess('file', path)],
       grows: true,
       argument: tuple(path, version),
       takes: 'invalid argument for file.revert: expected [path, version]',
@@ -204,7 +204,7 @@ export const FILES = {
     }),
     'file.holds': command(116, {
       since: 2,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(node, version, list(version, limits.missing_max.value)),
       takes: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
@@ -214,7 +214,7 @@ export const FILES = {
     }),
     'file.find': read(117, {
       since: 2,
-      needs: ([path]) => [reads('file', path)],
+      needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
       takes: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FOUND),
@@ -226,7 +226,7 @@ export const FILES = {
     'file.list_scoped': scoped(160, 'file', 'file.list', LIST),
     'file.versions': read(119, {
       since: 2,
-      needs: ([path]) => [reads('file', path)],
+      needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path),
       takes: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
@@ -237,7 +237,7 @@ export const FILES = {
     'file.describe': command(120, {
       since: 3,
       grows: true,
-      needs: ([[path]]) => [writes('file', path)],
+      needs: ([[path]]) => [writeAccess('file', path)],
       argument: tuple(PUT, description),
       staged: ([put]) => stagedBy(put),
       result: tuple(version),
@@ -248,7 +248,7 @@ export const FILES = {
     }),
     'file.look': read(121, {
       since: 3,
-      needs: ([path]) => [reads('file', path)],
+      needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
       result: orNull(tuple(FOUND, description)),
       meaning:

@@ -3,7 +3,7 @@ import { identifier } from '../bounds.js';
 import { any, list, named, tuple, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
-import { NOTHING } from '../rights.js';
+import { NO_PERMISSION } from '../rights.js';
 import { command, limit } from './service.js';
 
 /** `lane.confirm` names the first of so many numbers in the log. */
@@ -36,7 +36,7 @@ export const LANES = {
   operations: {
     'lane.void': command(3, {
       since: 1,
-      needs: NOTHING,
+      needs: NO_PERMISSION,
       argument: tuple(),
       ignoresArgument: true,
       result: named('the reply of the cancelled command', any),
@@ -46,7 +46,7 @@ export const LANES = {
     }),
     'lane.confirm': command(4, {
       since: 1,
-      needs: NOTHING,
+      needs: NO_PERMISSION,
       argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
       takes: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),

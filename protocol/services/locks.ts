@@ -6,7 +6,7 @@ import { clamped, identifier, quantity, ranged } from '../bounds.js';
 import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
-import { NOTHING, OPERATE, READ_ALL, reads, writes } from '../rights.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
 import { scoped } from './scoped.js';
 import { command, limit, read } from './service.js';
 import { flagText, ownerText } from './text.js';
@@ -89,7 +89,7 @@ const waiter = tuple(session, client, owner, mode, ms('waited'), ms('left'), nam
 
 const LIST = read(38, {
   since: 1,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
   takes: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
@@ -103,7 +103,7 @@ const LIST = read(38, {
 
 const WAITS = read(39, {
   since: 1,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: either(tuple(rows), tuple(rows, skip)),
   takes: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
@@ -167,7 +167,7 @@ export const LOCKS = {
     'lock.acquire': command(32, {
       lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, locks]) => locks.map(([one]) => writes('lock', one)),
+      needs: ([, locks]) => locks.map(([one]) => writeAccess('lock', one)),
       grows: true,
       argument: tuple(
         byOwner,
@@ -195,7 +195,7 @@ export const LOCKS = {
     'lock.release': command(33, {
       since: 1,
       // Affects and reveals only a hold of the caller's session.
-      needs: NOTHING,
+      needs: NO_PERMISSION,
       argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
       takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, count('times still held'), token),
@@ -208,7 +208,7 @@ export const LOCKS = {
       lasting: ['wait', 'hold'],
       since: 1,
       // Converting to shared mode can only weaken a hold of the caller's session.
-      needs: ([, one, to]) => (to === LOCK_MODES.s ? NOTHING : [writes('lock', one)]),
+      needs: ([, one, to]) => (to === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', one)]),
       argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
       takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: granted,
@@ -218,7 +218,7 @@ export const LOCKS = {
     }),
     'lock.revoke': command(35, {
       since: 1,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(name, quantity('after_ms', u32)),
       takes: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), count('holders')),
@@ -229,7 +229,7 @@ export const LOCKS = {
     'lock.news': command(36, {
       lasting: ['wait'],
       since: 1,
-      needs: NOTHING,
+      needs: NO_PERMISSION,
       argument: tuple(identifier('seq', u53), wait_ms),
       takes: 'invalid argument for lock.news: expected [seq, wait_ms]',
       result: list(
@@ -242,7 +242,7 @@ export const LOCKS = {
     }),
     'lock.find': read(37, {
       since: 1,
-      needs: ([one]) => [reads('lock', one)],
+      needs: ([one]) => [readAccess('lock', one)],
       argument: either(tuple(name), tuple(name, skip, skip)),
       takes: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
@@ -266,7 +266,7 @@ export const LOCKS = {
     'lock.waits_scoped': scoped(163, 'lock', 'lock.waits', WAITS),
     'lock.fence': read(40, {
       since: 1,
-      needs: ([one]) => [reads('lock', one)],
+      needs: ([one]) => [readAccess('lock', one)],
       argument: tuple(name, shownToken),
       takes: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),

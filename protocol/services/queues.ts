@@ -10,7 +10,7 @@ import { between, either, type Field, flag, list, named, oneOf, orNull, text, tu
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
-import { READ_ALL, reads, writes } from '../rights.js';
+import { READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
 import {
   cliNameOf,
   formatSetting,
@@ -36,8 +36,8 @@ export const QUEUE: Naming = { fits: isPrintable, rule: 'a queue name must not c
 
 /** The default queue has no name in envelopes. */
 const queueOf = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
-const TO_READ = { ofName: (name: string) => reads('queue', queueOf(name)) };
-const TO_WRITE = { ofName: (name: string) => writes('queue', queueOf(name)) };
+const TO_READ = { fromName: (name: string) => readAccess('queue', queueOf(name)) };
+const TO_WRITE = { fromName: (name: string) => writeAccess('queue', queueOf(name)) };
 
 const limits = {
   queue_messages_max: limit(
@@ -166,7 +166,7 @@ const SETTINGS_REFERENCE = SETTING_ENTRIES.map(([name, setting]) => {
 const LIST = read(31, {
   since: 2,
   about: QUEUE,
-  needs: READ_ALL,
+  needs: READ_ALL_ACCESS,
   argument: tuple(name, name, most),
   result: list(either(tuple(name, ...SUMMARY), tuple(name, ...SUMMARY, u32)), many.value),
   meaning: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_NOTE}`,
@@ -362,7 +362,7 @@ export const QUEUES = {
     'queue.ack': command(22, {
       since: 2,
       needs: ([, produced], name) =>
-        [name, ...produced.map(([queue]) => queue)].map((one) => writes('queue', queueOf(one))),
+        [name, ...produced.map(([queue]) => queue)].map((one) => writeAccess('queue', queueOf(one))),
       grows: producesMore,
       about: QUEUE,
       argument: tuple(list(tuple(id, delivery), many.value), list(tuple(name, body, delay_ms, priority), many.value)),

@@ -5,7 +5,7 @@
  */
 import { list, text, tuple } from '../fields.js';
 import { LIMITS } from '../limits.js';
-import { type Kind, readsMatching } from '../rights.js';
+import { patternReadAccess, type ResourceKind } from '../rights.js';
 import { type Operation, read } from './service.js';
 import { USERS } from './users.js';
 
@@ -16,14 +16,14 @@ export interface Scoping {
   /** The number of the listing that it replaces. */
   readonly replaces: number;
   /** The kind of names that it lists. */
-  readonly kind: Kind;
+  readonly kind: ResourceKind;
 }
 
 /** Declares the scoped form of `listing`, which is the operation called `name`. */
-export function scoped<A, R>(number: number, kind: Kind, name: string, listing: Operation<A, R, 'read'>) {
+export function scoped<A, R>(number: number, kind: ResourceKind, name: string, listing: Operation<A, R, 'read'>) {
   const operation = read(number, {
     since: 4,
-    needs: ([patterns]) => patterns.map((pattern) => readsMatching(kind, pattern)),
+    needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
     argument: tuple(PATTERNS, listing.argument),
     result: listing.result,
     meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,

@@ -3,7 +3,7 @@ import { identifier, quantity, ranged } from '../bounds.js';
 import { list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
-import { reads, writes } from '../rights.js';
+import { readAccess, writeAccess } from '../rights.js';
 import { LOCKS } from './locks.js';
 import { command, limit, read } from './service.js';
 import { flagText, ownerText } from './text.js';
@@ -30,7 +30,7 @@ export const SEMAPHORES = {
   operations: {
     'sem.set': command(48, {
       since: 1,
-      needs: ([one]) => [writes('sem', one)],
+      needs: ([one]) => [writeAccess('sem', one)],
       grows: true,
       argument: tuple(name, quantity('limit', u32)),
       takes: 'invalid argument for sem.set: expected [name, limit]',
@@ -42,7 +42,7 @@ export const SEMAPHORES = {
     'sem.acquire': command(49, {
       lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, one]) => [writes('sem', one)],
+      needs: ([, one]) => [writeAccess('sem', one)],
       grows: true,
       argument: tuple(byOwner, name, somePermits, quantity('wait_ms', u32)),
       takes: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
@@ -54,7 +54,7 @@ export const SEMAPHORES = {
     }),
     'sem.release': command(50, {
       since: 1,
-      needs: ([, one]) => [writes('sem', one)],
+      needs: ([, one]) => [writeAccess('sem', one)],
       argument: tuple(byOwner, name, somePermits),
       takes: 'invalid argument for sem.release: expected [owner, name, permits]',
       result: permits,
@@ -64,7 +64,7 @@ export const SEMAPHORES = {
     }),
     'sem.find': read(51, {
       since: 1,
-      needs: ([one]) => [reads('sem', one)],
+      needs: ([one]) => [readAccess('sem', one)],
       argument: tuple(name),
       takes: 'invalid argument for sem.find: expected [name]',
       result: orNull(

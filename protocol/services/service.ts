@@ -4,8 +4,8 @@
  */
 import { decode } from '../codec.js';
 import type { Field } from '../fields.js';
-import type { MetricKind, MetricType } from '../metric.js';
-import type { Need, Needs } from '../rights.js';
+import type { MetricDeclaration, MetricKind } from '../metric.js';
+import type { AccessRequirement, AccessRule } from '../rights.js';
 
 /** `command` goes through the log, `read` is answered after a read index. */
 export type Form = 'command' | 'read';
@@ -46,7 +46,7 @@ export interface Operation<A, R, F extends Form = Form> {
   /** The version of log entries (node/docs/design/storage.md, "Formats") that first had it. */
   readonly since: number;
   /** What whoever asks for it has to be allowed. @throws when `body` holds no argument of it */
-  needs(body: Buffer, name: string): readonly Need[];
+  needs(body: Buffer, name: string): readonly AccessRequirement[];
   /**
    * What a revoked permission must end. The service lists these waits and holds as claims (node/services/claims.ts).
    * Default: the operation leaves neither.
@@ -73,7 +73,7 @@ export interface OperationPlan<A, R>
   > {
   /** Left out for what never takes space. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
-  readonly needs: Needs<A>;
+  readonly needs: AccessRule<A>;
   readonly text: (argument: A, name: string, lane: number) => string;
 }
 
@@ -94,7 +94,7 @@ function operation<A, R, F extends Form>(number: number, form: F, plan: Operatio
     grows: takesSpace,
     needs(body, name) {
       if (typeof needs === 'function') return needs(rest.argument.check(decode(body)), name);
-      return 'ofName' in needs ? [needs.ofName(name)] : needs;
+      return 'fromName' in needs ? [needs.fromName(name)] : needs;
     },
     ...rest,
     explain: (argument, name, lane) => text(rest.argument.check(argument), name, lane),
@@ -123,5 +123,5 @@ export interface ServiceDeclaration {
   /** By name: `line.take`. */
   readonly operations: Readonly<Record<string, Operation<unknown, unknown>>>;
   readonly limits: Readonly<Record<string, Limit>>;
-  readonly metrics: Readonly<Record<string, MetricType<MetricKind, string>>>;
+  readonly metrics: Readonly<Record<string, MetricDeclaration<MetricKind, string>>>;
 }

@@ -3,7 +3,7 @@ import { identifier, ranged } from '../bounds.js';
 import { flag, list, named, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { counter, limited } from '../metric.js';
-import { NOTHING, OPERATE, READ_ALL } from '../rights.js';
+import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS } from '../rights.js';
 import { nodeOfCache } from './cache.js';
 import { command, limit, read } from './service.js';
 import { durationText } from './text.js';
@@ -34,7 +34,7 @@ export const SESSIONS = {
     'session.open': command(1, {
       since: 1,
       // Nodes keep each other's newest values: nobody else may pass for the cache of one.
-      needs: ([name], of) => (of === OF_CACHE && nodeOfCache(name) !== undefined ? OPERATE : NOTHING),
+      needs: ([name], of) => (of === OF_CACHE && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION),
       argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
       takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
       result: session,
@@ -54,7 +54,7 @@ export const SESSIONS = {
     }),
     'session.list': read(5, {
       since: 1,
-      needs: READ_ALL,
+      needs: READ_ALL_ACCESS,
       argument: tuple(),
       takes: 'invalid argument for session.list: expected []',
       result: list(

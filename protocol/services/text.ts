@@ -1,5 +1,5 @@
 /** Values as people would type them: for commands in words. */
-import { plainBodyValue } from '../body-value.js';
+import { decodePlainBody } from '../body-value.js';
 
 /** Values in more bytes than this are not decoded to be shown. */
 const SHOWN_BYTES_MAX = 1024;
@@ -9,7 +9,7 @@ const SHOWN_HEX_MAX = 32;
 /** A MessagePack value as it would be typed. */
 export function valueText(bytes: Buffer): string {
   if (bytes.length > SHOWN_BYTES_MAX) return `${bytes.length} bytes`;
-  const value = plainBodyValue(bytes);
+  const value = decodePlainBody(bytes);
   const isUndecoded = Buffer.isBuffer(value) && value.length === bytes.length;
   return isUndecoded ? hex(bytes) : JSON.stringify(showable(value));
 }

@@ -6,7 +6,7 @@ import { clamped, opaque, ranged } from '../bounds.js';
 import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
-import { KINDS, LEVELS, OPERATE, type Right, rightsText } from '../rights.js';
+import { formatPermissions, OPERATE_ACCESS, PERMISSION_LEVELS, type Permission, RESOURCE_KINDS } from '../rights.js';
 import { command, limit, read } from './service.js';
 import { flagText } from './text.js';
 
@@ -26,8 +26,8 @@ export const AUTHORITY_ID_BYTES = 16;
 
 const name = text(LIMITS.name_length_max);
 const right = tuple(
-  named('level', oneOf(...LEVELS)),
-  named('kind', oneOf(...KINDS, 'all', '')),
+  named('level', oneOf(...PERMISSION_LEVELS)),
+  named('kind', oneOf(...RESOURCE_KINDS, 'all', '')),
   named('names', text(LIMITS.name_length_max)),
 );
 
@@ -43,11 +43,11 @@ const USER_ROWS = list(
 export const AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
 
 /** A right as it travels. */
-export type PackedRight = readonly [level: Right['level'], kind: Right['kind'], names: string];
+export type PackedRight = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
 
-export const packRights = (rights: readonly Right[]): PackedRight[] =>
+export const packRights = (rights: readonly Permission[]): PackedRight[] =>
   rights.map(({ level, kind, names }) => [level, kind, names]);
-export const unpackRights = (packed: readonly PackedRight[]): Right[] =>
+export const unpackRights = (packed: readonly PackedRight[]): Permission[] =>
   packed.map(([level, kind, names]) => ({ level, kind, names }));
 
 export const USERS = {
@@ -59,7 +59,7 @@ export const USERS = {
   operations: {
     'user.set': command(128, {
       since: 3,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       grows: true,
       argument: tuple(
         name,
@@ -72,13 +72,13 @@ export const USERS = {
       meaning:
         'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
       text: ([of, rights, , secret, ttl_ms]) => {
-        const may = rights === null ? '' : ` ${rightsText(unpackRights(rights))}`;
+        const may = rights === null ? '' : ` ${formatPermissions(unpackRights(rights))}`;
         return `user ${of}${may}${secret === null ? '' : ' with a new secret'}${flagText('expire', ttl_ms)}`;
       },
     }),
     'user.remove': command(129, {
       since: 3,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(name),
       result: named('name or null', orNull(name)),
       meaning:
@@ -87,7 +87,7 @@ export const USERS = {
     }),
     'user.list': read(130, {
       since: 3,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(name, most),
       result: USER_ROWS,
       meaning:
@@ -96,7 +96,7 @@ export const USERS = {
     }),
     'user.page': read(131, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(name, most),
       result: tuple(USER_ROWS, named('more', flag)),
       meaning:
@@ -105,7 +105,7 @@ export const USERS = {
     }),
     'user.secret': command(166, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       grows: true,
       argument: tuple(
         name,
@@ -120,7 +120,7 @@ export const USERS = {
     }),
     'user.authorities': read(167, {
       since: 4,
-      needs: OPERATE,
+      needs: OPERATE_ACCESS,
       argument: tuple(name, most),
       result: tuple(
         list(tuple(named('name', name), named('authorities', AUTHORITIES)), limits.user_rows_max.value),

@@ -2,7 +2,7 @@
 import type net from 'node:net';
 import type tls from 'node:tls';
 import type { SocketHandlers } from '../env.js';
-import { tell, wrap } from '../tcp.js';
+import { forwardSocketEvents, wrapSocket } from '../tcp.js';
 import { LateSocket } from './late-socket.js';
 
 export class Accepted extends LateSocket {
@@ -36,8 +36,8 @@ export class Accepted extends LateSocket {
     if (handlers === null || this.#raw.destroyed) return;
     this.certified = certified;
     this.#isSecured = true;
-    tell(socket, handlers);
+    forwardSocketEvents(socket, handlers);
     socket.on('data', (chunk) => handlers.data(chunk));
-    this.become(wrap(socket, this.remote));
+    this.become(wrapSocket(socket, this.remote));
   }
 }

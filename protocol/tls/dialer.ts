@@ -10,7 +10,7 @@
  */
 import type { X509Certificate as Certificate, createHash as createHashFunction } from 'node:crypto';
 import type tlsModule from 'node:tls';
-import type { Trust } from '../env.js';
+import type { TrustSettings } from '../env.js';
 
 /**
  * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but
@@ -40,7 +40,7 @@ export interface DialHandlers {
 }
 
 /** Calls exactly one of the handlers, later. Returns a function that cancels the attempt. */
-export type Dial = (place: { host: string; port: number }, trust: Trust, handlers: DialHandlers) => () => void;
+export type Dial = (place: { host: string; port: number }, trust: TrustSettings, handlers: DialHandlers) => () => void;
 
 export function createDialer({ tls, X509Certificate, createHash, anchorPem }: DialerModules): Dial {
   const CHAIN_MAX = 10;

@@ -7,11 +7,11 @@ import { X509Certificate } from 'node:crypto';
 import type net from 'node:net';
 import tls from 'node:tls';
 import { formatAddress, isAddress } from '../address.js';
-import type { Meeting, Network, Socket, SocketHandlers } from '../env.js';
+import type { Network, Socket, SocketHandlers, TlsConnectOptions } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { FrameWriter } from '../frame.js';
 import { LIMITS } from '../limits.js';
-import { destinationOf, listenAt, realNetwork, tell, wrap } from '../tcp.js';
+import { connectOptionsFor, forwardSocketEvents, listenAt, realNetwork, wrapSocket } from '../tcp.js';
 import { addMessage } from '../wire.js';
 import { Accepted } from './accepted.js';
 import { rootOf, sentBy, trustOptions } from './chain.js';
@@ -72,7 +72,7 @@ export class TlsNetwork implements Network {
     for (const [socket, sent] of this.#nodes) if (!sent.some((one) => trusted.has(one))) socket.destroy();
   }
 
-  connect(address: string, handlers: SocketHandlers, { asNobody = false }: Meeting = {}): Socket {
+  connect(address: string, handlers: SocketHandlers, { asNobody = false }: TlsConnectOptions = {}): Socket {
     const context = asNobody ? this.#unseen : this.#shown;
     return connectTo(address, this.#credentials.name, context, handlers);
   }
@@ -177,11 +177,15 @@ export function connectTo(
 ): Socket {
   // The plain network reports an invalid address through the handlers.
   if (!isAddress(address)) return realNetwork().connect(address, handlers);
-  const socket = tls.connect({ ...destinationOf(address, handlers), ...clientOptions(name, secureContext) });
+  const socket = tls.connect({ ...connectOptionsFor(address, handlers), ...clientOptions(name, secureContext) });
   socket.once('secureConnect', () => handlers.open());
   socket.on('data', (chunk) => handlers.data(chunk));
-  tell(socket, { ...handlers, drain: () => handlers.drain(), close: (error) => handlers.close(readable(error)) });
-  return wrap(socket, address);
+  forwardSocketEvents(socket, {
+    ...handlers,
+    drain: () => handlers.drain(),
+    close: (error) => handlers.close(readable(error)),
+  });
+  return wrapSocket(socket, address);
 }
 
 /** Replaces OpenSSL's error for a server without TLS by one that says so. */

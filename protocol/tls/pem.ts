@@ -1,6 +1,6 @@
 /** Reads the text of certificate and key files, and names the common mistakes in their format. */
 import { X509Certificate } from 'node:crypto';
-import { decodeText } from '../secret-text.js';
+import { decodeAsciiText } from '../secret-text.js';
 
 /** The setting that names a file. */
 export type PemName = 'cert' | 'key' | 'ca';
@@ -12,7 +12,7 @@ const PKCS12 = /^30(?:80|81..|82....|83......)020103/;
 
 /** Decodes UTF-8 or UTF-16, with any line ends. @throws Error if the file is in a binary format */
 export function decodePem(name: PemName, bytes: Buffer): string {
-  const text = decodeText(bytes)
+  const text = decodeAsciiText(bytes)
     .replace(/\uFEFF/g, '')
     .replace(/\r\n?/g, '\n');
   if (bytes[0] !== DER_SEQUENCE || text.includes('-----BEGIN ')) return text;

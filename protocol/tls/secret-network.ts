@@ -2,10 +2,10 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import tls from 'node:tls';
 import { isAddress } from '../address.js';
-import type { Identity, Network, Socket, SocketHandlers, Trust } from '../env.js';
+import type { ClientIdentity, Network, Socket, SocketHandlers, TrustSettings } from '../env.js';
 import { ConcordError } from '../errors.js';
 import { type SecretSource, SecretStore } from '../secret-store.js';
-import { destinationOf, realNetwork, tell, withMessage, wrap } from '../tcp.js';
+import { connectOptionsFor, flattenAggregateError, forwardSocketEvents, realNetwork, wrapSocket } from '../tcp.js';
 import { type TrustOptions, trustOptions } from './chain.js';
 import { anchorPem, createDialer } from './dialer.js';
 import { LateSocket } from './late-socket.js';
@@ -14,7 +14,7 @@ import { readable } from './network.js';
 export type { SecretSource };
 
 export class SecretNetwork implements Network {
-  readonly identity: Identity;
+  readonly identity: ClientIdentity;
   readonly #store: SecretStore;
   readonly #given: TrustOptions | null;
   readonly #dial = createDialer({ tls, X509Certificate, createHash, anchorPem });
@@ -37,12 +37,12 @@ export class SecretNetwork implements Network {
   connect(address: string, handlers: SocketHandlers): Socket {
     // The plain network reports an invalid address through the handlers.
     if (!isAddress(address)) return realNetwork().connect(address, handlers);
-    const close = (error: Error | null) => handlers.close(readable(withMessage(error)));
-    const cancel = this.#dial(destinationOf(address, handlers), this.#trust(), {
+    const close = (error: Error | null) => handlers.close(readable(flattenAggregateError(error)));
+    const cancel = this.#dial(connectOptionsFor(address, handlers), this.#trust(), {
       open(socket, secret) {
         socket.on('data', (chunk) => handlers.data(chunk));
-        tell(socket, { drain: () => handlers.drain(), close });
-        late.become(wrap(socket, address));
+        forwardSocketEvents(socket, { drain: () => handlers.drain(), close });
+        late.become(wrapSocket(socket, address));
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));
       },
       failed: close,
@@ -55,9 +55,9 @@ export class SecretNetwork implements Network {
     realNetwork().listen(...asked);
   }
 
-  #trust(): Trust {
+  #trust(): TrustSettings {
     const { current } = this.#store;
-    const secrets = current.map(({ root, text }) => ({ authority: root.toString('hex'), text }));
+    const secrets = current.map(({ authorityId, text }) => ({ authority: authorityId.toString('hex'), text }));
     return { name: current[0].tls_name, ca: '', ...this.#given, secrets };
   }
 }

@@ -1,6 +1,6 @@
 /** Sends a command with each of its numbers at each boundary. Random sequences alone miss most of these cases. */
 import type { Field } from '../../protocol/fields.js';
-import type { Declared } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/operations.js';
 import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
 import type { Workload } from './workload.js';
@@ -13,7 +13,7 @@ const SEARCHES_MAX = 5;
 /** Longer than all ordinary durations, so that what a command has scheduled takes effect. */
 const SETTLE_MS = 7_200_000;
 
-export function sendBoundaries(declared: Declared, pair: ReplicaPair, workload: Workload): void {
+export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, workload: Workload): void {
   for (const [path, value] of boundariesOf(declared.operation.argument, []))
     for (let i = 0; i < SEARCHES_MAX; i++) {
       workload.step();

@@ -5,7 +5,7 @@
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { type Field, tuple } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Declared } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/operations.js';
 import type { Request } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
@@ -47,7 +47,7 @@ export class Bulk {
   }
 
   /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
-  fill(declared: Declared): Request | undefined {
+  fill(declared: DeclaredOperation): Request | undefined {
     const rounds = canGrow(declared) ? ROUNDS.grows : ROUNDS.other;
     for (let round = 0; round < rounds; round++) {
       for (let i = 0; i < 3; i++) this.#workload.step();
@@ -66,7 +66,7 @@ export class Bulk {
   }
 
   /** Sends extreme requests to all operations that return lists. Reads come first, since commands shrink the state. */
-  probe(operations: readonly Declared[], filled: Request): void {
+  probe(operations: readonly DeclaredOperation[], filled: Request): void {
     const { clients, values } = this.#workload;
     const recipe = this.#workload.recipe({ ...filled, result: null });
     const listing = operations.filter(({ operation }) => hasList(operation.result));
@@ -124,7 +124,7 @@ export class Bulk {
 }
 
 /** True if the command is declared to take space, at least with some arguments. */
-export function canGrow({ operation }: Declared): boolean {
+export function canGrow({ operation }: DeclaredOperation): boolean {
   return operation.grows(Buffer.alloc(0));
 }
 

@@ -6,7 +6,7 @@ import type { Outcome } from '../../node/services/machine.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Declared, REFUSAL } from '../../protocol/operations.js';
+import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/operations.js';
 import type { Row } from './store.js';
 
 /** An upper bound of the bytes that a reply message has besides its result. */
@@ -70,14 +70,14 @@ export function checkDeliverable(name: string, outcome: Outcome): unknown {
   const value = decode(bytes);
   if (outcome.form === 'result') return value;
   try {
-    REFUSAL.check(value);
+    ERROR_RESULT.check(value);
   } catch (error) {
     throw new Error(`the error response to ${name} is malformed (${(error as Error).message}): ${show(value)}`);
   }
   return undefined;
 }
 
-export function checkDeclaredResult({ name, operation }: Declared, value: unknown): void {
+export function checkDeclaredResult({ name, operation }: DeclaredOperation, value: unknown): void {
   try {
     operation.result.check(value);
   } catch (error) {

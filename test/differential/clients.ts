@@ -5,14 +5,14 @@ import type { Outcome } from '../../node/services/machine.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Declared, OPERATIONS, type OperationName, operationOf } from '../../protocol/operations.js';
+import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { checkDeclaredResult, checkDeliverable, show } from './checks.js';
 import type { ReplicaPair } from './pair.js';
 
 export interface Request {
-  readonly declared: Declared;
+  readonly declared: DeclaredOperation;
   readonly session: number;
   readonly name: string;
   readonly argument: unknown;
@@ -36,8 +36,8 @@ export interface Session {
   readonly settled: number[];
 }
 
-export function declaredAs(name: OperationName): Declared {
-  return operationOf(OPERATIONS[name].number) as Declared;
+export function declaredAs(name: OperationName): DeclaredOperation {
+  return findOperation(OPERATIONS[name].number) as DeclaredOperation;
 }
 
 export class Clients {
@@ -62,7 +62,7 @@ export class Clients {
 
   /** Opens a session with ordinary arguments. */
   open(): void {
-    if (this.#pair.group !== COORDINATION) this.#add(++this.#coordinationIndex);
+    if (this.#pair.group !== COORDINATION_GROUP) this.#add(++this.#coordinationIndex);
     else this.send({ declared: declaredAs('session.open'), session: 0, name: '', argument: ['client', 10_000] });
   }
 
@@ -103,7 +103,7 @@ export class Clients {
       operation: declared.operation.number,
       body,
     });
-    const isFirst = group !== COORDINATION && session?.last === 0;
+    const isFirst = group !== COORDINATION_GROUP && session?.last === 0;
     const entry = isFirst ? firstCommandEntry(this.horizon, envelope) : commandEntry(envelope);
     const applied = this.#pair.apply(entry, () => `${id}.${number}/${confirmed} ${describe()}`);
     if (session !== undefined) this.#recordSent(session, number, request);

@@ -18,7 +18,7 @@ import {
   wallPlanEntry,
 } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
-import { KINDS } from '../../protocol/rights.js';
+import { RESOURCE_KINDS } from '../../protocol/rights.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
 import type { ReplicaPair } from './pair.js';
@@ -44,7 +44,7 @@ export class Housekeeper {
     expire: () => expireEntry(this.#someSessions()),
     revoke: () => {
       const rights = this.#dice
-        .subset(KINDS, 0.3)
+        .subset(RESOURCE_KINDS, 0.3)
         .map((kind) => ({ level: this.#dice.pick(['read', 'write'] as const), kind, names: '*' }));
       return revokeEntries([{ rights, sessions: this.#someSessions() }])[0] ?? tickEntry();
     },

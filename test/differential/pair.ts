@@ -4,7 +4,7 @@ import type { Outcome } from '../../node/services/machine.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { changesFor, firstRows, LEAP } from '../../node/startup/new-cluster.js';
-import type { Declared } from '../../protocol/operations.js';
+import type { DeclaredOperation } from '../../protocol/operations.js';
 import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, show, showOutcome } from './checks.js';
 import { Replica } from './replica.js';
 import type { Row } from './store.js';
@@ -59,7 +59,12 @@ export class ReplicaPair {
     return applied;
   }
 
-  read({ name: operationName, operation }: Declared, name: string, body: Buffer, describe: () => string): Outcome {
+  read(
+    { name: operationName, operation }: DeclaredOperation,
+    name: string,
+    body: Buffer,
+    describe: () => string,
+  ): Outcome {
     this.#note(() => `read ${describe()}`);
     const outcome = this.machine.read(operation.number, body, name, this.time);
     const other = this.#rebuilt?.machine.read(operation.number, body, name, this.time);

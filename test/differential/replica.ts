@@ -9,7 +9,7 @@ import { coordinationMachine, type MachineLimits, ServiceCounts, shardMachine } 
 import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { type Row, RowStore } from './store.js';
 
 type Logged = readonly [entry: Buffer, position: LogPosition];
@@ -126,7 +126,7 @@ export class Replica {
     const values = new Values(reader(VALUES_TABLE));
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, prefixOf(table)));
     const machine =
-      group === COORDINATION
+      group === COORDINATION_GROUP
         ? coordinationMachine(tables, this.#limits, this.#counts).machine
         : shardMachine(group, tables, this.#limits, messages, values, this.#counts);
     for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {

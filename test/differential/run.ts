@@ -1,8 +1,8 @@
 /** One run of the differential test. Everything in a run follows from its seed and the declarations. */
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { RULES_V3 } from '../../node/services/rules.js';
-import { COORDINATION } from '../../protocol/groups.js';
-import { type Declared, OPERATIONS, type OperationName } from '../../protocol/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { sendBoundaries } from './boundaries.js';
 import { Bulk, canGrow, type Excess } from './bulk.js';
 import { declaredAs } from './clients.js';
@@ -11,7 +11,9 @@ import { lowLimits } from './limits.js';
 import { ReplicaPair } from './pair.js';
 import { type Mix, Workload } from './workload.js';
 
-export const DECLARED: readonly Declared[] = Object.keys(OPERATIONS).map((name) => declaredAs(name as OperationName));
+export const DECLARED: readonly DeclaredOperation[] = Object.keys(OPERATIONS).map((name) =>
+  declaredAs(name as OperationName),
+);
 
 /** Consecutive seeds focus on these in turn. The workload sends the commands of lanes in every run. */
 export const COMMANDS = DECLARED.filter(
@@ -41,8 +43,8 @@ export class Finding extends Error {
 }
 
 /** The command that a seed sends most. */
-export function focusOf(seed: number): Declared {
-  return COMMANDS[seed % COMMANDS.length] as Declared;
+export function focusOf(seed: number): DeclaredOperation {
+  return COMMANDS[seed % COMMANDS.length] as DeclaredOperation;
 }
 
 /** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
@@ -114,16 +116,16 @@ export function runBulk(seed: number): boolean {
   });
 }
 
-function commandsOf({ service }: Declared): Declared[] {
+function commandsOf({ service }: DeclaredOperation): DeclaredOperation[] {
   return COMMANDS.filter((command) => command.service === service);
 }
 
-function groupOf({ service }: Declared): string {
-  return service.home === 'c' ? COORDINATION : SHARD;
+function groupOf({ service }: DeclaredOperation): string {
+  return service.home === 'c' ? COORDINATION_GROUP : SHARD;
 }
 
 /** Mostly operations of the service of `focus`, a few of them much more often than the others. */
-function drawMix(dice: Dice, focus: Declared): Mix {
+function drawMix(dice: Dice, focus: DeclaredOperation): Mix {
   const ofGroup = DECLARED.filter(({ service }) => service.home === focus.service.home);
   const ofService = ofGroup.filter(({ service }) => service === focus.service);
   const commands = commandsOf(focus);
@@ -134,7 +136,7 @@ function drawMix(dice: Dice, focus: Declared): Mix {
       ...dice.subset(ofService, dice.pick([0.5, 1])),
       // Little else can succeed without the commands that create something.
       ...commands.filter(canGrow),
-      ...favorites.flatMap((favorite) => new Array<Declared>(dice.pick([2, 4, 8])).fill(favorite)),
+      ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(dice.pick([2, 4, 8])).fill(favorite)),
     ],
     names: NAMES.slice(0, dice.pick([1, 1, 2, 4])),
     sessions: dice.pick([2, 3, 6]),
@@ -155,7 +157,7 @@ function drawMix(dice: Dice, focus: Declared): Mix {
 }
 
 /** Only commands of the service of `focus`, with ordinary arguments and one name. */
-function plainMix(focus: Declared): Mix {
+function plainMix(focus: DeclaredOperation): Mix {
   return {
     operations: [...commandsOf(focus), ...commandsOf(focus).filter(canGrow)],
     names: ['a'],

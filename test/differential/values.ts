@@ -1,5 +1,5 @@
 /** Generates values from the shapes of fields. Nothing here knows a particular operation. */
-import type { Field, Shape } from '../../protocol/fields.js';
+import type { Field, FieldShape } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Dice } from './dice.js';
 
@@ -48,14 +48,14 @@ const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], 
 const HINTED_ITEMS_MAX = 4;
 
 /** @throws Error if the field has a hand-written check, because no values can be generated for it */
-export function shapeOf(field: Field<unknown>): Shape {
+export function shapeOf(field: Field<unknown>): FieldShape {
   if (field.shape !== undefined) return field.shape;
-  throw new Error(`the field "${field.holds}" has no shape: build it from protocol/fields.ts`);
+  throw new Error(`the field "${field.typeName}" has no shape: build it from protocol/fields.ts`);
 }
 
 /** The name of a field, such as `id`, or its type if it has no name. */
-function labelOf({ bound, holds }: Field<unknown>): string {
-  return bound?.name ?? holds;
+function labelOf({ bound, typeName }: Field<unknown>): string {
+  return bound?.name ?? typeName;
 }
 
 function fits(field: Field<unknown>, value: unknown): boolean {
@@ -167,7 +167,7 @@ export class ValueGenerator {
       case 'bytes':
         return this.#bytes(shape, isBoundary);
       case 'oneOf':
-        return dice.pick(shape.texts);
+        return dice.pick(shape.choices);
       case 'orNull':
         return dice.chance(0.5) ? null : this.#value(shape.field, recipe);
       case 'list':
@@ -180,7 +180,7 @@ export class ValueGenerator {
   }
 
   /** Prefers hints with the field's label, and otherwise sometimes takes any hint of the field's type. */
-  #hint(field: Field<unknown>, { kind }: Shape, hints: readonly Hint[]): Hint | undefined {
+  #hint(field: Field<unknown>, { kind }: FieldShape, hints: readonly Hint[]): Hint | undefined {
     const dice = this.#dice;
     if (hints.length === 0 || kind === 'orNull' || kind === 'flag') return undefined;
     const label = labelOf(field);
@@ -227,7 +227,7 @@ export class ValueGenerator {
     return filler.repeat(Math.floor(max / (dice.chance(0.7) ? filler.length : Buffer.byteLength(filler))));
   }
 
-  #bytes({ min = 0, max }: Extract<Shape, { kind: 'bytes' }>, isBoundary: boolean): Buffer {
+  #bytes({ min = 0, max }: Extract<FieldShape, { kind: 'bytes' }>, isBoundary: boolean): Buffer {
     const dice = this.#dice;
     // A short maximum is usually an exact length, such as that of a hash.
     if (min > 0 || (max <= 64 && !isBoundary)) return Buffer.alloc(max, dice.below(3));

@@ -1,8 +1,8 @@
 /** Draws the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type Housekeeping } from '../../node/services/entry.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
-import { COORDINATION } from '../../protocol/groups.js';
-import type { Declared } from '../../protocol/operations.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import type { DeclaredOperation } from '../../protocol/operations.js';
 import { show } from './checks.js';
 import { Clients, declaredAs, type Exchange, type Request, type Session } from './clients.js';
 import type { Dice } from './dice.js';
@@ -13,7 +13,7 @@ import { collectHints, type Hint, numberLabelsOf, type Recipe, ValueGenerator } 
 /** The mix of one run. Runs differ widely, because a feature that is always used hides the bugs of its absence. */
 export interface Mix {
   /** The operations to draw from. An operation that is listed several times is drawn more often. */
-  readonly operations: readonly Declared[];
+  readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
   readonly sessions: number;
   /** The following are probabilities per value or per step. */
@@ -42,9 +42,9 @@ export class Workload {
   readonly #mix: Mix;
   readonly #housekeeper: Housekeeper;
   /** By operation: its last exchange with an effect or a result that is not empty. The most recent comes last. */
-  readonly #latest = new Map<Declared, Exchange>();
+  readonly #latest = new Map<DeclaredOperation, Exchange>();
   /** By operation: the operation that it last continued with success, as an acknowledgement continues a consume. */
-  readonly #predecessors = new Map<Declared, Declared>();
+  readonly #predecessors = new Map<DeclaredOperation, DeclaredOperation>();
   /** Requests that had to wait or were lent something. Repeating them from other sessions makes sessions compete. */
   readonly #contended: Request[] = [];
 
@@ -65,7 +65,7 @@ export class Workload {
     if (sessions.length < mix.sessions) this.clients.open();
     if (sessions.length === 0) return;
     const kinds = Object.keys(this.#housekeeper.entries) as Housekeeping['kind'][];
-    if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION ? 'expire' : 'sweep');
+    if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
     else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
     else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
     else if (this.#contended.length > 0 && dice.chance(mix.contention))
@@ -81,7 +81,11 @@ export class Workload {
    * Sends variants of a request until one is accepted, and returns that one. A variant that gets a new refusal has
    * probably passed one more check, so the search continues from it. `adjust` is applied to every argument.
    */
-  search(declared: Declared, attempts = ATTEMPTS_MAX, adjust = (argument: unknown) => argument): Request | undefined {
+  search(
+    declared: DeclaredOperation,
+    attempts = ATTEMPTS_MAX,
+    adjust = (argument: unknown) => argument,
+  ): Request | undefined {
     const related = this.#relatedTo(declared);
     const recipe = this.recipe(related);
     const refusals = new Set<string>();
@@ -112,11 +116,11 @@ export class Workload {
     const decoded = decodeEntry(entry);
     this.clients.propose(entry, () => show(decoded));
     // A shard does not report the end of a session that it has never seen.
-    if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION) this.clients.forget(decoded.sessions);
+    if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION_GROUP) this.clients.forget(decoded.sessions);
   }
 
   /** The earlier exchange that a request continues: it usually has the same session and name, and reuses its values. */
-  #relatedTo(declared: Declared): Exchange | undefined {
+  #relatedTo(declared: DeclaredOperation): Exchange | undefined {
     const dice = this.#dice;
     const predecessor = this.#predecessors.get(declared);
     if (predecessor !== undefined && dice.chance(0.4)) return this.#latest.get(predecessor);
@@ -126,7 +130,7 @@ export class Workload {
     return candidates.length > 0 && dice.chance(0.8) ? dice.pick(candidates.slice(-dice.pick([2, 8]))) : undefined;
   }
 
-  #request(declared: Declared, related: Exchange | undefined, recipe: Recipe): Request {
+  #request(declared: DeclaredOperation, related: Exchange | undefined, recipe: Recipe): Request {
     const [dice, mix] = [this.#dice, this.#mix];
     const { argument: field, about } = declared.operation;
     const earlier = dice.chance(0.3) ? this.#latest.get(declared) : undefined;
@@ -158,7 +162,7 @@ export class Workload {
     ];
     if (related !== undefined) {
       const { declared, name, session, argument, result } = related;
-      hints.push({ label: ENVELOPE_FIELDS.name.holds, value: name }, { label: 'session', value: session });
+      hints.push({ label: ENVELOPE_FIELDS.name.typeName, value: name }, { label: 'session', value: session });
       collectHints(declared.operation.argument, argument, hints);
       collectHints(declared.operation.result, result, hints);
     }
@@ -213,10 +217,10 @@ export class Workload {
   }
 }
 
-const SUPPLIERS = new Map<Declared, ReadonlySet<unknown>>();
+const SUPPLIERS = new Map<DeclaredOperation, ReadonlySet<unknown>>();
 
 /** The operations whose results have the most of the named numbers that an operation takes, such as id and delivery. */
-function suppliersOf(declared: Declared): ReadonlySet<unknown> {
+function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
   const known = SUPPLIERS.get(declared);
   if (known !== undefined) return known;
   const wanted = numberLabelsOf(declared.operation.argument);

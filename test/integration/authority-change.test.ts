@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
@@ -109,8 +109,8 @@ describe('certificate rotation under load @long', () => {
     // The operator's secret is as release 0.2.0 issued it, without a recorded authority.
     const credentials = credentialsOf(first);
     const root = await cluster.client({ env: { ...realEnv(), network: new TlsNetwork(credentials) } });
-    const { text } = drawSecret('ann', { tls_name: NAME, root: credentials.root });
-    await root.command('user.set', ['ann', [['operate', '', '']], 0, hashOf(text), 0]);
+    const { text } = generateSecret('ann', { tls_name: NAME, authorityId: credentials.root });
+    await root.command('user.set', ['ann', [['operate', '', '']], 0, hashSecret(text), 0]);
     await root.close();
     store('ann', text);
     store('worker', secretIn(await concord('user', 'worker', 'write', 'all')));

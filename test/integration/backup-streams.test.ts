@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
 import { realWorld } from '../../node/world-real.js';
-import { BackupWriter, backupRecords, clusterIn, KIND } from '../../protocol/backup.js';
+import { BackupWriter, decodeClusterRecord, RECORD_KIND, readBackupRecords } from '../../protocol/backup.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
@@ -116,10 +116,14 @@ describe('a backup through a pipe @long', function () {
     const packer = new RowPacker(1);
     packer.put(Buffer.from('no such table\0key'), Buffer.of(1));
     const pieces: Buffer[] = [];
-    for await (const record of backupRecords(asStream(readFileSync(path('whole'))))) {
+    for await (const record of readBackupRecords(asStream(readFileSync(path('whole'))))) {
       const { kind, body } = record;
-      pieces.push(kind === KIND.cluster ? writer.begin('concord', clusterIn(record).shards) : writer.add(kind, body));
-      if (kind === KIND.group && packer.length > 0) pieces.push(writer.add(KIND.rows, packer.take()));
+      pieces.push(
+        kind === RECORD_KIND.cluster
+          ? writer.begin('concord', decodeClusterRecord(record).shards)
+          : writer.add(kind, body),
+      );
+      if (kind === RECORD_KIND.group && packer.length > 0) pieces.push(writer.add(RECORD_KIND.rows, packer.take()));
     }
     writeFileSync(path('wrong'), Buffer.concat([...pieces, writer.end()]));
     const { code, err } = await run('concord backup --verify wrong');

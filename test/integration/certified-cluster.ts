@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/index.js';
-import { readRights } from '../../protocol/rights.js';
-import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { parsePermissions } from '../../protocol/rights.js';
+import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { credentialsOf } from '../../protocol/tls/credentials.js';
@@ -43,10 +43,10 @@ export class CertifiedCluster implements AsyncDisposable {
 
   /** Makes a user, or changes what one may do, and returns a secret of his. */
   async user(name: string, may: string): Promise<string> {
-    const rights = readRights(may.split(' '));
+    const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
-    const { text } = drawSecret(name, { tls_name: this.#own.name, root: this.#own.root });
-    await this.operator.command('user.set', [name, packRights(rights), 0, hashOf(text), 0]);
+    const { text } = generateSecret(name, { tls_name: this.#own.name, authorityId: this.#own.root });
+    await this.operator.command('user.set', [name, packRights(rights), 0, hashSecret(text), 0]);
     return text;
   }
 

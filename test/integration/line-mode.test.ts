@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import { SHARDS_DEFAULT } from '../../protocol/shards.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
@@ -145,7 +145,7 @@ describe('line mode with a cluster', () => {
       command: 'enqueue(5)',
       ok: true,
       result: { queue: 'default', id: 1 },
-      group: placeOfQueue('', SHARDS_DEFAULT).group,
+      group: routeQueue('', SHARDS_DEFAULT).group,
     });
     expect(second).to.deep.include({ result: { queue: 'default', id: 2 } });
     expect(third).to.deep.include({ result: 5, error: null });

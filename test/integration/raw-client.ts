@@ -1,7 +1,7 @@
 /** A connection that sends bytes as they are, for whoever does not keep to the protocol; and the bytes that hurt. */
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '../../protocol/codec.js';
-import { type Message, toArray } from '../../protocol/messages.js';
+import { type Message, messageToArray } from '../../protocol/messages.js';
 import { hello as greeting } from '../unit/greetings.js';
 
 /** A bomb's size, bytes. */
@@ -34,7 +34,7 @@ export function frame(body: Buffer): Buffer {
 
 /** A message as it travels. */
 export function framed(message: Message): Buffer {
-  return frame(encode(toArray(message)));
+  return frame(encode(messageToArray(message)));
 }
 
 /** The hello of a client. */

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret } from '../../protocol/client/user-secrets.js';
-import { readRights } from '../../protocol/rights.js';
-import { drawSecret } from '../../protocol/secret.js';
+import { parsePermissions } from '../../protocol/rights.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
@@ -34,9 +34,9 @@ describe('concord certs renew', () => {
   const filesOf = async (of: Cluster, node: string) => (await of.admin('certificate', {}, { node })).value as PemFiles;
   /** Another secret, as the word `user` draws it, below those that the user has in his file. */
   const giveSecret = async (user: string, may: string) => {
-    const rights = readRights(may.split(' '));
+    const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
-    const secret = drawSecret(user, { tls_name: NAME, root: (await rootsOf(root)).next });
+    const secret = generateSecret(user, { tls_name: NAME, authorityId: (await rootsOf(root)).next });
     await root.command('user.set', [user, packRights(rights), 1, null, 0]);
     await addSecret(root, secret);
     writeFileSync(join(folder, user), `${secret.text}\n`, { flag: 'a' });

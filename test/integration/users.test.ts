@@ -29,12 +29,12 @@ function greeting(secret: string): MessageOf<'hello'> {
 function answerTo(env: Env, address: string, hello: MessageOf<'hello'>): Promise<string> {
   return new Promise((resolve) => {
     dial(env, address, hello, {
-      ready(connection, { id }) {
+      onReady(connection, { id }) {
         resolve(hello.to === '' ? 'welcome' : `welcome by ${id}`);
         connection.end();
       },
-      message() {},
-      close: (_, { error, message }) => resolve(`${error?.code}: ${message}`),
+      onMessage() {},
+      onClose: (_, { error, message }) => resolve(`${error?.code}: ${message}`),
     });
   });
 }

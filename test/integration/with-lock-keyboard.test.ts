@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { expect } from 'chai';
-import { ECHO_MS } from '../../protocol/signal-echoes.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
 import { until } from './until.js';
 
 const WITH_LOCK = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
@@ -64,7 +64,7 @@ describe('with-lock in an interactive shell', () => {
     const pid = await run();
     shell.write('\u0003');
     await sees('caught INT\r');
-    await sleep(2 * ECHO_MS);
+    await sleep(2 * SIGNAL_DEBOUNCE_MS);
     process.kill(pid, 'SIGINT');
     await sees('caught INT\r', 2);
     process.kill(pid, 'SIGINT');
@@ -79,7 +79,7 @@ describe('with-lock in an interactive shell', () => {
     shell.write('\u0003');
     process.kill(pid, 'SIGINT');
     await sees('caught INT\r');
-    await sleep(2 * ECHO_MS);
+    await sleep(2 * SIGNAL_DEBOUNCE_MS);
     shell.write('done\r');
     await sees('\nread: done');
     expect(count('caught INT\r')).to.equal(1);

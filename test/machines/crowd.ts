@@ -28,9 +28,9 @@ function attempt(number: number): Promise<boolean> {
   } as const;
   return new Promise((resolve) => {
     dial(env, addresses[number % addresses.length] ?? '', hello, {
-      ready: () => resolve(true),
-      message() {},
-      close: () => resolve(false),
+      onReady: () => resolve(true),
+      onMessage() {},
+      onClose: () => resolve(false),
     });
   });
 }

@@ -1,7 +1,7 @@
 /** Rare failures, each with the manual's remedy and a checking client. A scenario returns its line of the report. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { type Audit, CheckingClient } from './checking-client.js';
 import type { Machine } from './machine.js';
 import { addNode, awaitOutput, concordOn, NODE, need, print, type Site } from './site.js';
@@ -13,7 +13,7 @@ const LOAD_MS = 3000;
 
 const addressOf = (machine: Machine) => `${machine.address}:7101`;
 const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
-const startNode = (machine: Machine) => machine.start([NODE, '--config', NODE_FILE], null).stdout?.resume();
+const startNode = (machine: Machine) => machine.start([NODE, '--config', NODE_CONFIG_FILE], null).stdout?.resume();
 
 /** Sets up one machine per list of flags, in order. */
 async function setUpCluster(site: Site, flagsOfMachines: readonly string[][]): Promise<[Machine, ...Machine[]]> {
@@ -74,7 +74,7 @@ async function losslessSummary(client: CheckingClient): Promise<string> {
 }
 
 function replaceAddresses(machine: Machine, changes: ReadonlyMap<string, string>): void {
-  const path = machine.pathOf(NODE_FILE);
+  const path = machine.pathOf(NODE_CONFIG_FILE);
   writeFileSync(
     path,
     readFileSync(path, 'utf8').replace(/[\d.]+:7101/g, (old) => changes.get(old) ?? old),
@@ -158,7 +158,7 @@ async function firstNodeWiped(site: Site): Promise<string> {
   await m1.stop('SIGKILL');
   rmSync(m1.pathOf(DATA), { recursive: true });
   mkdirSync(m1.pathOf(DATA), { mode: 0o700 });
-  const refusal = await m1.run([NODE, '--config', NODE_FILE]).catch((error: Error) => error.message);
+  const refusal = await m1.run([NODE, '--config', NODE_CONFIG_FILE]).catch((error: Error) => error.message);
   need(/ended with 2: .*has no data/s.test(refusal), `the wiped node refuses to start: ${refusal.trim()}`);
   await concordOn(m2, 'remove', 'n1', '--force', '--yes');
   await m1.run([NODE, 'reset', '--yes']);

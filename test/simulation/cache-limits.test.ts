@@ -5,7 +5,7 @@ import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE } from '../../protocol/services/cache.js';
-import { whyInvalid } from '../../protocol/validate.js';
+import { validateArgument } from '../../protocol/validate.js';
 import { collect, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { failure, Stranger } from './words.js';
@@ -69,7 +69,7 @@ describe('cache limits', () => {
     ];
     for (const change of changes) {
       expect((await failure(cluster, client.command('line.write', change, { queue: 'k' }))).code).to.equal('TOO_BIG');
-      expect(whyInvalid(CACHE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
+      expect(validateArgument(CACHE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
     }
   });
 

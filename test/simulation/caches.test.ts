@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/codec.js';
-import { groupOfShard, shardOf } from '../../protocol/shards.js';
+import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import type { SimulatedCluster } from './cluster.js';
 import { lossesIn } from './losses.js';
 import { failure, lead, running, SOON_MS } from './words.js';
@@ -152,7 +152,7 @@ describe('coherent cache', () => {
     for (const id of gone) cluster.kill(id);
     cluster.start(...gone);
     expect((await read('city', 'n1'))?.[0]).to.equal('first');
-    const group = groupOfShard(shardOf('city', 4));
+    const group = shardGroupName(shardOf('city', 4));
     const losses = lossesIn(group, cluster.judge.entries(group));
     expect(losses.map(({ key, value, version }) => [key, value && decode(value), version])).to.deep.equal([
       ['city', 'first', 1],

@@ -8,7 +8,7 @@ import { coordinationMachine, type MachineLimits, shardMachine } from '../../nod
 import { decodeHead } from '../../node/storage/checkpoint-head.js';
 import { StorageError } from '../../node/storage/errors.js';
 import type { Head } from '../../node/world/state-store.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { BrokenPromise } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
 import { checkedValue, type State } from './store-state.js';
@@ -77,7 +77,7 @@ export class CheckpointWatch {
 }
 
 function newMachine(group: string, limits: MachineLimits): GroupMachine {
-  return group === COORDINATION
+  return group === COORDINATION_GROUP
     ? coordinationMachine(undefined, limits).machine
     : shardMachine(group, undefined, limits);
 }

@@ -7,7 +7,7 @@ import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
 import { deputy } from '../../protocol/client/session/deputy/deputy.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
-import type { Identity, Network } from '../../protocol/env.js';
+import type { ClientIdentity, Network } from '../../protocol/env.js';
 import { SimulatedNodes } from './nodes.js';
 import type { Process } from './time.js';
 
@@ -20,7 +20,7 @@ export class SimulatedCluster extends SimulatedNodes {
   readonly #connected = new Map<string, Cluster>();
 
   /** Starts a client of the cluster: a process with a thread for its deputy. With `identity` it logs in as a user. */
-  async client(name: string, options: Partial<ConnectOptions> = {}, identity?: Identity): Promise<Cluster> {
+  async client(name: string, options: Partial<ConnectOptions> = {}, identity?: ClientIdentity): Promise<Cluster> {
     const process = this.time.process(name, true, this.options.clock?.());
     this.#clients.set(name, process);
     const client = await connect({
@@ -123,7 +123,7 @@ export class SimulatedCluster extends SimulatedNodes {
     ran.length = 0;
   }
 
-  #networkOf(process: Process, identity: Identity | undefined): Network {
+  #networkOf(process: Process, identity: ClientIdentity | undefined): Network {
     const network = this.network.of(process);
     if (identity === undefined) return network;
     return { ...network, identity, connect: (to, handlers) => network.connect(to, handlers, { asNobody: true }) };

@@ -1,7 +1,7 @@
 /** Checks the committed log of a group entry by entry: no command may be executed with a token that is older than one seen before it. */
 import { decodeEntry } from '../../node/services/entry.js';
 import type { Applied } from '../../node/services/group-machine.js';
-import { readFence } from '../../protocol/fence.js';
+import { parseFence } from '../../protocol/fence.js';
 import { BrokenPromise } from './promise.js';
 
 /** With these codes, the command was refused before its token was checked. */
@@ -25,7 +25,7 @@ export class FenceWatch {
   applied(entry: Buffer, { session, lane, outcome }: Applied): void {
     const decoded = decodeEntry(entry);
     if (decoded === undefined || !('envelope' in decoded) || outcome === undefined) return;
-    const fence = readFence(decoded.envelope.fence);
+    const fence = parseFence(decoded.envelope.fence);
     const key = `${session}/${lane}`;
     if (fence === undefined || this.#done.has(key)) return;
     const code = outcome.form === 'refusal' ? outcome.code : '';

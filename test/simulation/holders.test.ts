@@ -4,8 +4,8 @@ import { isLettingGo } from '../../node/requests/letting-go.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { type Right, readRights } from '../../protocol/rights.js';
-import { hashOf } from '../../protocol/secret.js';
+import { type Permission, parsePermissions } from '../../protocol/rights.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { HELD, TAKE } from '../../protocol/services/cache.js';
 import { packRights } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
@@ -32,8 +32,8 @@ async function start(): Promise<void> {
 }
 
 async function permit(text: string): Promise<void> {
-  const rights = packRights(readRights(text.split(' ')) as Right[]);
-  await cluster.result(operator.command('user.set', ['ann', rights, 0, hashOf(secretOf('ann')), 0]));
+  const rights = packRights(parsePermissions(text.split(' ')) as Permission[]);
+  await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(secretOf('ann')), 0]));
 }
 
 async function login(rights: string, options: Partial<ConnectOptions> = {}, name = 'ann'): Promise<Cluster> {

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import type { Cluster, Task } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { KINDS } from '../../protocol/rights.js';
-import { hashOf } from '../../protocol/secret.js';
+import { RESOURCE_KINDS } from '../../protocol/rights.js';
+import { hashSecret } from '../../protocol/secret.js';
 import type { Lasting } from '../../protocol/services/service.js';
 import type { PackedRight } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
@@ -12,7 +12,7 @@ import { HOLDS, OTHER_WAITS, type Scene, WAITS } from './lasting-cases.js';
 import { agreed, lead, led } from './words.js';
 
 const ALL: PackedRight[] = [['write', 'all', '*']];
-const KEPT = KINDS.map((kind): PackedRight => ['write', kind, 'kept:*']);
+const KEPT = RESOURCE_KINDS.map((kind): PackedRight => ['write', kind, 'kept:*']);
 const secretOf = (user: string, letter = 'x') => `${user}@sim/${letter.repeat(43)}`;
 
 /** Three nodes with the users ann and bob, who both begin with `write all`. */
@@ -43,7 +43,7 @@ class Stage {
   }
 
   grant(user: string, rights: PackedRight[], secret = secretOf(user)): Promise<unknown> {
-    return this.cluster.result(this.operator.command('user.set', [user, rights, 0, hashOf(secret), 0]));
+    return this.cluster.result(this.operator.command('user.set', [user, rights, 0, hashSecret(secret), 0]));
   }
 
   remove(user: string): Promise<unknown> {
@@ -149,7 +149,7 @@ describe('operations that wait or hold', () => {
     before(async () => {
       seen = await observeCases(({ cluster, operator }) => {
         const removed = operator.command('user.remove', ['ann']);
-        const created = operator.command('user.set', ['ann', ALL, 0, hashOf(secretOf('ann', 'y')), 0]);
+        const created = operator.command('user.set', ['ann', ALL, 0, hashSecret(secretOf('ann', 'y')), 0]);
         return cluster.result(Promise.all([removed, created]));
       }, true);
     });

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
-import { type Right, readRights } from '../../protocol/rights.js';
-import { drawSecret, hashOf } from '../../protocol/secret.js';
+import { type Permission, parsePermissions } from '../../protocol/rights.js';
+import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
 import { agreed, lead, led } from './words.js';
@@ -35,9 +35,11 @@ describe('listings after a failover of all Raft groups', () => {
     cluster.start(...cluster.ids);
     for (const group of cluster.groups) await lead(cluster, 'n1', group);
     operator = await cluster.result(cluster.client('operator', OPTIONS));
-    const rights = packRights(readRights('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Right[]);
-    await cluster.result(operator.command('user.set', ['ann', rights, 0, hashOf(SECRET), 0]));
-    await cluster.result(addSecret(operator, drawSecret('ann', { tls_name: 'sim', root: AUTHORITY })));
+    const rights = packRights(
+      parsePermissions('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Permission[],
+    );
+    await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(SECRET), 0]));
+    await cluster.result(addSecret(operator, generateSecret('ann', { tls_name: 'sim', authorityId: AUTHORITY })));
     for (const name of ['foreign', 'own']) await cluster.result(populate(name));
     await cluster.pass(200);
     cluster.kill('n1');

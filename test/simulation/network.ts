@@ -2,7 +2,7 @@
  * A simulated network: which process listens where, which ones can reach each other, and the faults of what they send (the connections themselves are in
  * connection.ts).
  */
-import type { Listener, Meeting, Network, Random, Socket, SocketHandlers } from '../../protocol/env.js';
+import type { Listener, Network, Random, Socket, SocketHandlers, TlsConnectOptions } from '../../protocol/env.js';
 import { Connection } from './connection.js';
 import type { Process, SimulatedTime } from './time.js';
 
@@ -163,7 +163,7 @@ export class SimulatedNetwork {
     for (const connection of [...this.#connections]) end(connection);
   }
 
-  #connect(process: Process, address: string, handlers: SocketHandlers, meeting?: Meeting): Socket {
+  #connect(process: Process, address: string, handlers: SocketHandlers, meeting?: TlsConnectOptions): Socket {
     const connection = new Connection(this, process, address, this.#ports++);
     if (this.hasCertificates) connection.far.certified = meeting?.asNobody !== true;
     connection.near.handlers = handlers;

@@ -15,8 +15,8 @@ import { decodeHead } from '../../node/storage/checkpoint-head.js';
 import type { Head } from '../../node/world/state-store.js';
 import type { FileError } from '../../node/world/world.js';
 import type { Scheduler } from '../../protocol/env.js';
-import { COORDINATION } from '../../protocol/groups.js';
-import { groupsOfShards } from '../../protocol/shards.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { shardGroupNames } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import { FAIR } from './fair.js';
 import { SimulatedDisk } from './files.js';
@@ -141,7 +141,7 @@ export class SimulatedNodes extends SimulatedWorld {
   }
 
   get groups(): [string, ...string[]] {
-    return [COORDINATION, ...groupsOfShards(this.options.shards ?? 1)];
+    return [COORDINATION_GROUP, ...shardGroupNames(this.options.shards ?? 1)];
   }
 
   start(...ids: readonly string[]): void {
@@ -227,7 +227,7 @@ export class SimulatedNodes extends SimulatedWorld {
 
   /** True when a committed entry has removed the member. */
   isRemoved(id: string): boolean {
-    return this.judge.entries(COORDINATION).some(({ entry }) => {
+    return this.judge.entries(COORDINATION_GROUP).some(({ entry }) => {
       const decoded = decodeEntry(entry);
       return decoded?.kind === 'gone' && decoded.members.some(([member]) => member === id);
     });

@@ -4,7 +4,7 @@ import type { Node } from '../../node/node.js';
 import { StatusFeed, type Watcher } from '../../node/observe/status.js';
 import { decodeRun, lastOf } from '../../node/raft/run.js';
 import { explainEntry } from '../../node/services/explain.js';
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import type { Message } from '../../protocol/messages.js';
 import type { NodeStateDelta } from '../../protocol/node-state.js';
 import { decodeMessage } from '../../protocol/wire.js';
@@ -143,7 +143,7 @@ export class Onlooker {
     const cluster = this.#cluster;
     this.#loggedAt = cluster.time.now();
     this.#tell({ kind: 'tick' });
-    const { group } = placeOfQueue('', cluster.groups.length - 1);
+    const { group } = routeQueue('', cluster.groups.length - 1);
     const rows = cluster.judge
       .entries(group)
       .slice(-LOG_ROWS)

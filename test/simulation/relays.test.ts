@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { dial } from '../../protocol/connection.js';
 import type { Socket, SocketHandlers } from '../../protocol/env.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { PROTOCOL_VERSION } from '../../protocol/messages.js';
-import { hashOf } from '../../protocol/secret.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { lead, leaderOf, running, SOON_MS } from './words.js';
 
@@ -27,7 +27,7 @@ describe('a client that cannot reach the leader', () => {
   };
 
   it('is proxied to the leader by another node', async () => {
-    cutOff(...cluster.leaders(COORDINATION), leader);
+    cutOff(...cluster.leaders(COORDINATION_GROUP), leader);
     client = await cluster.result(cluster.client('client'));
     await cluster.result(client.queue().enqueue(Buffer.from('x'), { timeout_ms: 20_000 }));
     expect(await cluster.result(client.queue().size())).to.equal(1);
@@ -84,7 +84,7 @@ describe('a client that cannot reach the leader', () => {
     const lock = await cluster.result(client.lock('k').acquire({ timeout_ms: 20_000 }));
     cluster.processOf('client').compute();
     await cluster.pass(10_000);
-    await lead(cluster, 'n3', COORDINATION);
+    await lead(cluster, 'n3', COORDINATION_GROUP);
     await cluster.pass(10_000);
     cluster.processOf('client').resume();
     await cluster.result(lock.release());
@@ -123,12 +123,12 @@ describe('a node that proxies a client', () => {
     const cluster = new SimulatedCluster(1);
     cluster.network.hasCertificates = true;
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', COORDINATION);
+    await lead(cluster, 'n1', COORDINATION_GROUP);
     const operator = await cluster.result(cluster.client('operator'));
     // n3 does not learn of the new user, so it must ask the leader before it accepts the login.
     cluster.network.block('n1', 'n3');
     const secret = `ann@sim/${'x'.repeat(43)}`;
-    await cluster.result(operator.command('user.set', ['ann', [['write', 'all', '*']], 0, hashOf(secret), 0]));
+    await cluster.result(operator.command('user.set', ['ann', [['write', 'all', '*']], 0, hashSecret(secret), 0]));
 
     const process = cluster.time.process('ann');
     const network = cluster.network.of(process);
@@ -143,13 +143,13 @@ describe('a node that proxies a client', () => {
       ...{ features: [], auth: Buffer.from(secret), recorded: '', as_of: 0, to: 'n2' },
     } as const;
     const env = { scheduler: process, random: cluster.random, network: withoutCertificate };
-    const connection = dial(env, cluster.address('n3'), hello, { ready() {}, message() {}, close() {} });
+    const connection = dial(env, cluster.address('n3'), hello, { onReady() {}, onMessage() {}, onClose() {} });
     await cluster.pass(50);
     connection.destroy();
     await cluster.pass(50);
     cluster.heal();
     await cluster.pass(500);
-    await lead(cluster, 'n3', COORDINATION);
-    expect(cluster.leaders(COORDINATION)).to.deep.equal(['n3']);
+    await lead(cluster, 'n3', COORDINATION_GROUP);
+    expect(cluster.leaders(COORDINATION_GROUP)).to.deep.equal(['n3']);
   });
 });

@@ -1,6 +1,6 @@
 /** A revocation that a node has applied stays in force when the node restarts from an older checkpoint. */
 import { expect } from 'chai';
-import { hashOf } from '../../protocol/secret.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { agreed, failure, lead } from './words.js';
 
@@ -20,7 +20,7 @@ describe("a restarted node without contact to the coordination group's leader", 
     cluster.start(...cluster.ids);
     await lead(cluster, 'n1', 'c', 's0');
     const operator = await cluster.result(cluster.client('operator'));
-    await cluster.result(operator.command('user.set', ['ann', [['operate', '', '']], 0, hashOf(SECRET), 0]));
+    await cluster.result(operator.command('user.set', ['ann', [['operate', '', '']], 0, hashSecret(SECRET), 0]));
     // A comparison makes every replica write a checkpoint.
     await cluster.result(operator.admin('compare', { group: 'c' }, { node: 'n1' }));
     await cluster.result(operator.command('user.set', ['ann', [['read', 'all', '']], 1, null, 0]));

@@ -10,7 +10,7 @@ import type { MachineLimits } from '../../node/services/machines.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
-import { COORDINATION, placeOfQueue } from '../../protocol/groups.js';
+import { COORDINATION_GROUP, routeQueue } from '../../protocol/groups.js';
 import { DEFAULT_QUEUE, OPERATIONS } from '../../protocol/operations.js';
 import { CacheWork } from './cache-workload.js';
 import { drawChanges } from './changes.js';
@@ -365,7 +365,7 @@ class Story {
   /** A client with a wrong hash puts a message into every shard except the right one. The replay of the shards shows whether one accepts it. */
   async #misdirect(): Promise<void> {
     const cluster = this.#cluster;
-    const right = placeOfQueue(DEFAULT_QUEUE, this.#swarm.shards).group;
+    const right = routeQueue(DEFAULT_QUEUE, this.#swarm.shards).group;
     const wrong = cluster.groups.slice(1).filter((group) => group !== right);
     if (wrong.length === 0) return;
     const ask = async (group: string, session: number, name: 'session.open' | 'queue.enqueue', argument: unknown) => {
@@ -376,7 +376,7 @@ class Story {
         envelope: envelopeOf(group, session, name, argument),
       });
     };
-    const opened = await ask(COORDINATION, 0, 'session.open', ['careless', this.#swarm.ttl_ms]);
+    const opened = await ask(COORDINATION_GROUP, 0, 'session.open', ['careless', this.#swarm.ttl_ms]);
     const session = opened.kind === 'reply' ? Number(decode(opened.result)) : 0;
     for (const group of wrong) await ask(group, session, 'queue.enqueue', [encode('lost')]);
   }

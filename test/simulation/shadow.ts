@@ -8,7 +8,7 @@ import { Tables } from '../../node/services/tables.js';
 import type { Waiters } from '../../node/services/waiters.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
-import { COORDINATION, placeOfQueue } from '../../protocol/groups.js';
+import { COORDINATION_GROUP, routeQueue } from '../../protocol/groups.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { DateWatch } from './date-watch.js';
 import { FenceWatch } from './fence-watch.js';
@@ -51,7 +51,7 @@ export function replay(
   let machine: GroupMachine;
   let look: Look;
   let end = () => {};
-  if (group === COORDINATION) {
+  if (group === COORDINATION_GROUP) {
     const coordination = coordinationMachine(tables, limits);
     const { sessions } = coordination;
     machine = coordination.machine;
@@ -65,12 +65,12 @@ export function replay(
     };
   } else {
     machine = shardMachine(group, tables, limits);
-    const messages = new MessageWatch(tables, machine, (queue) => placeOfQueue(queue, shards).group === group);
+    const messages = new MessageWatch(tables, machine, (queue) => routeQueue(queue, shards).group === group);
     look = messages.applied;
     end = () => messages.end();
   }
   const rebuilt = new Rebuilt(machine, () => {
-    return group === COORDINATION
+    return group === COORDINATION_GROUP
       ? coordinationMachine(undefined, limits).machine
       : shardMachine(group, undefined, limits);
   });

@@ -3,8 +3,8 @@ import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
 import { votersAmong } from '../../node/shards/voters.js';
-import { COORDINATION } from '../../protocol/groups.js';
-import { domainSizes, evenSpread } from '../../protocol/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
+import { domainSizes, spreadEvenly } from '../../protocol/replication.js';
 import type { SimulatedCluster } from './cluster.js';
 
 /** A node may have at most this many times the mean number of replicas, rounded up. */
@@ -32,7 +32,7 @@ export function sufficeWithout(cluster: SimulatedCluster, leaving: string, has: 
     // The shard gets a replica on a node that is up; in the worst case, on one that it may have to do without.
     const rank = (id: string) => (replicas.includes(id) ? 0 : cluster.isRetired(id) ? 3 : has(id) ? 2 : 1);
     const homes = staying.map(({ id }) => id).sort((a, b) => rank(a) - rank(b));
-    const voters = group === COORDINATION ? votersOfAll(cluster, staying) : homes.slice(0, replicas.length);
+    const voters = group === COORDINATION_GROUP ? votersOfAll(cluster, staying) : homes.slice(0, replicas.length);
     return isQuorum({ voters, outgoing: [], learners: [] }, has);
   });
 }
@@ -41,7 +41,7 @@ export function sufficeWithout(cluster: SimulatedCluster, leaving: string, has: 
 function votersWanted(cluster: SimulatedCluster, group: string): readonly string[] {
   const { map } = cluster;
   if (map === undefined) return [];
-  if (group !== COORDINATION) return map.placement(group)?.replicas ?? [];
+  if (group !== COORDINATION_GROUP) return map.placement(group)?.replicas ?? [];
   return votersOfAll(
     cluster,
     [...map.members()].filter(({ state }) => state === 'member'),
@@ -52,7 +52,7 @@ function votersWanted(cluster: SimulatedCluster, group: string): readonly string
 function votersOfAll(cluster: SimulatedCluster, members: readonly Member[]): readonly string[] {
   return votersAmong(
     members.map(({ id, since }) => ({ id, since, up: cluster.isUp(id), lost: false })),
-    cluster.judge.configuration(COORDINATION).voters,
+    cluster.judge.configuration(COORDINATION_GROUP).voters,
     cluster.map?.replicas,
     cluster.map?.zoneOf,
   );
@@ -69,7 +69,7 @@ export function misplaced(cluster: SimulatedCluster, copies: number): string {
   const { zoneOf } = map;
   const [stale] = members.filter((id) => cluster.isUp(id) && zoneOf(id) !== (cluster.zones.get(id) ?? ''));
   if (stale !== undefined) return `the cluster map has ${stale} in outdated zone "${zoneOf(stale)}"`;
-  const even = evenSpread(domainSizes(members, zoneOf), copies).join();
+  const even = spreadEvenly(domainSizes(members, zoneOf), copies).join();
   for (const { group, replicas, settled } of placements) {
     const { voters: now, outgoing, learners } = cluster.judge.configuration(group);
     if (!settled || outgoing.length + learners.length > 0 || !isSame(now, replicas))
@@ -92,8 +92,8 @@ export function misplaced(cluster: SimulatedCluster, copies: number): string {
     (id) => !members.includes(id) && cluster.isUp(id) && knowsAny(cluster, id, members),
   );
   if (busy !== undefined) return `${busy} is running but is not a member`;
-  const c = cluster.judge.configuration(COORDINATION);
-  const voters = votersWanted(cluster, COORDINATION);
+  const c = cluster.judge.configuration(COORDINATION_GROUP);
+  const voters = votersWanted(cluster, COORDINATION_GROUP);
   if (c.outgoing.length > 0 || !isSame(c.voters, voters) || !isSame([...c.voters, ...c.learners], members))
     return `c has voters ${c.voters}, outgoing voters ${c.outgoing} and learners ${c.learners}, but the members are ${members}`;
   return '';

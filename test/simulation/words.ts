@@ -175,16 +175,16 @@ export class Stranger {
     const env = { scheduler: process, network: cluster.network.of(process), random: cluster.random };
     this.#cluster = cluster;
     this.#connection = dial(env, cluster.address(node), hello({ id: 'stranger', ...greeting }), {
-      ready() {},
-      message: (_, message) => this.received.push(message),
-      close: (_, reason) => {
+      onReady() {},
+      onMessage: (_, message) => this.received.push(message),
+      onClose: (_, reason) => {
         this.closed = reason.error?.code ?? reason.message;
       },
     });
   }
 
   async connected(): Promise<this> {
-    await this.#cluster.until(() => this.#connection.open, SOON_MS);
+    await this.#cluster.until(() => this.#connection.isOpen, SOON_MS);
     return this;
   }
 

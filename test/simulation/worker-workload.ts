@@ -1,7 +1,7 @@
 /** Simulated clients that produce and work. At the end everything that is left is done, and nothing may have been lost, or done twice without a reason. */
 import type { Node } from '../../node/node.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import { Calls } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { BrokenPromise } from './promise.js';
@@ -91,7 +91,7 @@ export class WorkerWork implements Work {
   looked({ groups }: Node): void {
     for (const queue of ALL_QUEUES) {
       if (this.#datedSince.has(queue)) continue;
-      const { group } = placeOfQueue(queue, this.#cluster.groups.length - 1);
+      const { group } = routeQueue(queue, this.#cluster.groups.length - 1);
       if (groups.replica(group)?.machine.dates.dated === true) this.#datedSince.set(queue, this.#moment());
     }
   }

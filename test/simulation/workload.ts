@@ -1,7 +1,7 @@
 /** Runs the clients of a simulated cluster, whatever their work is: they connect, do things at random times, are paused, killed and replaced. */
 import type { Node } from '../../node/node.js';
 import type { Cluster, Member } from '../../protocol/client/types.js';
-import type { Identity } from '../../protocol/env.js';
+import type { ClientIdentity } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Calls } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -18,7 +18,7 @@ export interface Work {
   /** True if an operator may have ended the session of that client, by removing its user. */
   isDismissed?(client: string): boolean;
   /** Chooses the user as whom a new client logs in. By default a client has a node's certificate. */
-  identityOf?(client: string): Identity;
+  identityOf?(client: string): ClientIdentity;
   /** Lets a client do something. Resolves when it is done. @throws BrokenPromise */
   act(client: Cluster): Promise<unknown>;
   /** Lets a client do something with patience, because it is going to be paused in the middle. */

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NearCache } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION, placeOf } from '../../protocol/groups.js';
+import { COORDINATION_GROUP, routeOperation } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { Recorder } from '../simulation/history/history.js';
@@ -58,7 +58,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
   await cluster.start();
   const dice = new Dice(seed);
   const control = await cluster.client({ clientId: 'control', timeout_ms: GAP_CALL_MS });
-  await cluster.leader(COORDINATION);
+  await cluster.leader(COORDINATION_GROUP);
   const users = await Promise.all(
     Array.from({ length: CLIENTS }, (_, i) => cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_MS })),
   );
@@ -74,7 +74,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
     const [key = ''] = keys;
     const gone = [...cluster.nodes].filter(([, { active }]) => !active).map(([id]) => id);
     if (gone.length > 0) throw new Error(`${gone.join(' ')} exited unexpectedly\n${cluster.tail()}`);
-    const { group } = placeOf('line.find', key, SHARDS);
+    const { group } = routeOperation('line.find', key, SHARDS);
     const node = fault.role === 'leader' ? await cluster.leader(group) : await nodeOf(control, key, fault.role);
     const began = performance.now();
     if (fault.how === 'kill') await cluster.kill(node);
@@ -181,7 +181,7 @@ async function standOf(control: Cluster, key: string): Promise<string> {
       ({ value }) => value,
       (error: Error) => error.message,
     );
-  const { group } = placeOf('line.find', key, SHARDS);
+  const { group } = routeOperation('line.find', key, SHARDS);
   const lines = control.members.map(({ id }) => ask(control.admin('lines', { key }, { node: id })));
   const told = await Promise.all([
     ask(control.read('line.find', [], { queue: key })),

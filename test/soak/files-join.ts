@@ -2,7 +2,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Bodies } from './bodies.js';
@@ -64,7 +64,7 @@ export async function runFilesJoin(plan: FilesJoinPlan, tell: (line: string) => 
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   using memory = Peaks.ofMemory(cluster);
   await cluster.start();
-  await cluster.leader(COORDINATION);
+  await cluster.leader(COORDINATION_GROUP);
   const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_MS });
   const hashes = await fill(client, plan.bytes);
   tell(`${counted(hashes.size)} files, ${mib(plan.bytes)}; peak RssAnon ${memory}`);

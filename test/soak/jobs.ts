@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Dice as WorkDice } from '../simulation/swarm.js';
@@ -123,7 +123,7 @@ export async function runJobs(
   for (await calm(CALM_MS); !over.aborted; await calm(CALM_MS)) {
     strikes++;
     const ids = [...cluster.nodes.keys()];
-    const leader = control.leaderOf(placeOfQueue(dice.one(QUEUES), SHARDS).group) || dice.one(ids);
+    const leader = control.leaderOf(routeQueue(dice.one(QUEUES), SHARDS).group) || dice.one(ids);
     const next = FAULTS[fault];
     if (next === null) tell(await replaced(cluster, control, dice));
     else {

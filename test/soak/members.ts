@@ -1,7 +1,7 @@
 /** `members`: two nodes join a cluster of three and two others leave it, the leader of `c` among them, while clients go on at their pace. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { SHARDS_DEFAULT } from '../../protocol/shards.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
@@ -71,11 +71,11 @@ export async function runMembers(plan: MembersPlan, tell: (line: string) => void
   await step('3 nodes', ['n1', 'n2', 'n3'], async () => {});
   await step('n4 joins', ['n1', 'n2', 'n3', 'n4'], () => cluster.join('n4'));
   await step('n5 joins', ['n1', 'n2', 'n3', 'n4', 'n5'], () => cluster.join('n5'));
-  const leader = await cluster.leader(COORDINATION);
+  const leader = await cluster.leader(COORDINATION_GROUP);
   const other = ['n2', 'n3'].find((id) => id !== leader) ?? '';
   const left = [...cluster.nodes.keys()].filter((id) => id !== leader);
   const leave = (id: string) => () => control.command('member.leave', [id]);
-  await step(`${leader}, the leader of ${COORDINATION}, leaves`, left, leave(leader));
+  await step(`${leader}, the leader of ${COORDINATION_GROUP}, leaves`, left, leave(leader));
   const stay = left.filter((id) => id !== other);
   await step(`${other} leaves`, stay, leave(other));
   await sleep(plan.seconds * 1000);

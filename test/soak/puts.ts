@@ -6,7 +6,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { MIB } from './figures.js';
 import type { Finding } from './finding.js';
@@ -38,7 +38,7 @@ const CALL_MS = 20_000;
 export async function runPuts({ kills, bytes }: PutsPlan, tell: (line: string) => void): Promise<PutsRun> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   await cluster.start();
-  await cluster.leader(COORDINATION);
+  await cluster.leader(COORDINATION_GROUP);
   const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_MS });
   const nodes = [...cluster.nodes.keys()];
   let before = '';

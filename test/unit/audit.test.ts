@@ -8,7 +8,7 @@ import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { hashOf } from '../../protocol/secret.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { FakeWorld } from './fake-world.js';
 
 const ADDRESS = '127.0.0.1:5000';
@@ -109,7 +109,7 @@ describe('the audit log', () => {
   });
 
   it('never logs a secret, hash or private key', () => {
-    const hash = hashOf(SECRET);
+    const hash = hashSecret(SECRET);
     audit.watchCommand(CLIENT, envelope('user.set', [SECRET, null, 1, hash, 0])).answer(DONE);
     audit.watch(CLIENT, admin('certificate', { cert: RANDOM, key: RANDOM, ca: RANDOM })).answer(DONE);
     for (const shown of [SECRET, RANDOM])

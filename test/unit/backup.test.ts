@@ -1,12 +1,18 @@
 /** The format of backups: what was written comes back, and nothing else passes. */
 import { expect } from 'chai';
-import { type BackupRecord, BackupWriter, backupRecords, clusterIn, KIND } from '../../protocol/backup.js';
+import {
+  type BackupRecord,
+  BackupWriter,
+  decodeClusterRecord,
+  RECORD_KIND,
+  readBackupRecords,
+} from '../../protocol/backup.js';
 
 const writer = new BackupWriter();
 const WHOLE = Buffer.concat([
   writer.begin('concord#1', 4),
-  writer.add(KIND.rows, Buffer.from('some rows')),
-  writer.add(KIND.chunk, Buffer.alloc(0)),
+  writer.add(RECORD_KIND.rows, Buffer.from('some rows')),
+  writer.add(RECORD_KIND.chunk, Buffer.alloc(0)),
   writer.end(),
 ]);
 
@@ -16,7 +22,7 @@ async function* inPieces(bytes: Buffer, length: number): AsyncGenerator<Buffer> 
 
 async function read(bytes: Buffer, length = 7): Promise<BackupRecord[]> {
   const records: BackupRecord[] = [];
-  for await (const record of backupRecords(inPieces(bytes, length))) records.push(record);
+  for await (const record of readBackupRecords(inPieces(bytes, length))) records.push(record);
   return records;
 }
 
@@ -31,10 +37,10 @@ describe('the backup file format', () => {
   it('returns every record, regardless of how the input is split into chunks', async () => {
     for (const length of [1, 7, 10_000]) {
       const [first, ...others] = await read(WHOLE, length);
-      expect(clusterIn(first as BackupRecord)).to.deep.equal({ cluster: 'concord#1', shards: 4 });
+      expect(decodeClusterRecord(first as BackupRecord)).to.deep.equal({ cluster: 'concord#1', shards: 4 });
       expect(others.map(({ kind, body }) => [kind, String(body)])).to.deep.equal([
-        [KIND.rows, 'some rows'],
-        [KIND.chunk, ''],
+        [RECORD_KIND.rows, 'some rows'],
+        [RECORD_KIND.chunk, ''],
       ]);
     }
   });
@@ -56,7 +62,7 @@ describe('the backup file format', () => {
   it('rejects a backup from which a whole record was removed', async () => {
     const other = new BackupWriter();
     const head = other.begin('concord#1', 4);
-    other.add(KIND.rows, Buffer.from('lost'));
+    other.add(RECORD_KIND.rows, Buffer.from('lost'));
     expect(await refusal(Buffer.concat([head, other.end()]))).to.contain('corrupt');
   });
 });
@@ -64,7 +70,7 @@ describe('the backup file format', () => {
 describe('a compressed backup', () => {
   for (const [tool, magic] of Object.entries({ gzip: '1f8b08', zstd: '28b52ffd', xz: 'fd377a585a00' }))
     it(`fails with an error that names the ${tool} command to unpack it, and has no hint about local files`, async () => {
-      const records = backupRecords(inPieces(Buffer.concat([Buffer.from(magic, 'hex'), WHOLE]), 100));
+      const records = readBackupRecords(inPieces(Buffer.concat([Buffer.from(magic, 'hex'), WHOLE]), 100));
       const error = await records.next().catch((thrown) => thrown);
       expect(error.message).to.contain(`${tool} -dc FILE`);
       expect(error.hint).not.to.contain('disk');

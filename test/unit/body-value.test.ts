@@ -1,7 +1,7 @@
 /** Bodies of messages that clients in other languages wrote: what JavaScript can hold exactly arrives as that, the rest as its bytes. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { bodyValue, plainBodyValue } from '../../protocol/body-value.js';
+import { decodeBody, decodePlainBody } from '../../protocol/body-value.js';
 import { encode } from '../../protocol/codec.js';
 import { someValue } from './values.js';
 
@@ -11,8 +11,8 @@ describe('message body decoding', () => {
   it('round-trips any value that a JavaScript client encoded', () => {
     fc.assert(
       fc.property(someValue, (value) => {
-        expect(bodyValue(encode(value))).to.deep.equal(value);
-        expect(plainBodyValue(encode(value))).to.deep.equal(value);
+        expect(decodeBody(encode(value))).to.deep.equal(value);
+        expect(decodePlainBody(encode(value))).to.deep.equal(value);
       }),
     );
   });
@@ -34,8 +34,8 @@ describe('message body decoding', () => {
   ];
   for (const [what, hex, value] of held)
     it(`decodes ${what} exactly`, () => {
-      expect(bodyValue(bytes(hex))).to.deep.equal(value);
-      expect(plainBodyValue(bytes(hex))).to.deep.equal(value instanceof Date ? value : bytes(hex));
+      expect(decodeBody(bytes(hex))).to.deep.equal(value);
+      expect(decodePlainBody(bytes(hex))).to.deep.equal(value instanceof Date ? value : bytes(hex));
     });
 
   const left: [string, string][] = [
@@ -51,16 +51,16 @@ describe('message body decoding', () => {
   ];
   for (const [what, hex] of left)
     it(`returns the raw bytes for ${what}`, () => {
-      expect(bodyValue(bytes(hex))).to.deep.equal(bytes(hex));
-      expect(plainBodyValue(bytes(hex))).to.deep.equal(bytes(hex));
+      expect(decodeBody(bytes(hex))).to.deep.equal(bytes(hex));
+      expect(decodePlainBody(bytes(hex))).to.deep.equal(bytes(hex));
     });
 
   it('decodes a string that contains U+FFFD', () => {
-    expect(bodyValue(encode('a\ufffd'))).to.equal('a\ufffd');
-    expect(plainBodyValue(encode({ 'a\ufffd': 1 }))).to.deep.equal({ 'a\ufffd': 1 });
+    expect(decodeBody(encode('a\ufffd'))).to.equal('a\ufffd');
+    expect(decodePlainBody(encode({ 'a\ufffd': 1 }))).to.deep.equal({ 'a\ufffd': 1 });
   });
 
   it('never throws on random bytes', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (random) => void bodyValue(Buffer.from(random))));
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (random) => void decodeBody(Buffer.from(random))));
   });
 });

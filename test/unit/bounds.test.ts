@@ -6,13 +6,13 @@ import { stringKey } from '../../node/services/keys.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { FAILURES_MAX } from '../../node/services/messages/states.js';
 import { Users } from '../../node/services/users/users.js';
-import { compileAccepts } from '../../protocol/accepts.js';
+import { compileFastValidator } from '../../protocol/accepts.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { QUEUES } from '../../protocol/services/queues.js';
-import { findViolation, whyInvalid } from '../../protocol/validate.js';
+import { findViolation, validateArgument } from '../../protocol/validate.js';
 import { Replica } from './replica.js';
 
 const BODY = Buffer.from([1]);
@@ -21,18 +21,18 @@ const U32_MAX = 0xffff_ffff;
 const U53_MAX = Number.MAX_SAFE_INTEGER;
 
 /** The types inside `field` that lack a bound. */
-function unbounded({ holds, shape, bound }: Field<unknown>): string[] {
+function unbounded({ typeName, shape, bound }: Field<unknown>): string[] {
   switch (shape?.kind) {
     case undefined:
     case 'any':
-      return [holds];
+      return [typeName];
     case 'integer':
     case 'bytes':
-      return bound === undefined ? [holds] : [];
+      return bound === undefined ? [typeName] : [];
     case 'text':
-      return shape.max <= LIMITS.body_bytes_max ? [] : [holds];
+      return shape.max <= LIMITS.body_bytes_max ? [] : [typeName];
     case 'list':
-      return shape.max <= LIMITS.window_max ? unbounded(shape.item) : [holds];
+      return shape.max <= LIMITS.window_max ? unbounded(shape.item) : [typeName];
     case 'orNull':
       return unbounded(shape.field);
     case 'tuple':
@@ -58,7 +58,7 @@ function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
         .tuple(fc.constantFrom(1, 0xc1), edges(shape.min ?? 0, Math.min(shape.max, 300)))
         .map(([fill, length]) => Buffer.alloc(length, fill));
     case 'oneOf':
-      return fc.constantFrom(...shape.texts);
+      return fc.constantFrom(...shape.choices);
     case 'orNull':
       return fc.option(nearEdges(shape.field));
     case 'list':
@@ -72,7 +72,7 @@ function nearEdges({ shape, bound }: Field<unknown>): fc.Arbitrary<unknown> {
   }
 }
 
-const verdict = (name: OperationName, argument: unknown) => whyInvalid(OPERATIONS[name].number, encode(argument));
+const verdict = (name: OperationName, argument: unknown) => validateArgument(OPERATIONS[name].number, encode(argument));
 
 describe('declared argument bounds', () => {
   it('covers every number, size and encoded value of every operation', () => {
@@ -158,13 +158,13 @@ describe("the validator's fast path", () => {
       ['queue.ack', [[[2 ** 40, 1]], []]],
       ['lane.confirm', [[1, 200, 70_000]]],
     ] as const)
-      expect(compileAccepts(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
+      expect(compileFastValidator(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
   });
 
   it('never accepts a body that the slow path rejects', () => {
     let accepted = 0;
     for (const [name, { argument }] of Object.entries<{ argument: Field<unknown> }>(OPERATIONS)) {
-      const accepts = compileAccepts(argument);
+      const accepts = compileFastValidator(argument);
       const cases = fc.sample(fc.tuple(nearEdges(argument), fc.nat(), fc.nat(255)), { numRuns: 80, seed: 1 });
       for (const [value, place, byte] of cases) {
         const body = encode(value);

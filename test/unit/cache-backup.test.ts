@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { Keeping } from '../../node/cache/keeping.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { FakeWorld } from './fake-world.js';
 import { HOST, PEERS } from './keeping-world.js';
 
@@ -15,7 +15,7 @@ describe('a change of the backup replica of a cache', () => {
     const sessions = [1, 2, 3].map((id) => ({ id, node: `n${id}` }));
     const keeping = new Keeping(
       {
-        alarms: new Alarms(new FakeWorld().scheduler),
+        alarms: new TimerHeap(new FakeWorld().scheduler),
         session: { id: 1, state: 'open' },
         ...HOST,
       },

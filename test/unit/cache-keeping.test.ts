@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { Keeping } from '../../node/cache/keeping.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { recordBytes } from '../../protocol/client/cache/wire.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { HOST, PEERS } from './keeping-world.js';
@@ -34,7 +34,7 @@ describe('backup replication of cache writes', () => {
     answers = [];
     const host = {
       ...HOST,
-      alarms: new Alarms(new SimulatedTime().process('n2')),
+      alarms: new TimerHeap(new SimulatedTime().process('n2')),
       session: { id: SELF, state: 'open' as const },
       isSure: () => sure,
       recover: (group: string, owner: number, _kept: unknown, _written: unknown, done: () => void) => {

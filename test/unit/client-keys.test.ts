@@ -5,7 +5,7 @@ import { shardMachine } from '../../node/services/machines.js';
 import { keysIn } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
-import { type Destination, placeOfQueue } from '../../protocol/groups.js';
+import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE, TAKE } from '../../protocol/services/cache.js';
 import { answer, Replica } from './replica.js';
@@ -23,7 +23,7 @@ describe('client listing of keys by prefix', () => {
       argument: ArgumentOf<N>,
       key: string,
     ) => {
-      const { group } = placeOfQueue(key, SHARDS);
+      const { group } = routeQueue(key, SHARDS);
       const lane = (lanes.get(group + session) ?? 0) + 1;
       lanes.set(group + session, lane);
       return shards.get(group)?.run(session, lane, name, argument, { name: key, confirmed: lane - 1 });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
-import { Alarms, Reminder, UNSET } from '../../protocol/alarms.js';
+import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../protocol/alarms.js';
 import { Backoff } from '../../protocol/client/links/backoff.js';
 import { Leaders } from '../../protocol/client/links/leaders.js';
 import { FakeWorld } from './fake-world.js';
@@ -24,15 +24,15 @@ describe('the client timer queue', () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
         const world = new FakeWorld();
-        const alarms = new Alarms(world.scheduler);
+        const alarms = new TimerHeap(world.scheduler);
         const expected = new Map<number, number>();
         const rung: [number, number][] = [];
         const reminders = Array.from(
           { length: 20 },
-          (_, i) => new Reminder(() => rung.push([i, reminders[i]?.at_ms ?? 0])),
+          (_, i) => new CallbackTimer(() => rung.push([i, reminders[i]?.at_ms ?? 0])),
         );
         for (const { alarm, delay_ms, clear } of steps) {
-          const reminder = reminders[alarm] as Reminder;
+          const reminder = reminders[alarm] as CallbackTimer;
           if (clear) {
             alarms.clear(reminder);
             expected.delete(alarm);
@@ -46,7 +46,7 @@ describe('the client timer queue', () => {
         expect(times).to.deep.equal([...times].sort((a, b) => a - b));
         expect(new Map(rung)).to.deep.equal(expected);
         expect(rung).to.have.length(expected.size);
-        expect(reminders.every(({ slot }) => slot === UNSET)).to.equal(true);
+        expect(reminders.every(({ slot }) => slot === UNSET_SLOT)).to.equal(true);
       }),
       { numRuns: 60 },
     );
@@ -55,12 +55,12 @@ describe('the client timer queue', () => {
   it('never fires early, and uses one scheduler timer for many timers', async () => {
     const world = new FakeWorld();
     const timers = countTimers(world);
-    const alarms = new Alarms(world.scheduler);
+    const alarms = new TimerHeap(world.scheduler);
     const start = world.scheduler.now();
     let rung = 0;
     for (let i = 0; i < 1000; i++)
       alarms.set(
-        new Reminder(() => {
+        new CallbackTimer(() => {
           rung++;
           expect(world.scheduler.now() - start).to.be.at.least(100);
         }),
@@ -73,9 +73,9 @@ describe('the client timer queue', () => {
 
   it('fires no timer after it is stopped', async () => {
     const world = new FakeWorld();
-    const alarms = new Alarms(world.scheduler);
+    const alarms = new TimerHeap(world.scheduler);
     let rung = 0;
-    const reminder = new Reminder(() => rung++);
+    const reminder = new CallbackTimer(() => rung++);
     alarms.set(reminder, 10);
     alarms.stop();
     alarms.set(reminder, 10);
@@ -85,9 +85,9 @@ describe('the client timer queue', () => {
 
   it('sets only one scheduler timer when several timers reschedule themselves together', async () => {
     const world = new FakeWorld();
-    const alarms = new Alarms(world.scheduler);
+    const alarms = new TimerHeap(world.scheduler);
     for (const delay_ms of [900, 800, 700]) {
-      const reminder = new Reminder(() => alarms.set(reminder, delay_ms));
+      const reminder = new CallbackTimer(() => alarms.set(reminder, delay_ms));
       alarms.set(reminder, 10);
     }
     const timers = countTimers(world);
@@ -97,9 +97,9 @@ describe('the client timer queue', () => {
 
   it('allows a timer to be rescheduled from its own callback', async () => {
     const world = new FakeWorld();
-    const alarms = new Alarms(world.scheduler);
+    const alarms = new TimerHeap(world.scheduler);
     let rung = 0;
-    const reminder = new Reminder(() => {
+    const reminder = new CallbackTimer(() => {
       if (++rung < 5) alarms.set(reminder, 0);
     });
     alarms.set(reminder, 0);

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Task, WorkFailure } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
-import { readReceipt, receiptText } from '../../protocol/delivery.js';
+import { formatReceipt, parseReceipt } from '../../protocol/delivery.js';
 import { decodeEnvelope } from '../../protocol/envelope.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { FakeCluster } from './fake-cluster.js';
@@ -117,7 +117,7 @@ describe('client job queues', () => {
       const jobs = cluster.queue<Job>('jobs');
       const [first, second, third] = await world.result(jobs.consume({ n: 3 }));
       expect(first?.receipt).to.equal(`s0.jobs.1.${2 ** 32 - 2}`);
-      expect(readReceipt(first?.receipt ?? '')).to.include({ delivery: 2 ** 32 - 2 });
+      expect(parseReceipt(first?.receipt ?? '')).to.include({ delivery: 2 ** 32 - 2 });
       await world.result(Promise.all([first?.ack(), second?.nack({ release: true }), third?.extend(1000)]));
       expect(states()).to.deep.equal(['done', 'ready', 'taken']);
     });
@@ -650,11 +650,11 @@ describe('client job queues', () => {
 
   it('formats receipts as a single shell argument for any queue name, and parses them back', () => {
     const delivery = { group: 's7', queue: "a.b {x} 'é*~", id: 1042, delivery: 2 };
-    const text = receiptText(delivery);
+    const text = formatReceipt(delivery);
     expect(text).to.match(/^[\w.%-]+$/);
-    expect(readReceipt(text)).to.deep.equal(delivery);
-    expect(receiptText({ ...delivery, queue: 'jobs' })).to.equal('s7.jobs.1042.2');
+    expect(parseReceipt(text)).to.deep.equal(delivery);
+    expect(formatReceipt({ ...delivery, queue: 'jobs' })).to.equal('s7.jobs.1042.2');
     for (const none of ['', 'jobs', 's7.jobs.1', 's7.%.1.1', 's7.jobs.1.5000000000', 'c.jobs.1.1'])
-      expect(readReceipt(none), none).to.equal(undefined);
+      expect(parseReceipt(none), none).to.equal(undefined);
   });
 });

@@ -28,24 +28,24 @@ describe('client connections on a node', () => {
       return accept(
         socket,
         world.scheduler,
-        { judge: () => welcome() },
+        { authorize: () => welcome() },
         {
-          ready: (connection, said) => {
+          onReady: (connection, said) => {
             own = client = clients.add(connection, said.id);
           },
-          message: (_, message) => {
+          onMessage: (_, message) => {
             own.begin();
             asked.push((message as MessageOf<'keepalive'>).correlation);
           },
-          close: () => clients.remove(own),
+          onClose: () => clients.remove(own),
         },
       );
     };
     world.network.listen(ADDRESS, met, () => {});
     far = dial(world, ADDRESS, hello(), {
-      ready() {},
-      message: (_, message) => heard.push(message),
-      close() {},
+      onReady() {},
+      onMessage: (_, message) => heard.push(message),
+      onClose() {},
     });
     world.settle();
   });
@@ -89,11 +89,11 @@ describe('client connections on a node', () => {
 
   it('flushes responses early only once the last pending request has been served', () => {
     ask(2);
-    const { handed } = client.connection;
+    const { writeCount } = client.connection;
     const answered = (correlation: number) => {
       client.answer({ kind: 'answer', correlation, value: true });
       client.letGo();
-      return client.connection.handed - handed;
+      return client.connection.writeCount - writeCount;
     };
     expect([answered(0), answered(1)]).to.deep.equal([0, 1]);
     world.settle();
@@ -178,7 +178,7 @@ describe('client connections on a node', () => {
   });
 
   it('excludes node caches from the count of application clients', () => {
-    const none = { ready() {}, message() {}, close() {} };
+    const none = { onReady() {}, onMessage() {}, onClose() {} };
     const cache = dial(world, ADDRESS, hello({ id: 'cache:n1' }), none);
     const program = dial(world, ADDRESS, hello({ id: 'cli-2' }), none);
     world.settle();

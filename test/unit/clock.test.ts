@@ -1,6 +1,6 @@
 /** A clock that goes on while the machine sleeps, put together from clocks of which none is enough. */
 import { expect } from 'chai';
-import { machineClock, sleepProof } from '../../protocol/clock.js';
+import { createMachineClock, createSuspendAwareClock } from '../../protocol/clock.js';
 
 /** A machine that Linux puts to sleep. */
 class Machine {
@@ -9,7 +9,7 @@ class Machine {
   #set_ms = 1_750_000_000_000;
   /** How often the slow clock was asked. */
   asked = 0;
-  readonly now = sleepProof({
+  readonly now = createSuspendAwareClock({
     monotonic: () => this.#awake_ms,
     wall: () => Math.floor(this.#set_ms + this.#awake_ms + this.#slept_ms),
     uptime: () => {
@@ -70,7 +70,7 @@ describe('the monotonic clock that includes machine sleep', () => {
   });
 
   it('advances at the rate of the process clock while the machine is awake', () => {
-    const now = machineClock();
+    const now = createMachineClock();
     const [clock, truth] = [now(), performance.now()];
     while (performance.now() < truth + 30);
     expect(now() - clock).to.be.within(30, performance.now() - truth + 1);

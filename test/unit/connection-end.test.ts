@@ -74,7 +74,7 @@ describe('connection', () => {
             socket,
             ends.env.scheduler,
             {
-              judge(_hello, connection) {
+              authorize(_hello, connection) {
                 connection.destroy();
                 return welcome();
               },
@@ -106,11 +106,11 @@ describe('connection', () => {
       ends.env.settle();
       expect([early.events, ends.server.events]).to.deep.equal([['close'], []]);
       const atReady = new Owner();
-      atReady.ready = (connection) => connection.end();
+      atReady.onReady = (connection) => connection.end();
       dial(ends.env, ADDRESS, hello(), atReady);
       const atMessage = new Owner();
-      atMessage.message = (connection) => connection.destroy();
-      ends.server.ready = (connection) => {
+      atMessage.onMessage = (connection) => connection.destroy();
+      ends.server.onReady = (connection) => {
         connection.send(answer);
         connection.send(answer);
       };

@@ -5,7 +5,7 @@ import type { Env, Socket } from '../../protocol/env.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Message, type MessageOf, toArray } from '../../protocol/messages.js';
+import { type Message, type MessageOf, messageToArray } from '../../protocol/messages.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
 import { Loopback } from './loopback.js';
@@ -23,16 +23,16 @@ export class Owner implements ConnectionHandlers {
   connection: Connection | undefined;
   greeting: Message | undefined;
 
-  ready(connection: Connection, greeting: Message): void {
+  onReady(connection: Connection, greeting: Message): void {
     this.connection = connection;
     this.greeting = greeting;
     this.events.push('ready');
   }
-  message(_connection: Connection, message: Message): void {
+  onMessage(_connection: Connection, message: Message): void {
     this.events.push(message.kind);
     this.messages.push(message);
   }
-  close(_connection: Connection, reason: CloseReason): void {
+  onClose(_connection: Connection, reason: CloseReason): void {
     this.events.push('close');
     this.reasons.push(reason);
   }
@@ -66,7 +66,7 @@ class Raw {
   /** Sends arrays or messages, each as a frame, all in one write. */
   send(...values: (Message | readonly unknown[])[]): void {
     const writer = new FrameWriter();
-    for (const value of values) writer.add(encode('kind' in value ? toArray(value) : value));
+    for (const value of values) writer.add(encode('kind' in value ? messageToArray(value) : value));
     const bytes = writer.take();
     if (bytes !== null) this.socket.write(bytes);
   }
@@ -92,7 +92,7 @@ export class Ends {
       ADDRESS,
       (socket) => {
         this.serverSocket = socket;
-        return accept(socket, this.env.scheduler, { judge: (said) => this.judge(said) }, this.server);
+        return accept(socket, this.env.scheduler, { authorize: (said) => this.judge(said) }, this.server);
       },
       () => {},
     );

@@ -26,7 +26,7 @@ describe('connection', () => {
 
     it('waits for flush() if the owner has a `dirty` handler, and calls that handler once per batch', () => {
       let dirty = 0;
-      const owner = Object.assign(new Owner(), { dirty: () => dirty++ });
+      const owner = Object.assign(new Owner(), { onDirty: () => dirty++ });
       const connection = dial(ends.env, ADDRESS, hello(), owner);
       ends.env.settle();
       expect(dirty).to.equal(1);
@@ -82,14 +82,14 @@ describe('connection', () => {
       end.socket.pause();
       for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) ends.server.connection?.send(large);
       ends.env.settle();
-      expect(ends.server.connection?.waiting).to.be.above(LIMITS.outgoing_bytes_pause);
+      expect(ends.server.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
       end.send(keepalive);
       ends.env.settle();
       expect(ends.server.messages).to.deep.equal([]);
       end.socket.resume();
       ends.env.settle();
       expect(ends.server.messages).to.deep.equal([keepalive]);
-      expect(ends.server.connection?.waiting).to.equal(0);
+      expect(ends.server.connection?.pendingBytes).to.equal(0);
     });
 
     it('never stops reading responses or peer messages, because both ends could deadlock', () => {
@@ -103,7 +103,7 @@ describe('connection', () => {
         ends.serverSocket?.pause();
         for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) owner.connection?.send(sent);
         ends.env.settle();
-        expect(owner.connection?.waiting).to.be.above(LIMITS.outgoing_bytes_pause);
+        expect(owner.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
         ends.server.connection?.send(back);
         ends.env.settle();
         expect(owner.messages).to.deep.equal([back]);
@@ -132,7 +132,7 @@ describe('connection', () => {
     });
 
     it('disconnects with TOO_SLOW if the owner keeps sending but never flushes', () => {
-      const owner = Object.assign(new Owner(), { dirty() {} });
+      const owner = Object.assign(new Owner(), { onDirty() {} });
       const connection = dial(ends.env, ADDRESS, hello(), owner);
       ends.env.settle();
       connection.flush();
@@ -145,8 +145,8 @@ describe('connection', () => {
 
     it('calls `drained` once all output is written, whether or not it had to be buffered', () => {
       const owner = new Owner();
-      const drained = () => owner.events.push('drained');
-      owner.connection = dial(ends.env, ADDRESS, hello(), Object.assign(owner, { drained }));
+      const onDrain = () => owner.events.push('drained');
+      owner.connection = dial(ends.env, ADDRESS, hello(), Object.assign(owner, { onDrain }));
       ends.env.settle();
       for (const message of [
         keepalive,
@@ -157,7 +157,7 @@ describe('connection', () => {
         expect(owner.events).to.deep.equal([]);
         ends.env.settle();
         expect(owner.events).to.deep.equal(['drained']);
-        expect(owner.connection.waiting).to.equal(0);
+        expect(owner.connection.pendingBytes).to.equal(0);
       }
     });
 

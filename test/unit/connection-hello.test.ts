@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { dial } from '../../protocol/connection.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Message, toArray } from '../../protocol/messages.js';
+import { MESSAGES, type Message, messageToArray } from '../../protocol/messages.js';
 import { Ends, keepalive, Owner } from './connection-ends.js';
 import { hello, welcome } from './greetings.js';
 
@@ -20,7 +20,7 @@ describe('connection', () => {
       expect(client.greeting).to.deep.equal(welcome());
       expect(ends.server.greeting).to.deep.equal(hello());
       expect([client.events, ends.server.events]).to.deep.equal([['ready'], ['ready']]);
-      expect(client.connection?.open).to.equal(true);
+      expect(client.connection?.isOpen).to.equal(true);
     });
 
     it('delivers the code and details of a rejected hello to the connecting side', () => {
@@ -79,7 +79,7 @@ describe('connection', () => {
         hello({ role: 'king' }),
         [1, 1, 5],
         [99],
-        toArray(hello()).slice(0, 5),
+        messageToArray(hello()).slice(0, 5),
       ];
       for (const first of bad) {
         const end = ends.raw();

@@ -18,7 +18,7 @@ describe('connection over real TCP', () => {
     await new Promise<void>((resolve, reject) => {
       env.network.listen(
         '127.0.0.1:0',
-        (socket) => accept(socket, env.scheduler, { judge: () => welcome() }, server),
+        (socket) => accept(socket, env.scheduler, { authorize: () => welcome() }, server),
         (error, listening) => {
           listener = listening;
           address = listening?.address ?? '';
@@ -37,7 +37,7 @@ describe('connection over real TCP', () => {
   it('delivers many messages of varying size in both directions, in order', async () => {
     const client = new Owner();
     const connection = dial(env, address, hello(), client);
-    await until(() => connection.open);
+    await until(() => connection.isOpen);
     const sizes = [0, 1, 300, 70_000, 1_000_000];
     for (let i = 0; i < 200; i++) {
       const body = Buffer.alloc(sizes[i % 50] ?? i, i);

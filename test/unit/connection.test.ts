@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';
 import { FrameWriter } from '../../protocol/frame.js';
-import { MESSAGES, toArray } from '../../protocol/messages.js';
+import { MESSAGES, messageToArray } from '../../protocol/messages.js';
 import { answer, Ends, keepalive, Owner, vote } from './connection-ends.js';
 import { hello } from './greetings.js';
 import { anyMessage } from './values.js';
@@ -95,7 +95,7 @@ describe('connection', () => {
     it('decodes the same messages if the input arrives one byte at a time', () => {
       const end = ends.raw();
       const writer = new FrameWriter();
-      for (const message of [hello(), keepalive, keepalive]) writer.add(encode(toArray(message)));
+      for (const message of [hello(), keepalive, keepalive]) writer.add(encode(messageToArray(message)));
       for (const byte of writer.take() ?? []) end.socket.write(Buffer.from([byte]));
       ends.env.settle();
       expect(ends.server.messages).to.deep.equal([keepalive, keepalive]);
@@ -125,7 +125,7 @@ describe('connection', () => {
     });
 
     it('propagates an exception thrown by the message handler', () => {
-      ends.server.message = () => {
+      ends.server.onMessage = () => {
         throw new TypeError('a bug in the handler');
       };
       const end = ends.raw('client');

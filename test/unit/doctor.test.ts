@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { lockFolder } from '../../protocol/folder-lock.js';
+import { lockDirectory } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { clusterFindings, type Finding, type MachineFacts, machineFindings } from '../../tui/doctor/findings.js';
 import { diskOf, ownMachine } from '../../tui/doctor/machine.js';
@@ -128,7 +128,7 @@ describe('concord doctor', () => {
     it("does not report the ports as in use if the node's process holds the data directory lock", async () => {
       const data = join(folder, 'locked');
       mkdirSync(data);
-      await lockFolder(data, 'node');
+      await lockDirectory(data, 'node');
       const { port } = server.address() as AddressInfo;
       const file = join(data, 'node.yaml');
       writeFileSync(file, `id: n1\nlisten: 127.0.0.1:${port}\ndata: ${data}\npeers: {n1: "127.0.0.1:${port}"}\n`);

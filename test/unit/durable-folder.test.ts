@@ -4,7 +4,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { makeFolder } from '../../protocol/durable-folder.js';
+import { createDirectory } from '../../protocol/durable-folder.js';
 import { KnownNodes } from '../../tui/cluster/known-nodes.js';
 
 describe('durable directory entries', () => {
@@ -42,15 +42,15 @@ describe('durable directory entries', () => {
   });
 
   it('syncs the parent of every directory that it creates', () => {
-    makeFolder(join(home, 'some', 'data', 'n1'));
+    createDirectory(join(home, 'some', 'data', 'n1'));
     expect(done.sort()).to.deep.equal(['sync .', 'sync some', 'sync some/data']);
-    makeFolder(join(home, 'some'));
+    createDirectory(join(home, 'some'));
     expect(done, 'an existing directory needs no sync').to.have.length(3);
   });
 
   it('throws ENOENT if the file system does not allow creating the directory', function () {
     if (process.platform !== 'linux') this.skip();
-    expect(() => makeFolder('/proc/no-such/data')).to.throw('ENOENT');
+    expect(() => createDirectory('/proc/no-such/data')).to.throw('ENOENT');
   });
 
   it('syncs the file and its directory before a node counts as removed', () => {

@@ -4,7 +4,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import type { Connection } from '../../protocol/connection.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
-import { type ArgumentOf, operationOf } from '../../protocol/operations.js';
+import { type ArgumentOf, findOperation } from '../../protocol/operations.js';
 import { FILES, HASH_BYTES } from '../../protocol/services/files.js';
 import type { FakeCluster } from './fake-cluster.js';
 import type { Outcome } from './fake-group.js';
@@ -114,7 +114,7 @@ export class FakeFiles {
       this.#after(() => {
         this.#underWay--;
         // Its node was lost before it has passed the chunk on.
-        if (!connection.open) return;
+        if (!connection.isOpen) return;
         for (const { id } of this.#cluster.nodes) this.disk(id).set(name, bytes);
         connection.send({ kind: 'answer', correlation, value: true });
       });
@@ -197,7 +197,7 @@ export class FakeFiles {
   }
 
   #read({ operation, body, correlation }: MessageOf<'read'>, connection: Connection): boolean {
-    const name = operationOf(operation)?.name;
+    const name = findOperation(operation)?.name;
     if (name !== 'file.find' && name !== 'file.look') return false;
     const [path, wanted] = decode(body) as ArgumentOf<'file.find'>;
     const row = wanted === 0 ? this.#newest(path) : this.rows.get(path)?.find(({ version }) => version === wanted);

@@ -1,8 +1,8 @@
 /** The replicated state of a group in a fake cluster: lanes, sessions, fences, locks and queues, as every node would apply it. */
 import { decode, encode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
-import { readFence } from '../../protocol/fence.js';
-import { DEFAULT_QUEUE, OPERATIONS, operationOf } from '../../protocol/operations.js';
+import { parseFence } from '../../protocol/fence.js';
+import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { FakeLockService } from './fake-lock-service.js';
 import { FakeWork } from './fake-work.js';
 
@@ -156,10 +156,10 @@ export class FakeGroup {
   }
 
   #run(lane: LaneState, command: Envelope): Outcome {
-    const name = operationOf(command.operation)?.name ?? '';
+    const name = findOperation(command.operation)?.name ?? '';
     this.ran.push([name, command.session, command.lane]);
     this.fences.push(command.fence);
-    const fence = readFence(command.fence);
+    const fence = parseFence(command.fence);
     if (fence !== undefined) {
       if (fence.token < (this.seen.get(fence.lock) ?? 0)) return refusal('FENCED');
       this.seen.set(fence.lock, fence.token);

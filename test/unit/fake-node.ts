@@ -55,14 +55,14 @@ export class FakeNode {
         Connection.accept(
           socket,
           world.outside,
-          { judge: (hello) => this.#judge(hello) },
+          { authorize: (hello) => this.#judge(hello) },
           {
-            ready: (connection) => {
+            onReady: (connection) => {
               this.connections.add(connection);
               this.#tellLeaders(connection);
             },
-            message: (connection, message) => this.#message(connection, message),
-            close: (connection) => {
+            onMessage: (connection, message) => this.#message(connection, message),
+            onClose: (connection) => {
               this.connections.delete(connection);
               this.subscribers.delete(connection);
             },

@@ -7,7 +7,7 @@ import { GroupMachine } from '../../node/services/group-machine.js';
 import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
-import { fenceText, readFence } from '../../protocol/fence.js';
+import { formatFence, parseFence } from '../../protocol/fence.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { openEntry } from './entries.js';
 import { answer, envelopeOf, Replica, valueBytes } from './replica.js';
@@ -18,10 +18,10 @@ const B = 12;
 
 describe('fence syntax', () => {
   it('parses "lock:token", splitting at the last colon', () => {
-    expect(readFence('deploy:7')).to.deep.equal({ lock: 'deploy', token: 7 });
-    expect(readFence('a:b:c:42')).to.deep.equal({ lock: 'a:b:c', token: 42 });
-    expect(readFence('7:7')).to.deep.equal({ lock: '7', token: 7 });
-    expect(readFence(`:${Number.MAX_SAFE_INTEGER}`)).to.equal(undefined);
+    expect(parseFence('deploy:7')).to.deep.equal({ lock: 'deploy', token: 7 });
+    expect(parseFence('a:b:c:42')).to.deep.equal({ lock: 'a:b:c', token: 42 });
+    expect(parseFence('7:7')).to.deep.equal({ lock: '7', token: 7 });
+    expect(parseFence(`:${Number.MAX_SAFE_INTEGER}`)).to.equal(undefined);
   });
 
   it('round-trips through its text form for any lock name', () => {
@@ -31,20 +31,20 @@ describe('fence syntax', () => {
     );
     fc.assert(
       fc.property(lock, fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), (name, token) => {
-        const text = fenceText({ lock: name, token });
+        const text = formatFence({ lock: name, token });
         expect(text.length).to.be.at.most(LIMITS.fence_length_max);
-        expect(readFence(text)).to.deep.equal({ lock: name, token });
+        expect(parseFence(text)).to.deep.equal({ lock: name, token });
       }),
     );
   });
 
   it('rejects malformed text, an invalid token or an overlong lock name', () => {
     for (const text of ['', ':', 'deploy', 'deploy:', ':7', 'deploy:0', 'deploy:07', 'deploy:-7', 'deploy:+7'])
-      expect(readFence(text), text).to.equal(undefined);
+      expect(parseFence(text), text).to.equal(undefined);
     for (const text of ['deploy: 7', 'deploy:7 ', 'deploy:7.0', 'deploy:1e3', 'deploy:0x7', 'deploy:٧'])
-      expect(readFence(text), text).to.equal(undefined);
-    expect(readFence(`deploy:${2 ** 53}`), 'token above the safe integer range').to.equal(undefined);
-    expect(readFence(`${'x'.repeat(LIMITS.name_length_max + 1)}:7`), 'lock name too long').to.equal(undefined);
+      expect(parseFence(text), text).to.equal(undefined);
+    expect(parseFence(`deploy:${2 ** 53}`), 'token above the safe integer range').to.equal(undefined);
+    expect(parseFence(`${'x'.repeat(LIMITS.name_length_max + 1)}:7`), 'lock name too long').to.equal(undefined);
   });
 });
 

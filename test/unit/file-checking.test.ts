@@ -4,13 +4,13 @@ import { describe, it } from 'mocha';
 import { Checking } from '../../node/files/checking.js';
 import { type FileCheck, FileWords } from '../../node/files/words.js';
 import type { Files } from '../../node/services/files/files.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
 /** A node with two small files, `a` and `b`. `names` is what it knows of them; null: a snapshot is taking the place of it. */
 function node() {
   const clock = new VirtualTime();
-  const alarms = new Alarms(clock);
+  const alarms = new TimerHeap(clock);
   const paths = ['a', 'b'];
   const all = {
     fileAfter: (after: string) => {

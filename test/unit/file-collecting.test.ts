@@ -4,7 +4,7 @@ import { describe, it } from 'mocha';
 import { Collecting } from '../../node/files/collecting.js';
 import { Rounds } from '../../node/files/rounds.js';
 import { Touched } from '../../node/files/touched.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
 const KEEP_MS = 3000;
@@ -37,7 +37,7 @@ describe('chunk garbage collection', () => {
 
   it('waits for the grace period after a node starts, even if its cluster time then jumps far ahead', () => {
     const clock = new VirtualTime();
-    const alarms = new Alarms(clock);
+    const alarms = new TimerHeap(clock);
     let time = 0;
     const runs: number[] = [];
     const collecting = {

@@ -1,11 +1,11 @@
 /** What may be the path of a file. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { pathProblem } from '../../protocol/file-path.js';
+import { findPathProblem } from '../../protocol/file-path.js';
 
 describe('file path validation', () => {
   for (const path of ['a', 'docs/notes.txt', '...', 'a b/ü.txt', '東京/🗼', '.hidden', 'a'.repeat(1024)])
-    it(`accepts ${path.slice(0, 20)}`, () => expect(pathProblem(path)).to.equal(undefined));
+    it(`accepts ${path.slice(0, 20)}`, () => expect(findPathProblem(path)).to.equal(undefined));
 
   const wrong: readonly (readonly [string, string])[] = [
     ['', 'is empty'],
@@ -19,5 +19,5 @@ describe('file path validation', () => {
     ['ü'.repeat(513), 'is 1026 bytes long'],
   ];
   for (const [path, why] of wrong)
-    it(`rejects ${JSON.stringify(path.slice(0, 20))}`, () => expect(pathProblem(path)).to.include(why));
+    it(`rejects ${JSON.stringify(path.slice(0, 20))}`, () => expect(findPathProblem(path)).to.include(why));
 });

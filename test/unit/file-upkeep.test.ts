@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { Upkeep } from '../../node/files/upkeep.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FILES } from '../../protocol/services/files.js';
 import { VirtualTime } from './virtual-time.js';
@@ -12,7 +12,7 @@ const MISSING_MAX = FILES.limits.missing_max.value;
 describe('file version reports of a node', () => {
   it('reports as many missing versions as fit into one log entry if more are missing', () => {
     const time = new VirtualTime();
-    const alarms = new Alarms(time);
+    const alarms = new TimerHeap(time);
     const last = 3 * MISSING_MAX;
     const version = (number: number) => ({ number, size: 1, root: `${number}`, nodes: 'n1 n2' });
     const names = { last, version, behind: () => [], holder: () => ({ upTo: last, missing: new Set() }) };

@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlin
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { isFolderLocked, lockFolder } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
 
 const MODULE = new URL('../../protocol/folder-lock.js', import.meta.url).href;
 
@@ -55,11 +55,11 @@ describe('directory lock', () => {
   });
 
   it('admits one process at a time, and the next process as soon as the holder is killed', async () => {
-    expect(await isFolderLocked(folder, 'node')).to.equal(false);
+    expect(await isDirectoryLocked(folder, 'node')).to.equal(false);
     expect((await Promise.all([take(folder), take(folder), take(folder)])).sort()).to.deep.equal([false, false, true]);
-    expect(await isFolderLocked(folder, 'node')).to.equal(true);
+    expect(await isDirectoryLocked(folder, 'node')).to.equal(true);
     await killAll();
-    expect(await isFolderLocked(folder, 'node')).to.equal(false);
+    expect(await isDirectoryLocked(folder, 'node')).to.equal(false);
     expect(await take(folder)).to.equal(true);
     expect(readdirSync(folder), 'old lock files are removed').to.deep.equal(['node.2.lock']);
   });
@@ -68,18 +68,18 @@ describe('directory lock', () => {
     expect(await take(folder)).to.equal(true);
     takers[0]?.kill('SIGSTOP');
     symlinkSync(folder, join(home, 'link'));
-    expect(await lockFolder(join(home, 'link'), 'node')).to.equal(false);
+    expect(await lockDirectory(join(home, 'link'), 'node')).to.equal(false);
     renameSync(folder, join(home, 'renamed'));
-    expect(await lockFolder(join(home, 'renamed'), 'node')).to.equal(false);
+    expect(await lockDirectory(join(home, 'renamed'), 'node')).to.equal(false);
   });
 
   it("is not copied with the directory, and is independent of the directory's other locks", async () => {
     const long = join(home, 'x'.repeat(150));
     expect(await take(folder)).to.equal(true);
     execFileSync('cp', ['-a', folder, long]);
-    expect(await lockFolder(long, 'node')).to.equal(true);
-    expect(await isFolderLocked(long, 'node')).to.equal(true);
-    expect(await lockFolder(folder, 'cluster')).to.equal(true);
+    expect(await lockDirectory(long, 'node')).to.equal(true);
+    expect(await isDirectoryLocked(long, 'node')).to.equal(true);
+    expect(await lockDirectory(folder, 'cluster')).to.equal(true);
   });
 
   it('leaves a regular file instead of a socket on a normal exit, so that the directory can be copied', async () => {
@@ -140,6 +140,6 @@ describe('directory lock', () => {
     expect(await take(mounted, ...apart, ...mount)).to.equal(false);
     await killAll();
     expect(await take(mounted, ...apart, ...mount)).to.equal(true);
-    expect(await lockFolder(folder, 'node')).to.equal(false);
+    expect(await lockDirectory(folder, 'node')).to.equal(false);
   });
 });

@@ -249,7 +249,7 @@ describe('frame writer', () => {
       const writer = new FrameWriter();
       const long = Buffer.alloc(length, 7);
       writer.add(before);
-      writer.addAround(before, long, after);
+      writer.addZeroCopy(before, long, after);
       writer.add(after);
       const expected = Buffer.concat([before, Buffer.concat([before, long, after]), after].map(frame));
       expect(writer.bytes).to.equal(expected.length);

@@ -1,7 +1,7 @@
 /** Histograms of a node: quantiles close to the exact ones, exact counts and sums, bounds that hold what they say. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Durations, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 
 /** Whole numbers of every magnitude. */
 const values = fc.array(
@@ -78,7 +78,7 @@ describe('histogram', () => {
   });
 
   it('records durations in milliseconds and reports them in seconds', () => {
-    const durations = new Durations();
+    const durations = new DurationHistogram();
     for (const ms of [0.5, 0.5, 2000]) durations.recordMs(ms);
     expect(durations.quantile(0.5)).to.equal(0.000512);
     expect(durations.quantile(1)).to.equal(2);

@@ -5,8 +5,8 @@ import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FrameDecoder, FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { fromArray, type Message } from '../../protocol/messages.js';
-import { addMessage, decodeMessage, encodeMessage, readHot, readPlain } from '../../protocol/wire.js';
+import { type Message, messageFromArray } from '../../protocol/messages.js';
+import { addMessage, decodeFast, decodeInPlace, decodeMessage, encodeMessage } from '../../protocol/wire.js';
 import { someMessage } from './values.js';
 
 const LENGTHS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
@@ -85,7 +85,7 @@ function bodiesOf(writer: FrameWriter): Buffer[] {
 /** What the general way makes of the bytes. */
 function readSlowly(bytes: Buffer): Message | undefined {
   try {
-    return fromArray(decode(bytes));
+    return messageFromArray(decode(bytes));
   } catch {
     return undefined;
   }
@@ -107,7 +107,7 @@ describe('fast-path message encoding', () => {
     fc.assert(
       fc.property(someHot, (message) => {
         const bytes = Buffer.from(encodeMessage(message));
-        expect(readHot(bytes)).to.deep.equal(message);
+        expect(decodeFast(bytes)).to.deep.equal(message);
         expect(decodeMessage(bytes)).to.deep.equal(readSlowly(bytes));
       }),
     );
@@ -119,10 +119,10 @@ describe('fast-path message encoding', () => {
         const body = encodeMessage(message);
         const bytes = Buffer.concat([around, body, around]);
         const plain = message.kind === 'cache_read' || message.kind === 'append_reply' ? message : undefined;
-        expect(readPlain(bytes, around.length, around.length + body.length)).to.deep.equal(plain);
+        expect(decodeInPlace(bytes, around.length, around.length + body.length)).to.deep.equal(plain);
         // Bytes behind the end are none of its own.
         if (body.length > 1)
-          expect(readPlain(bytes, around.length, around.length + body.length - 1)).to.equal(undefined);
+          expect(decodeInPlace(bytes, around.length, around.length + body.length - 1)).to.equal(undefined);
       }),
     );
   });
@@ -134,23 +134,26 @@ describe('fast-path message encoding', () => {
         const whole = Buffer.from(encodeMessage(message));
         const bytes = Buffer.concat([whole, Buffer.alloc(3, byte)]).subarray(0, Math.max(0, whole.length + longer));
         bytes[at % Math.max(1, bytes.length)] = byte;
-        const quick = readHot(bytes);
+        const quick = decodeFast(bytes);
         if (quick !== undefined) expect(quick).to.deep.equal(readSlowly(bytes));
       }),
       { numRuns: 2000 },
     );
-    expect(readHot(Buffer.from(encodeMessage({ kind: 'ping', correlation: 1 })))).to.equal(undefined);
-    expect(readHot(Buffer.alloc(0))).to.equal(undefined);
+    expect(decodeFast(Buffer.from(encodeMessage({ kind: 'ping', correlation: 1 })))).to.equal(undefined);
+    expect(decodeFast(Buffer.alloc(0))).to.equal(undefined);
   });
 
   it('accepts fields up to their size limits, and no larger', () => {
     const command = (length: number) => ({ kind: 'command' as const, correlation: 1, envelope: Buffer.alloc(length) });
     const largest = Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max)));
-    expect(readHot(largest)).to.have.property('kind', 'command');
-    expect(readHot(Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max + 1))))).to.equal(undefined);
+    expect(decodeFast(largest)).to.have.property('kind', 'command');
+    expect(decodeFast(Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max + 1))))).to.equal(undefined);
     const append = (length: number) => ({ ...APPEND, runs: new Array<Buffer>(length).fill(Buffer.from('run')) });
-    expect(readHot(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max))))).to.have.property('kind', 'append');
-    expect(readHot(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max + 1))))).to.equal(undefined);
+    expect(decodeFast(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max))))).to.have.property(
+      'kind',
+      'append',
+    );
+    expect(decodeFast(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max + 1))))).to.equal(undefined);
   });
 
   it('writes nothing if a message exceeds the frame size limit', () => {
@@ -173,8 +176,8 @@ describe('fast-path message encoding', () => {
 
   it('leaves a decoded message intact when the next message is decoded', () => {
     const bytes = Buffer.from(encodeMessage({ kind: 'command', correlation: 1, envelope: Buffer.from('first') }));
-    const first = readHot(bytes);
-    readHot(Buffer.from(encodeMessage({ kind: 'command', correlation: 2, envelope: Buffer.from('second') })));
+    const first = decodeFast(bytes);
+    decodeFast(Buffer.from(encodeMessage({ kind: 'command', correlation: 2, envelope: Buffer.from('second') })));
     expect(first).to.deep.include({ correlation: 1, envelope: Buffer.from('first') });
   });
 });

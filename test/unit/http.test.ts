@@ -6,7 +6,7 @@ import { exposition } from '../../node/observe/exposition.js';
 import { serveHttp, type Watched } from '../../node/observe/http.js';
 import { Metrics } from '../../node/observe/metrics.js';
 import { behind } from '../../node/observe/state.js';
-import { Durations } from '../../protocol/histogram.js';
+import { DurationHistogram } from '../../protocol/histogram.js';
 import { METRICS } from '../../protocol/metrics.js';
 
 describe('Prometheus text format', () => {
@@ -29,7 +29,7 @@ describe('Prometheus text format', () => {
   });
 
   it("emits a histogram's buckets, sum and count, but no quantiles", () => {
-    const times = new Durations();
+    const times = new DurationHistogram();
     times.recordMs(1);
     times.recordMs(300);
     metrics.histogram('read_seconds', { group: 'c' }, times);

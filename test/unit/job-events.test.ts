@@ -4,7 +4,7 @@ import type { Applied } from '../../node/services/group-machine.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { JobEvents } from '../../protocol/client/queues/events.js';
 import type { JobNews } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -136,7 +136,7 @@ describe('job events and results', () => {
         }
       };
       const connection = {
-        alarms: new Alarms(world.scheduler),
+        alarms: new TimerHeap(world.scheduler),
         random: world.random,
         settings: { timeout_ms: 5000 },
         check: () => ({ signal: undefined }),

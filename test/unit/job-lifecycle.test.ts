@@ -5,7 +5,7 @@ import { shardMachine } from '../../node/services/machines.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
-import { decodeIds } from '../../protocol/job-ids.js';
+import { decodeIdBitmap } from '../../protocol/job-ids.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { MESSAGE_STATES } from '../../protocol/services/queues.js';
 import { answer, Replica } from './replica.js';
@@ -136,7 +136,7 @@ describe('job lifecycle events', () => {
     expect(ask(P, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
     const [, , events] = page();
     expect(events).to.have.length(3);
-    const ids = events.flatMap(([id, , , bitmap]) => [...decodeIds(id, bitmap as Buffer)]);
+    const ids = events.flatMap(([id, , , bitmap]) => [...decodeIdBitmap(id, bitmap as Buffer)]);
     expect(ids).to.deep.equal(Array.from({ length: 1500 }, (_, i) => 2 * i + 2));
     expect([1, 1024, 2999, 3000].map(lastOf)).to.deep.equal([undefined, 'purged', undefined, 'purged']);
     expect(restore().look('queue.report', [2048], 'jobs')).to.deep.equal([true, ['purged', 0, null]]);

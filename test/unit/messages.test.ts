@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { clip, FieldError } from '../../protocol/fields.js';
+import { clipText, FieldError } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { fromArray, MESSAGES, type Message, type MessageName, toArray } from '../../protocol/messages.js';
+import { MESSAGES, type Message, type MessageName, messageFromArray, messageToArray } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { declared, SERVICES } from '../../protocol/services/services.js';
 import { decodeMessage, encodeMessage } from '../../protocol/wire.js';
@@ -40,34 +40,34 @@ describe('protocol message schema', () => {
 
   it('rejects anything but an array that starts with a known message number', () => {
     for (const bad of [null, 5, 'hello', {}, [], ['1'], [0], [9999], [-1], [1.5], [[1]]])
-      expect(() => fromArray(bad), JSON.stringify(bad)).to.throw(FieldError);
+      expect(() => messageFromArray(bad), JSON.stringify(bad)).to.throw(FieldError);
   });
 
   it('rejects a message with a missing or extra field', () => {
     fc.assert(
       fc.property(anyMessage, (message) => {
-        const fields = toArray(message);
-        expect(() => fromArray(fields.slice(0, -1))).to.throw(FieldError);
-        expect(() => fromArray([...fields, 0])).to.throw(FieldError);
+        const fields = messageToArray(message);
+        expect(() => messageFromArray(fields.slice(0, -1))).to.throw(FieldError);
+        expect(() => messageFromArray([...fields, 0])).to.throw(FieldError);
       }),
     );
   });
 
   it('names the message and the field of an invalid value', () => {
-    expect(() => fromArray([4, -1])).to.throw(FieldError, 'ping.correlation: expected u32');
-    expect(() => fromArray([23, 1, 's0', 2 ** 53, 1])).to.throw(FieldError, 'pending.term: expected u53');
-    expect(() => fromArray([11, 1, 1, 'x'.repeat(17), '', '', 18, Buffer.alloc(0)])).to.throw(
+    expect(() => messageFromArray([4, -1])).to.throw(FieldError, 'ping.correlation: expected u32');
+    expect(() => messageFromArray([23, 1, 's0', 2 ** 53, 1])).to.throw(FieldError, 'pending.term: expected u53');
+    expect(() => messageFromArray([11, 1, 1, 'x'.repeat(17), '', '', 18, Buffer.alloc(0)])).to.throw(
       'read.group: expected text',
     );
-    expect(() => fromArray([10, 1, 'text'])).to.throw('command.envelope: expected bytes');
-    expect(() => fromArray([20, [['n1']], [], 1, 0])).to.throw('leaders.members: expected [');
-    expect(() => fromArray([22, 1, 'TIMEOUT', '', 1, {}])).to.throw('failure.definite: expected flag');
+    expect(() => messageFromArray([10, 1, 'text'])).to.throw('command.envelope: expected bytes');
+    expect(() => messageFromArray([20, [['n1']], [], 1, 0])).to.throw('leaders.members: expected [');
+    expect(() => messageFromArray([22, 1, 'TIMEOUT', '', 1, {}])).to.throw('failure.definite: expected flag');
   });
 
   it('rejects a list that exceeds its length limit', () => {
     const strays = Array.from({ length: LIMITS.groups_max + 1 }, () => ['s0', 1]);
-    expect(() => fromArray([45, 1, strays])).to.throw('heartbeat_reply.strays');
-    expect(() => fromArray([45, 1, strays.slice(1)])).to.not.throw();
+    expect(() => messageFromArray([45, 1, strays])).to.throw('heartbeat_reply.strays');
+    expect(() => messageFromArray([45, 1, strays.slice(1)])).to.not.throw();
   });
 
   it('fits the largest `recalls` message, with the longest keys, into one frame', () => {
@@ -83,7 +83,7 @@ describe('protocol message schema', () => {
     fc.assert(
       fc.property(fc.array(someValue), fc.constantFrom(...KINDS), (values, kind) => {
         try {
-          const message = fromArray([MESSAGES[kind].number, ...values]);
+          const message = messageFromArray([MESSAGES[kind].number, ...values]);
           expect(message.kind).to.equal(kind);
         } catch (error) {
           expect(error).to.be.instanceOf(FieldError);
@@ -104,7 +104,7 @@ describe('clip', () => {
     const units = fc.array(fc.integer({ min: 0, max: 0xffff }), { maxLength: 50 });
     fc.assert(
       fc.property(units, fc.nat(30), (codes, max) => {
-        const clipped = clip(String.fromCharCode(...codes), max);
+        const clipped = clipText(String.fromCharCode(...codes), max);
         expect(clipped.length).to.be.at.most(max);
         expect(() => encode(clipped)).to.not.throw();
       }),
@@ -112,6 +112,6 @@ describe('clip', () => {
   });
 
   it('leaves a valid string within the limit unchanged', () => {
-    expect(clip('déjà 😀', 100)).to.equal('déjà 😀');
+    expect(clipText('déjà 😀', 100)).to.equal('déjà 😀');
   });
 });

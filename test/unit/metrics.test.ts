@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { Leadership } from '../../node/counts/leadership.js';
 import { OUTCOMES, Tally } from '../../node/counts/tally.js';
 import { Metrics, matcherOf } from '../../node/observe/metrics.js';
-import { Durations, Histogram } from '../../protocol/histogram.js';
+import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { failureOf } from './failure.js';
@@ -54,7 +54,7 @@ describe('metrics registry', () => {
   });
 
   it("reports a histogram's quantiles, sum and count, and its buckets only on request", () => {
-    const times = new Durations();
+    const times = new DurationHistogram();
     metrics.histogram('read_seconds', { group: 'c' }, times);
     expect(told(), 'empty histogram').to.deep.equal(['read_seconds_sum{group=c} 0', 'read_seconds_count{group=c} 0']);
     for (const ms of [1, 1, 1, 50]) times.recordMs(ms);

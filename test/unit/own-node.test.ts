@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { MemberAddressWriter } from '../../node/startup/member-addresses.js';
 import { readMemberAddresses } from '../../protocol/member-addresses.js';
-import { drawSecret } from '../../protocol/secret.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { rootOf } from '../../protocol/tls/chain.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
 import { withKnownMembers } from '../../tui/named-clusters.js';
@@ -63,8 +63,8 @@ describe('discovery of the node on this machine', () => {
     const { cert } = selfSigned('concord');
     writeFileSync(file, 'new:1\nb:1\n');
     writeFileSync(join(folder, 'cert.pem'), cert);
-    const addressesWith = (root: Buffer) => {
-      writeFileSync(secretFile, `${drawSecret('ann', { tls_name: 'concord', root }).text}\n`);
+    const addressesWith = (authorityId: Buffer) => {
+      writeFileSync(secretFile, `${generateSecret('ann', { tls_name: 'concord', authorityId }).text}\n`);
       return withKnownMembers({ addresses: ['old:1'], secretFile }, file);
     };
     expect(addressesWith(rootOf(new X509Certificate(cert)))).to.deep.equal(['old:1', 'new:1', 'b:1']);

@@ -3,7 +3,7 @@ import { PassThrough, Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { TextError } from '../../protocol/text.js';
+import { TextDecodingError } from '../../protocol/text.js';
 import { EXIT, exitCodeOf } from '../../tui/plain/exit-code.js';
 import { linesOf } from '../../tui/plain/lines.js';
 import { Output } from '../../tui/plain/output.js';
@@ -90,7 +90,7 @@ describe('splitting a stream into lines', () => {
     expect(await lines([Buffer.from('\uFEFFenqueue é\r\nsize\r\n', 'utf16le')])).to.deep.equal(['enqueue é', 'size']);
     const [before, wrong, behind] = await lines(['a\nb', Buffer.from([0xe9]), '\nc']);
     expect([before, behind]).to.deep.equal(['a', 'c']);
-    expect(wrong).to.be.instanceOf(TextError).and.to.include({ line: 2, column: 2 });
+    expect(wrong).to.be.instanceOf(TextDecodingError).and.to.include({ line: 2, column: 2 });
   });
 
   it('rejects with the error of the input stream', async () => {

@@ -7,10 +7,10 @@ import { decodeEnvelope } from '../../protocol/envelope.js';
 import { CODES } from '../../protocol/errors.js';
 import { FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { fromArray, MESSAGES, type MessageOf, toArray } from '../../protocol/messages.js';
-import { OPERATIONS, operationOf } from '../../protocol/operations.js';
+import { MESSAGES, type MessageOf, messageFromArray, messageToArray } from '../../protocol/messages.js';
+import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { declared } from '../../protocol/services/services.js';
-import { groupOfShard, shardOf } from '../../protocol/shards.js';
+import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import { projectRoot } from '../mutations/source.js';
 import { exampleIn, messageExamples, type PartName, part, readNotation, renew } from './wire-page.js';
@@ -73,8 +73,8 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
       expect(bodies).to.have.length(1);
       const message = decodeMessage(bodies[0] ?? Buffer.alloc(0));
       expect(message.kind).to.equal(kind);
-      expect(message).to.deep.equal(fromArray(array));
-      expect(toArray(message)).to.deep.equal(array);
+      expect(message).to.deep.equal(messageFromArray(array));
+      expect(messageToArray(message)).to.deep.equal(array);
     });
 
   it('has a valid envelope example, which the command example contains', () => {
@@ -82,9 +82,9 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     const bytes = Buffer.from(example.hex, 'hex');
     expect(decode(bytes)).to.deep.equal(readNotation(example.array));
     const { operation, body } = decodeEnvelope(bytes);
-    expect(operationOf(operation)?.name).to.equal('queue.enqueue');
+    expect(findOperation(operation)?.name).to.equal('queue.enqueue');
     expect(OPERATIONS['queue.enqueue'].argument.check(decode(body))).to.deep.equal([encode('hi')]);
-    const command = fromArray(
+    const command = messageFromArray(
       readNotation(messageExamples(reference).get('command')?.array ?? ''),
     ) as MessageOf<'command'>;
     expect(command.envelope.toString('hex')).to.equal(example.hex);
@@ -100,14 +100,14 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
         before = text;
         text = text.replace(/(?:bin|envelope) of (?:"[^"]*"|\d+|nil|\[(?:[^[\]]|\[\d*\])*\])/, "h''");
       }
-      expect(toArray(fromArray(readNotation(text))), line).to.deep.equal(readNotation(text));
+      expect(messageToArray(messageFromArray(readNotation(text))), line).to.deep.equal(readNotation(text));
     }
   });
 
   it('names the correct shards for the example queues', () => {
     const [, ...said] = /With 32 shards, `(\w+)` is in `(s\d+)` and `(\w+)` is in `(s\d+)`/.exec(guide) ?? [];
     const [one = '', , other = ''] = said;
-    expect(said).to.deep.equal([one, groupOfShard(shardOf(one, 32)), other, groupOfShard(shardOf(other, 32))]);
+    expect(said).to.deep.equal([one, shardGroupName(shardOf(one, 32)), other, shardGroupName(shardOf(other, 32))]);
   });
 
   it('mentions only error codes, messages and operations that exist', () => {

@@ -9,8 +9,8 @@ import { Upkeep } from '../../protocol/client/queues/upkeep.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { reads, writes } from '../../protocol/rights.js';
-import { whyInvalid } from '../../protocol/validate.js';
+import { readAccess, writeAccess } from '../../protocol/rights.js';
+import { validateArgument } from '../../protocol/validate.js';
 import { ANN, P, served, shard } from './work-shard.js';
 
 const HOUR_MS = 3_600_000;
@@ -84,7 +84,7 @@ describe('queue.configure', () => {
       { speed: 1 },
     ]) {
       const change = { ...CHANGE, ...invalid };
-      expect(whyInvalid(OPERATIONS['queue.configure'].number, encode([Object.entries(change)]))?.code).to.equal(
+      expect(validateArgument(OPERATIONS['queue.configure'].number, encode([Object.entries(change)]))?.code).to.equal(
         'INVALID',
       );
       expect(configure(change)).to.equal('INVALID');
@@ -134,8 +134,8 @@ describe('queue.configure', () => {
 
   it('requires the write permission, and queue.settings the read permission', () => {
     const needOf = (name: OperationName) => OPERATIONS[name].needs(encode([]), 'jobs');
-    expect(needOf('queue.configure')).to.deep.equal([writes('queue', 'jobs')]);
-    expect(needOf('queue.settings')).to.deep.equal([reads('queue', 'jobs')]);
+    expect(needOf('queue.configure')).to.deep.equal([writeAccess('queue', 'jobs')]);
+    expect(needOf('queue.settings')).to.deep.equal([readAccess('queue', 'jobs')]);
   });
 });
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { Keeping } from '../../node/cache/keeping.js';
 import { readConfig } from '../../node/config.js';
 import { ZoneReporter } from '../../node/placement/zone-reporter.js';
-import { Alarms } from '../../protocol/alarms.js';
+import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { parseConfig } from '../../tui/cluster/config.js';
@@ -78,7 +78,7 @@ describe("choice of a cache's backup replica with zones", () => {
     let up = ['n2', 'n3'];
     const host = {
       ...HOST,
-      alarms: new Alarms(new SimulatedTime().process('n1')),
+      alarms: new TimerHeap(new SimulatedTime().process('n1')),
       session: { id: 1, state: 'open' as const },
     };
     const keeping = new Keeping(host, {

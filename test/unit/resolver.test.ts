@@ -1,15 +1,15 @@
 import type { LookupAddress } from 'node:dns';
 import { expect } from 'chai';
-import { causeOfSocketError } from '../../protocol/failure-cause.js';
-import { createResolver, type ResolverWorld } from '../../protocol/resolver.js';
-import { withMessage } from '../../protocol/tcp.js';
+import { classifySocketError } from '../../protocol/failure-cause.js';
+import { createResolver, type ResolverDependencies } from '../../protocol/resolver.js';
+import { flattenAggregateError } from '../../protocol/tcp.js';
 
 function errorOf(code: string, message = code): NodeJS.ErrnoException {
   return Object.assign(new Error(message), { code });
 }
 
 function resolverWithFakeDns() {
-  const lookups: { host: string; done: Parameters<ResolverWorld['lookup']>[1] }[] = [];
+  const lookups: { host: string; done: Parameters<ResolverDependencies['lookup']>[1] }[] = [];
   const timers = new Set<() => void>();
   const results: string[] = [];
   const resolver = createResolver({
@@ -92,12 +92,14 @@ describe('DNS resolver', () => {
 describe('errors of outgoing sockets', () => {
   it('classifies each error code by cause', () => {
     const codes = ['ENOTFOUND', 'EAI_AGAIN', 'ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'CERT_HAS_EXPIRED', ''];
-    const causes = codes.map((code) => causeOfSocketError(errorOf(code)));
+    const causes = codes.map((code) => classifySocketError(errorOf(code)));
     expect(causes).to.deep.equal(['dns', 'dns', 'refused', 'timeout', 'network', 'certificate', 'certificate']);
   });
 
   it('combines the errors of all addresses of a host name into one message', () => {
-    const error = withMessage(new AggregateError([errorOf('ECONNREFUSED', 'one'), errorOf('ETIMEDOUT', 'two')]));
+    const error = flattenAggregateError(
+      new AggregateError([errorOf('ECONNREFUSED', 'one'), errorOf('ETIMEDOUT', 'two')]),
+    );
     expect(error).to.include({ message: 'one, two', code: 'ETIMEDOUT' });
   });
 });

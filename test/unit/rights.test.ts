@@ -8,16 +8,16 @@ import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import type { Message } from '../../protocol/messages.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { NOTHING, readRights, rightsText } from '../../protocol/rights.js';
-import { hashOf } from '../../protocol/secret.js';
+import { formatPermissions, NO_PERMISSION, parsePermissions } from '../../protocol/rights.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 
-const SECRET = hashOf('a secret');
+const SECRET = hashSecret('a secret');
 
 /** What somebody with these rights is answered; undefined when he may. */
 function answer(may: string, message: Message): string | undefined {
   const { machine, sessions, users } = coordinationMachine();
-  const rights = may === 'join' ? [{ level: 'join', kind: '', names: '' } as const] : readRights(may.split(' '));
+  const rights = may === 'join' ? [{ level: 'join', kind: '', names: '' } as const] : parsePermissions(may.split(' '));
   if (typeof rights === 'string') throw new Error(rights);
   let index = 0;
   const run = <N extends OperationName>(name: N, argument: ArgumentOf<N>, principal: string) => {
@@ -166,7 +166,7 @@ describe('permissions', () => {
   it('requires a permission for every command except those on the caller’s own session', () => {
     const free = Object.entries(OPERATIONS).filter(([, { needs, form }]) => {
       try {
-        return form === 'command' && needs(encode(['x', 1]), 'x') === NOTHING;
+        return form === 'command' && needs(encode(['x', 1]), 'x') === NO_PERMISSION;
       } catch {
         return false;
       }
@@ -187,9 +187,9 @@ describe('permissions', () => {
 
   it('parses and formats permissions in the same syntax, and rejects malformed ones', () => {
     for (const text of ['write queue=jobs* key=img:* read key=conf:*', 'read all', 'operate', 'write file=a=b'])
-      expect(rightsText(readRights(text.split(' ')) as never)).to.equal(text);
+      expect(formatPermissions(parsePermissions(text.split(' ')) as never)).to.equal(text);
     for (const wrong of ['queue=jobs', 'write', 'write jobs', 'read write all', 'write queue=', 'write user=x'])
-      expect(readRights(wrong.split(' ')), wrong).to.be.a('string');
+      expect(parsePermissions(wrong.split(' ')), wrong).to.be.a('string');
   });
 });
 

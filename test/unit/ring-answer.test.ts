@@ -1,7 +1,7 @@
 /** What a node says to `ring`: who has how much of the shards, and why a queue lives where it does. */
 import { expect } from 'chai';
 import { ringAnswer } from '../../node/observe/ring.js';
-import { groupOfShard, shardOf } from '../../protocol/shards.js';
+import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import { MapGroup } from './map-words.js';
 
 describe('response to the `ring` admin request', () => {
@@ -28,9 +28,9 @@ describe('response to the `ring` admin request', () => {
 
   it("names a queue's shard and replicas, and explains the placement", () => {
     const c = new MapGroup().found(4);
-    const group = groupOfShard(shardOf('jobs', 4));
+    const group = shardGroupName(shardOf('jobs', 4));
     const told = ringAnswer(c.map, 'jobs{7}');
-    expect(told).to.deep.include({ name: 'jobs{7}', group: groupOfShard(shardOf('7', 4)), leader: null, epoch: 1 });
+    expect(told).to.deep.include({ name: 'jobs{7}', group: shardGroupName(shardOf('7', 4)), leader: null, epoch: 1 });
     expect(told)
       .to.have.property('why')
       .that.matches(/^the hash of 7 selects shard s\d, which the hash ring places on n\d n\d n\d$/);

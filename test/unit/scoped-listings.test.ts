@@ -5,8 +5,8 @@ import { Scope } from '../../node/services/scope.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { OperationName } from '../../protocol/operations.js';
-import { type Right, readRights } from '../../protocol/rights.js';
-import { hashOf } from '../../protocol/secret.js';
+import { type Permission, parsePermissions } from '../../protocol/rights.js';
+import { hashSecret } from '../../protocol/secret.js';
 import { packRights } from '../../protocol/services/users.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { seededRandom } from '../simulation/time.js';
@@ -63,8 +63,8 @@ describe('listings by a restricted user', () => {
 
   async function login(user: string, permissions: string): Promise<Cluster> {
     const secret = `${user}@sim/${user.padEnd(43, 'x')}`;
-    const rights = packRights(readRights(permissions.split(' ')) as Right[]);
-    await cluster.result(operator.command('user.set', [user, rights, 0, hashOf(secret), 0]));
+    const rights = packRights(parsePermissions(permissions.split(' ')) as Permission[]);
+    await cluster.result(operator.command('user.set', [user, rights, 0, hashSecret(secret), 0]));
     return await cluster.result(cluster.client(user, {}, { user, secret: () => Buffer.from(secret), trust: null }));
   }
 

@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'chai';
-import { drawSecret } from '../../protocol/secret.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { type SecretSource, SecretStore } from '../../protocol/secret-store.js';
 import { parseSecrets } from '../../protocol/secret-text.js';
 import { loggedIn } from '../../tui/session/login.js';
 
-const CLUSTER = { tls_name: 'concord', root: Buffer.alloc(16, 7) };
-const SECRET = drawSecret('ann', CLUSTER).text;
-const NEXT = drawSecret('ann', CLUSTER).text;
+const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
+const SECRET = generateSecret('ann', CLUSTER).text;
+const NEXT = generateSecret('ann', CLUSTER).text;
 
 describe('parsing a secret', () => {
   const utf16 = (text: string) => Buffer.from(text, 'utf16le');
@@ -43,7 +43,7 @@ describe('parsing a secret', () => {
       [`CONCORD_SECRET=${SECRET}`, 'an assignment'],
       [SECRET.slice(0, -3), '40 characters after the slash'],
       [`10.0.0.1:7101/${SECRET}`, 'an invitation'],
-      [`${SECRET}\n${drawSecret('bob', CLUSTER).text}`, 'different users'],
+      [`${SECRET}\n${generateSecret('bob', CLUSTER).text}`, 'different users'],
       [`secret ${SECRET}`, 'other text'],
       [Buffer.alloc(70_000), 'larger than 64 KiB'],
       [{ secret: SECRET }, 'got object'],

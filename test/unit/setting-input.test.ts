@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { readTold, toldText } from '../../node/config.js';
 import { formatQuantity, parseQuantity, unitOf } from '../../protocol/quantity.js';
-import { ALL_SETTINGS, flagOf, variableOf } from '../../protocol/settings.js';
+import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/settings.js';
 import { parseConfig } from '../../tui/cluster/config.js';
 
 const BASE = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };
@@ -164,8 +164,8 @@ describe('settings input', () => {
         expect(bounds, name).not.to.be.empty;
         for (const value of [...bounds, formatQuantity(Number(standard), unitOf(name))])
           read({ ...widest, [name]: value });
-        read(widest, { [variableOf(name)]: bounds.at(-1) });
-        read(widest, {}, [flagOf(name), bounds.at(-1) ?? '']);
+        read(widest, { [toEnvVarName(name)]: bounds.at(-1) });
+        read(widest, {}, [toFlagName(name), bounds.at(-1) ?? '']);
       }
     });
 

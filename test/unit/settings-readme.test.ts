@@ -7,7 +7,7 @@ import { CACHE_SETTINGS } from '../../node/cache/node-cache.js';
 import { readConfig } from '../../node/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import { formatQuantity, unitOf } from '../../protocol/quantity.js';
-import { ALL_SETTINGS, flagOf, SETTINGS, type Setting, variableOf } from '../../protocol/settings.js';
+import { ALL_SETTINGS, SETTINGS, type SettingDeclaration, toEnvVarName, toFlagName } from '../../protocol/settings.js';
 import { projectRoot } from '../mutations/source.js';
 import { pageWith, withPart } from './page.js';
 
@@ -23,7 +23,7 @@ const FIRST: Readonly<Record<string, string>> = {
   ca: '/etc/concord/ca.pem',
 };
 
-function standardOf(name: string, { default: standard, kind }: Setting): string {
+function standardOf(name: string, { default: standard, kind }: SettingDeclaration): string {
   if (standard === undefined) return 'required';
   return typeof standard === 'number' && kind === 'number'
     ? formatQuantity(standard, unitOf(name))
@@ -35,7 +35,7 @@ function capitalize(text: string): string {
 }
 
 /** The allowed range of a number, or '' for other kinds. */
-function rangeOf(name: string, { min, max }: Setting): string {
+function rangeOf(name: string, { min, max }: SettingDeclaration): string {
   if (min === undefined || max === undefined) return '';
   return `${formatQuantity(min, unitOf(name))} to ${formatQuantity(max, unitOf(name))}`;
 }
@@ -44,7 +44,12 @@ function list(): string {
   const parts = new Set(ALL_SETTINGS.map(([, { part }]) => part));
   const sections = [...parts].map((part) => {
     const rows = ALL_SETTINGS.filter(([, setting]) => setting.part === part).map(([name, setting]) => {
-      const cells = [`\`${name}\``, `\`${flagOf(name)}\``, standardOf(name, setting), rangeOf(name, setting) || '-'];
+      const cells = [
+        `\`${name}\``,
+        `\`${toFlagName(name)}\``,
+        standardOf(name, setting),
+        rangeOf(name, setting) || '-',
+      ];
       return `| ${cells.join(' | ')} | ${capitalize(setting.meaning)}. |`;
     });
     const header = ['| Setting | Flag | Default | Range | Description |', '|---|---|---|---|---|'];
@@ -68,7 +73,7 @@ function example(): string {
   const head = [
     '# Settings for the first of three nodes on separate machines. Start it with `concord-node --config node.yaml`.',
     '# Settings that are commented out show their defaults.',
-    `# Each setting is also a flag (${flagOf('election_ms')}) and an environment variable (${variableOf('election_ms')}).`,
+    `# Each setting is also a flag (${toFlagName('election_ms')}) and an environment variable (${toEnvVarName('election_ms')}).`,
     '# Flags override environment variables, which override this file.',
     '',
     "# Version of this file's format.",
@@ -97,7 +102,8 @@ describe('documentation of node settings', () => {
   it('states the same defaults as the Raft and cache modules use', () => {
     const { election_ms, heartbeat_ms } = DEFAULT_RAFT_SETTINGS;
     const { flush_ms, lines_max, bytes_max } = CACHE_SETTINGS;
-    const defaults = (...names: (keyof typeof SETTINGS)[]) => names.map((name) => (SETTINGS[name] as Setting).default);
+    const defaults = (...names: (keyof typeof SETTINGS)[]) =>
+      names.map((name) => (SETTINGS[name] as SettingDeclaration).default);
     expect(defaults('election_ms', 'heartbeat_ms')).to.deep.equal([election_ms, heartbeat_ms]);
     expect(defaults('cache_flush_ms', 'cache_lines', 'cache_bytes')).to.deep.equal([flush_ms, lines_max, bytes_max]);
   });

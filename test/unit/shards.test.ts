@@ -1,6 +1,6 @@
 /** The shard of a name: the same for every client, whatever its language, and for ever. */
 import { expect } from 'chai';
-import { groupOfShard, hashedPart, hashOf, shardOf } from '../../protocol/shards.js';
+import { hashedPart, hashName, shardGroupName, shardOf } from '../../protocol/shards.js';
 
 describe('mapping of names to shards', () => {
   it('uses the standard CRC-32 of the name or its hash tag', () => {
@@ -23,7 +23,7 @@ describe('mapping of names to shards', () => {
     ];
     for (const [name, hashed, hash, ...shards] of known) {
       expect(hashedPart(name), name).to.equal(hashed);
-      expect(hashOf(name), name).to.equal(hash);
+      expect(hashName(name), name).to.equal(hash);
       expect(
         [32, 64, 7].map((all) => shardOf(name, all)),
         name,
@@ -41,7 +41,7 @@ describe('mapping of names to shards', () => {
   });
 
   it('selects s0 if there is only one shard', () => {
-    expect(groupOfShard(shardOf('jobs', 1))).to.equal('s0');
+    expect(shardGroupName(shardOf('jobs', 1))).to.equal('s0');
   });
 
   it('throws a RangeError for an invalid shard count', () => {

@@ -1,7 +1,7 @@
 /** Several signals that are one wish, and two wishes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { ECHO_MS } from '../../protocol/signal-echoes.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
 import { onInterrupt } from '../../tui/plain/line-mode.js';
 
 describe('interrupt signal handler', () => {
@@ -19,7 +19,7 @@ describe('interrupt signal handler', () => {
     await sleep(20);
     process.emit('SIGTERM', 'SIGTERM');
     expect(heard).to.equal(1);
-    await sleep(ECHO_MS + 50);
+    await sleep(SIGNAL_DEBOUNCE_MS + 50);
     process.emit('SIGTERM', 'SIGTERM');
     expect(heard, 'a later signal is a second interrupt').to.equal(2);
   });
@@ -30,7 +30,7 @@ describe('interrupt signal handler', () => {
     process.kill(process.pid, 'SIGTERM');
     await untilHeard;
     process.kill(process.pid, 'SIGTERM');
-    for (const end = performance.now() + 2 * ECHO_MS; performance.now() < end; );
+    for (const end = performance.now() + 2 * SIGNAL_DEBOUNCE_MS; performance.now() < end; );
     await sleep(50);
     expect(heard).to.equal(1);
   });

@@ -14,23 +14,23 @@ describe('idle timeout of client connections', () => {
     const clients = new Clients(world.scheduler);
     const silence = new Silence(world.scheduler, () => clients.all());
     const handlers = {
-      ready(connection: Parameters<Clients['add']>[0]) {
+      onReady(connection: Parameters<Clients['add']>[0]) {
         clients.add(connection, 'silent', login ? { user: 'ann', hash: Buffer.alloc(32) } : null);
         silence.watch();
       },
-      message() {},
-      close() {},
+      onMessage() {},
+      onClose() {},
     };
     world.network.listen(
       ADDRESS,
-      (socket) => accept(socket, world.scheduler, { judge: () => welcome() }, handlers),
+      (socket) => accept(socket, world.scheduler, { authorize: () => welcome() }, handlers),
       () => {},
     );
     let reason = '';
     const far = dial(world, ADDRESS, hello(), {
-      ready() {},
-      message() {},
-      close(_, { error }) {
+      onReady() {},
+      onMessage() {},
+      onClose(_, { error }) {
         reason = error?.code ?? 'closed';
       },
     });

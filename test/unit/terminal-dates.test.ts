@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { plainBodyValue } from '../../protocol/body-value.js';
+import { decodePlainBody } from '../../protocol/body-value.js';
 import { valueText as logText } from '../../protocol/services/text.js';
 import { encodeValue } from '../../protocol/user-value.js';
 import { differenceOf } from '../../tui/batch/expectation.js';
@@ -13,7 +13,7 @@ import { valueText } from '../../tui/view/value.js';
 const ISO = '1969-07-20T20:17:40.500Z';
 const body = encodeValue({ at: new Date(ISO) });
 const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
-const reply = replyOf(plainBodyValue(body));
+const reply = replyOf(decodePlainBody(body));
 
 describe('a Date value in the CLI and TUI', () => {
   it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {

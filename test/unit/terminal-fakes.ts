@@ -18,7 +18,7 @@ import type {
 } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Destination, placeOfQueue } from '../../protocol/groups.js';
+import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { Keeper, LocalNode, NodeVerb } from '../../tui/cluster/types.js';
 import type { Context } from '../../tui/session/call.js';
@@ -61,7 +61,7 @@ export class FakeCluster implements Cluster {
   }
 
   groupOf(name = ''): string {
-    return placeOfQueue(name, this.groups.length - 1).group;
+    return routeQueue(name, this.groups.length - 1).group;
   }
 
   command(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {

@@ -2,7 +2,7 @@
 import { EventEmitter, once } from 'node:events';
 import { expect } from 'chai';
 import { type Ending, Termination } from '../../protocol/client/queues/termination.js';
-import { ECHO_MS } from '../../protocol/signal-echoes.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
 
 describe('graceful shutdown of a process with workers', () => {
   class FakeProcess extends EventEmitter implements Ending {
@@ -20,7 +20,7 @@ describe('graceful shutdown of a process with workers', () => {
   }
 
   /** Goes on until all that repeats a signal would have come. */
-  const echoesEnd = () => new Promise((resolve) => setTimeout(resolve, ECHO_MS + 50));
+  const echoesEnd = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
 
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();

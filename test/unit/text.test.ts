@@ -1,6 +1,6 @@
 /** Text from its bytes: what is read, and how what is none is refused. */
 import { expect } from 'chai';
-import { TextError, ToUtf8, textOf } from '../../protocol/text.js';
+import { decodeTextFile, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
 
 const utf16le = (text: string) => Buffer.from(`\uFEFF${text}`, 'utf16le');
 const utf16be = (text: string) => utf16le(text).swap16();
@@ -8,9 +8,9 @@ const utf16be = (text: string) => utf16le(text).swap16();
 /** [line, column] of what is wrong with the bytes. */
 function wrong(bytes: Buffer): number[] {
   try {
-    textOf(bytes);
+    decodeTextFile(bytes);
   } catch (error) {
-    if (error instanceof TextError) return [error.line, error.column];
+    if (error instanceof TextDecodingError) return [error.line, error.column];
     throw error;
   }
   return [];
@@ -20,12 +20,12 @@ describe('text decoding', () => {
   it('accepts UTF-8, or UTF-16 with a byte order mark, and strips the mark', () => {
     const text = 'é€😀\uFFFD\r\nb';
     for (const bytes of [Buffer.from(text), Buffer.from(`\uFEFF${text}`), utf16le(text), utf16be(text)])
-      expect(textOf(bytes)).to.equal(text);
-    expect([Buffer.alloc(0), utf16le(''), Buffer.from('\uFEFF')].map(textOf)).to.deep.equal(['', '', '']);
+      expect(decodeTextFile(bytes)).to.equal(text);
+    expect([Buffer.alloc(0), utf16le(''), Buffer.from('\uFEFF')].map(decodeTextFile)).to.deep.equal(['', '', '']);
   });
 
   it('treats a lone CR as a line ending', () => {
-    expect(textOf(Buffer.from('a\rb\r\nc\r'))).to.equal('a\nb\r\nc\n');
+    expect(decodeTextFile(Buffer.from('a\rb\r\nc\r'))).to.equal('a\nb\r\nc\n');
     expect(wrong(Buffer.concat([Buffer.from('a\rb\rcd'), Buffer.from([0xe9])]))).to.deep.equal([3, 3]);
   });
 
@@ -44,7 +44,7 @@ describe('text decoding', () => {
 
   it('produces the same text if the input arrives one byte at a time', () => {
     for (const bytes of [utf16le('é😀\n€'), utf16be('é😀\n€'), Buffer.from('\uFEFFé😀\n€')]) {
-      const toUtf8 = new ToUtf8();
+      const toUtf8 = new Utf8Transcoder();
       const pieces = [...bytes].map((byte) => toUtf8.write(Buffer.from([byte])));
       expect(Buffer.concat([...pieces, toUtf8.end()]).toString()).to.equal('é😀\n€');
     }

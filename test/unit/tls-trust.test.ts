@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import type { Kept } from '../../protocol/client/session/deputy/deputy.js';
 import { programOfThread } from '../../protocol/client/session/deputy/in-thread.js';
 import type { Listener, Network, SocketHandlers } from '../../protocol/env.js';
-import { drawSecret } from '../../protocol/secret.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { trustOptions } from '../../protocol/tls/chain.js';
 import { certificatesIn, credentialsOf, type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -18,8 +18,8 @@ const EXPIRED = { from: -9, days: -1 };
 const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 function secretFor({ ca }: Authority): string {
-  const [root = Buffer.alloc(0)] = certificatesIn(ca).map(rootOf);
-  return drawSecret('ann', { tls_name: NAME, root }).text;
+  const [authorityId = Buffer.alloc(0)] = certificatesIn(ca).map(rootOf);
+  return generateSecret('ann', { tls_name: NAME, authorityId }).text;
 }
 
 /** Resolves to "node" for a peer, to the secret that a client has sent, or to "refused". */

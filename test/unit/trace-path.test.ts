@@ -1,10 +1,10 @@
 /** The way of a call, put together from durations: nodes whose clocks differ by hours, refusals, waits in line, caches that ask for themselves. */
 import { expect } from 'chai';
 import { type Entry, type Part, pathOf } from '../../protocol/client/trace/path.js';
-import type { EntryTimes, Hop, Told } from '../../protocol/told.js';
+import type { EntryTimings, RequestTimings, TraceHop } from '../../protocol/told.js';
 
 /** A request to the leader n1 that was answered; what is not said is as in most. */
-function hop(over: Partial<Hop>): Hop {
+function hop(over: Partial<TraceHop>): TraceHop {
   const usual = {
     node: 'n1',
     group: 's0',
@@ -19,12 +19,12 @@ function hop(over: Partial<Hop>): Hop {
   return { ...usual, sent: 0, answered: null, ...over };
 }
 
-const told = (arrived: number, answered: number, more: Partial<Told> = {}): Told => {
+const told = (arrived: number, answered: number, more: Partial<RequestTimings> = {}): RequestTimings => {
   return { arrived, answered, by: '', stored: false, hops: [], ...more };
 };
 
 /** An entry by the clock of its leader n1: n2 made the majority, n3 came later. */
-const entry = (times: Partial<EntryTimes>, stays: Record<string, number> = {}, sender = ''): Entry => ({
+const entry = (times: Partial<EntryTimings>, stays: Record<string, number> = {}, sender = ''): Entry => ({
   leader: 'n1',
   times: { appended: null, saved: null, committed: null, members: [], ...times },
   stay: (member) => stays[member],
@@ -38,7 +38,7 @@ function waitsOf(parts: readonly Part[]): string[] {
     .map(({ what, where, who, from, to }) => `${what} ${[where, who].filter(Boolean).join('-')} ${from}-${to}`);
 }
 
-function path(hops: readonly Hop[], ended: number, entries: Record<string, Entry> = {}, leaderless = ''): Part[] {
+function path(hops: readonly TraceHop[], ended: number, entries: Record<string, Entry> = {}, leaderless = ''): Part[] {
   return pathOf(hops, { began: 0, ended, leaderless }, (group, index) => entries[`${group} ${index}`]);
 }
 

@@ -1,10 +1,10 @@
 /** A TLS network for tests. */
-import type { Network, Trust } from '../../protocol/env.js';
+import type { Network, TrustSettings } from '../../protocol/env.js';
 import { realNetwork } from '../../protocol/tcp.js';
 import { connectTo, contextOf } from '../../protocol/tls/network.js';
 
 /** The network of a client without a certificate, which trusts nodes because of their authority. */
-export function networkKnowing({ name, ca }: Trust): Network {
+export function networkKnowing({ name, ca }: TrustSettings): Network {
   const context = contextOf({ ca });
   return {
     connect: (address, handlers) => connectTo(address, name, context, handlers),

@@ -1,13 +1,13 @@
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { bodyValue } from '../../protocol/body-value.js';
+import { decodeBody } from '../../protocol/body-value.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { encodeValue } from '../../protocol/user-value.js';
 
-const roundTrip = (value: unknown) => bodyValue(encodeValue(value));
+const roundTrip = (value: unknown) => decodeBody(encodeValue(value));
 
 function errorOf(value: unknown): ConcordError {
   try {

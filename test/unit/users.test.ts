@@ -6,22 +6,22 @@ import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { drawSecret, hashOf, readSecret } from '../../protocol/secret.js';
+import { generateSecret, hashSecret, parseSecret } from '../../protocol/secret.js';
 
 const ROOT = Buffer.alloc(16, 7);
-const CLUSTER = { tls_name: 'concord', root: ROOT };
+const CLUSTER = { tls_name: 'concord', authorityId: ROOT };
 const JOBS = [['write', 'queue', 'jobs']] as const;
 
 describe('secret format', () => {
   it("encodes the user, the cluster name and the fingerprint of the cluster's CA", () => {
-    const { text } = drawSecret('resizer', CLUSTER);
+    const { text } = generateSecret('resizer', CLUSTER);
     expect(text).to.match(/^resizer@concord\/[\w-]{43}$/);
-    expect(readSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER, text });
-    expect(drawSecret('resizer', CLUSTER).text).to.not.equal(text);
+    expect(parseSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER, text });
+    expect(generateSecret('resizer', CLUSTER).text).to.not.equal(text);
   });
 
   it('rejects a secret with missing or extra characters', () => {
-    const { text } = drawSecret('resizer', CLUSTER);
+    const { text } = generateSecret('resizer', CLUSTER);
     for (const wrong of [
       '',
       'resizer',
@@ -31,7 +31,7 @@ describe('secret format', () => {
       `${text} `,
       `a b${text}`,
     ])
-      expect(readSecret(wrong), wrong).to.equal(undefined);
+      expect(parseSecret(wrong), wrong).to.equal(undefined);
   });
 });
 
@@ -50,7 +50,7 @@ describe('user service', () => {
     const { outcome } = machine.applyEntry(commandEntry(bytes), { index: ++index, term: 1, time });
     return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
   }
-  const [first, second, third] = ['1', '2', '3'].map((text) => hashOf(text)) as [Buffer, Buffer, Buffer];
+  const [first, second, third] = ['1', '2', '3'].map((text) => hashSecret(text)) as [Buffer, Buffer, Buffer];
   before(() => run('session.open', ['operator', 10_000]));
 
   it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {

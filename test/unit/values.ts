@@ -47,23 +47,23 @@ export const someValue: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown }>((t
 
 /** A value that the field takes, read off what it says it holds. */
 function heldBy(field: Field<unknown>): fc.Arbitrary<unknown> {
-  const { holds } = field;
-  if (holds === 'u32') return someInteger(2 ** 32 - 1);
-  if (holds === 'u53') return someInteger(Number.MAX_SAFE_INTEGER);
-  if (holds === 'flag') return fc.boolean();
-  if (holds === 'any') return someValue;
-  const limit = /^(text|bytes) up to (\d+)$/.exec(holds);
+  const { typeName } = field;
+  if (typeName === 'u32') return someInteger(2 ** 32 - 1);
+  if (typeName === 'u53') return someInteger(Number.MAX_SAFE_INTEGER);
+  if (typeName === 'flag') return fc.boolean();
+  if (typeName === 'any') return someValue;
+  const limit = /^(text|bytes) up to (\d+)$/.exec(typeName);
   if (limit?.[1] === 'text') return someText(Number(limit[2]));
   if (limit?.[1] === 'bytes') return someBytes(Math.min(Number(limit[2]), 400));
-  const length = /^(\d+) bytes$/.exec(holds)?.[1];
+  const length = /^(\d+) bytes$/.exec(typeName)?.[1];
   if (length !== undefined)
     return fc.uint8Array({ minLength: Number(length), maxLength: Number(length) }).map((bytes) => Buffer.from(bytes));
-  if (/^[a-z]+( or [a-z]+)+$/.test(holds)) return fc.constantFrom(...holds.split(' or '));
-  const tuple = /^\[(.*)\]$/.exec(holds);
-  if (tuple) return fc.tuple(...(tuple[1] ?? '').split(', ').map((inner) => heldBy({ ...field, holds: inner })));
-  const list = /^list of (.*), up to (\d+)$/.exec(holds);
-  if (list) return fc.array(heldBy({ ...field, holds: list[1] ?? '' }), { maxLength: 4 });
-  throw new Error(`no generator for a field of type ${holds}`);
+  if (/^[a-z]+( or [a-z]+)+$/.test(typeName)) return fc.constantFrom(...typeName.split(' or '));
+  const tuple = /^\[(.*)\]$/.exec(typeName);
+  if (tuple) return fc.tuple(...(tuple[1] ?? '').split(', ').map((inner) => heldBy({ ...field, typeName: inner })));
+  const list = /^list of (.*), up to (\d+)$/.exec(typeName);
+  if (list) return fc.array(heldBy({ ...field, typeName: list[1] ?? '' }), { maxLength: 4 });
+  throw new Error(`no generator for a field of type ${typeName}`);
 }
 
 /** A message of that kind with random fields. */

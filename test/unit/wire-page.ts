@@ -4,12 +4,12 @@ import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import type { Field } from '../../protocol/fields.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { MESSAGES, type Sender } from '../../protocol/messages.js';
+import { MESSAGES, type SenderRole } from '../../protocol/messages.js';
 import type { Limit, ServiceDeclaration } from '../../protocol/services/service.js';
 import { declared, SERVICES } from '../../protocol/services/services.js';
-import { hashedPart, hashOf, shardOf } from '../../protocol/shards.js';
+import { hashedPart, hashName, shardOf } from '../../protocol/shards.js';
 
-const SENDERS: Record<Sender, string> = {
+const SENDERS: Record<SenderRole, string> = {
   both: 'either side',
   client: 'client to node',
   node: 'node to client',
@@ -79,7 +79,7 @@ function split(page: string, name: string): [string, string, string] {
 function shards(inside: string): string {
   const names = [...inside.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
   const rows = names.map((name) => {
-    const hash = hashOf(name).toString(16).padStart(8, '0');
+    const hash = hashName(name).toString(16).padStart(8, '0');
     return row(code(name), code(hashedPart(name)), code(hash), shardOf(name, 32), shardOf(name, 7));
   });
   return [table('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
@@ -87,8 +87,8 @@ function shards(inside: string): string {
 
 function envelope(inside: string): string {
   const meanings = cells(inside);
-  const rows = Object.entries({ version: { holds: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
-    row(code(name), field.holds, meaningIn(meanings, name)),
+  const rows = Object.entries({ version: { typeName: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
+    row(code(name), field.typeName, meaningIn(meanings, name)),
   );
   const { array } = exampleIn(inside);
   return [table('Field', 'Type', 'Meaning'), ...rows, '', ...block(array, encode(readNotation(array)))].join('\n');
@@ -97,17 +97,17 @@ function envelope(inside: string): string {
 function operations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
     Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
-      row(code(name), number, form, HOMES[home], code(withBounds(argument)), code(result.holds), meaning),
+      row(code(name), number, form, HOMES[home], code(withBounds(argument)), code(result.typeName), meaning),
     ),
   );
   return [table('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
 }
 
 /** The type of an argument, with the name and range of each number and encoded value. */
-function withBounds({ holds, shape, bound }: Field<unknown>): string {
+function withBounds({ typeName, shape, bound }: Field<unknown>): string {
   if (bound?.kind === 'value') {
     const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
-    return holds === bound.name ? holds : `${bound.name}: ${holds}${rule}`;
+    return typeName === bound.name ? typeName : `${bound.name}: ${typeName}${rule}`;
   }
   if (bound !== undefined) {
     const { name, min, max, note } = bound;
@@ -125,7 +125,7 @@ function withBounds({ holds, shape, bound }: Field<unknown>): string {
     case 'tuple':
       return `[${shape.items.map(withBounds).join(', ')}]`;
     default:
-      return holds;
+      return typeName;
   }
 }
 
@@ -136,8 +136,8 @@ function messages(inside: string): string {
       const body = written.get(name) ?? '';
       const meanings = cells(body);
       const said = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
-      const rows = Object.entries<Field<unknown>>(fields).map(([field, { holds }]) =>
-        row(code(field), holds, meaningIn(meanings, field)),
+      const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
+        row(code(field), typeName, meaningIn(meanings, field)),
       );
       const { array } = exampleIn(body);
       const head = `### ${code(name)} · ${number} · ${SENDERS[sender]}`;

@@ -1,6 +1,6 @@
 /** The words about users: what reaches the cluster, and what is shown once. */
 import { expect } from 'chai';
-import { readSecret } from '../../protocol/secret.js';
+import { parseSecret } from '../../protocol/secret.js';
 import { renderText } from '../../tui/plain/render.js';
 import { lookOf } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
@@ -16,7 +16,7 @@ describe('`user` command', () => {
     const rows = replyRows(reply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
     const lines = rows.map((row) => rowText(row, look).trim());
     expect(lines).to.include(secret);
-    expect(readSecret(secret)?.user).to.equal('resizer');
+    expect(parseSecret(secret)?.user).to.equal('resizer');
   });
 
   it('prints a new secret after a colon in plain output', () => {

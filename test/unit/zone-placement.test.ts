@@ -6,22 +6,22 @@ import { explain } from '../../node/shards/explain.js';
 import { planPlacements } from '../../node/shards/plan.js';
 import { votersAmong } from '../../node/shards/voters.js';
 import {
-  domainFailuresSurvived,
-  domainOf,
+  domainFailureTolerance,
   domainSizes,
-  evenSpread,
+  failureDomainOf,
   fileMajority,
   fileQuorumOf,
   isFileQuorum,
   NO_ZONES,
-  type ZoneOf,
+  spreadEvenly,
+  type ZoneLookup,
 } from '../../protocol/replication.js';
 import { anyState, founded, loads, moves, NINE, plan } from './placed.js';
 
 const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
 
 /** `aab-` puts n1 and n2 in zone a and n3 in zone b; n4 has no zone. */
-function layout(zones: string): { nodes: string[]; zoneOf: ZoneOf } {
+function layout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
   return { nodes: NINE.slice(0, zones.length), zoneOf: (id) => zones.charAt(NINE.indexOf(id)).replace('-', '') };
 }
 
@@ -41,7 +41,7 @@ describe('shard placement with zones', () => {
         const { nodes, zoneOf } = layout(zones);
         const planned = planPlacements(state, nodes, replicas, [], zoneOf);
         for (const shard of planned) {
-          expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(evenSpread(domainSizes(nodes, zoneOf), replicas));
+          expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(spreadEvenly(domainSizes(nodes, zoneOf), replicas));
           expect(shard.replicas).to.include(shard.leader);
         }
         const partly = [...planned.slice(0, done), ...state.slice(done)];
@@ -80,14 +80,16 @@ describe('shard placement with zones', () => {
             const load = (node: string) => way.slice(0, i).filter((other) => other.includes(node)).length;
             return chosen.reduce((part, node) => part + costOf(i, node) + 3 * load(node), sum);
           }, 0);
-        const even = evenSpread(domainSizes(nodes, zoneOf), replicas).join();
+        const even = spreadEvenly(domainSizes(nodes, zoneOf), replicas).join();
         const allowed = subsets(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
         const ways = table.reduce<string[][][]>(
           (all) => all.flatMap((way) => allowed.map((one) => [...way, one])),
           [[]],
         );
         const found = assign(
-          table.map((_, i) => nodes.map((node) => ({ node, cost: costOf(i, node), domain: domainOf(node, zoneOf) }))),
+          table.map((_, i) =>
+            nodes.map((node) => ({ node, cost: costOf(i, node), domain: failureDomainOf(node, zoneOf) })),
+          ),
           replicas,
           (load) => 3 * load,
           table.map(() => zoneLimitOf(nodes, zoneOf, replicas)),
@@ -115,7 +117,7 @@ describe('shard placement with zones', () => {
   it('gives the zone as the reason if the hash ring skipped a node because of it', () => {
     const { nodes, zoneOf } = layout('aaabc');
     const planned = planPlacements(founded(8, nodes), nodes, 3, [], zoneOf);
-    const verdicts = (zoning: ZoneOf) =>
+    const verdicts = (zoning: ZoneLookup) =>
       [...'abcdefgh'].flatMap((name) => explain(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict));
     expect(verdicts(zoneOf)).to.include('zone');
     expect(verdicts(NO_ZONES)).not.to.include('zone');
@@ -144,8 +146,8 @@ describe('coordination group voters with zones and a replication factor', () => 
         const { nodes, zoneOf } = layout(zones);
         const voters = votersAmong(candidates(nodes), present, replicas, zoneOf);
         for (const zoning of [zoneOf, NO_ZONES])
-          expect(domainFailuresSurvived(domainSizes(voters, zoning))).to.be.at.least(
-            domainFailuresSurvived(evenSpread(domainSizes(nodes, zoning), replicas)),
+          expect(domainFailureTolerance(domainSizes(voters, zoning))).to.be.at.least(
+            domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas)),
           );
         expect(votersAmong(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
       }),
@@ -181,9 +183,9 @@ describe('file write quorum', () => {
         const { nodes, zoneOf } = layout(zones);
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);
         for (const zoning of [zoneOf, NO_ZONES]) {
-          const survived = domainFailuresSurvived(evenSpread(domainSizes(nodes, zoning), replicas));
-          for (const lost of subsets([...new Set(nodes.map((id) => domainOf(id, zoning)))], survived)) {
-            const isLost = (id: string) => lost.includes(domainOf(id, zoning));
+          const survived = domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas));
+          for (const lost of subsets([...new Set(nodes.map((id) => failureDomainOf(id, zoning)))], survived)) {
+            const isLost = (id: string) => lost.includes(failureDomainOf(id, zoning));
             expect(
               isFileQuorum(
                 nodes.filter((id) => !isLost(id)),

@@ -4,8 +4,8 @@ import { basename, extname } from 'node:path';
 import { LineCounter, parseDocument } from 'yaml';
 import type * as z from 'zod';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
-import { TextError, textOf } from '../../protocol/text.js';
+import { describeSystemError } from '../../protocol/system-message.js';
+import { decodeTextFile, TextDecodingError } from '../../protocol/text.js';
 import { isBlank } from '../grammar/lex.js';
 import { findVersionMismatch, foreignTextIn, type YamlMistake, yamlMistakes } from '../yaml-mistakes.js';
 import type { Batch } from './batch.js';
@@ -59,7 +59,7 @@ function readText(file: string): string {
       closeSync(descriptor);
     }
   } catch (error) {
-    throw new ConcordError('USAGE', `cannot read ${file}: ${systemMessage(error)}`);
+    throw new ConcordError('USAGE', `cannot read ${file}: ${describeSystemError(error)}`);
   }
   if (length === buffer.length)
     throw new ConcordError(
@@ -67,11 +67,11 @@ function readText(file: string): string {
       `${file} exceeds the maximum batch file size of ${BATCH_LIMITS.file_bytes_max} bytes`,
     );
   try {
-    return textOf(buffer.subarray(0, length));
+    return decodeTextFile(buffer.subarray(0, length));
   } catch (error) {
-    if (!(error instanceof TextError)) throw error;
+    if (!(error instanceof TextDecodingError)) throw error;
     const mistakes = new Mistakes(file);
-    mistakes.add(error, error.what);
+    mistakes.add(error, error.problem);
     throw mistakes.error();
   }
 }

@@ -1,5 +1,5 @@
 /** What a batch tells programs: one object a step, its keys always there, and a last one with the totals. */
-import { redactSecretsIn } from '../../protocol/secret-text.js';
+import { redactSecretsDeep } from '../../protocol/secret-text.js';
 import { jsonFields } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import type { Batch } from './batch.js';
@@ -11,7 +11,7 @@ export function stepJson(ended: Ended, { file }: Batch): string {
   const { line, column } = step.place;
   const place = `${file}:${line}:${column}`;
   const facts = { step: step.number, client, place, outcome, expected, why, runs, tries };
-  return JSON.stringify({ ...keys(reply, outcome === 'held'), ...redactSecretsIn(facts) });
+  return JSON.stringify({ ...keys(reply, outcome === 'held'), ...redactSecretsDeep(facts) });
 }
 
 /** The last object: the batch itself as a command, with its totals, or null when nothing was run. */
@@ -24,5 +24,5 @@ export function endJson(reply: Reply, totals: Totals | null): string {
 
 /** The result is not redacted: it is data for a program, and the only way for a batch to obtain a secret from `user`. */
 function keys(reply: Reply, ok: boolean): object {
-  return { ...jsonFields(reply), command: redactSecretsIn(reply.command), ok };
+  return { ...jsonFields(reply), command: redactSecretsDeep(reply.command), ok };
 }

@@ -5,7 +5,7 @@ import { parseAddress } from '../../protocol/address.js';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FrameDecoder, HEAD_BYTES } from '../../protocol/frame.js';
+import { FRAME_HEADER_BYTES, FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type Message } from '../../protocol/messages.js';
 import { encodeMessage } from '../../protocol/wire.js';
@@ -145,9 +145,9 @@ function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: ()
 
 function framed(message: Message): Buffer {
   const body = encodeMessage(message);
-  const frame = Buffer.alloc(HEAD_BYTES + body.length);
+  const frame = Buffer.alloc(FRAME_HEADER_BYTES + body.length);
   frame.writeUInt32BE(body.length);
-  body.copy(frame, HEAD_BYTES);
+  body.copy(frame, FRAME_HEADER_BYTES);
   return frame;
 }
 

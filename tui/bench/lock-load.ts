@@ -1,7 +1,7 @@
 /** Locks under load: every place of the pipeline acquires a lock and releases it, its own one or one that it shares with others. */
 import { performance } from 'node:perf_hooks';
 import type { Cluster, NamedLock } from '../../protocol/client/types.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { Histogram } from './histogram.js';
 import type { Workload } from './workload.js';
 
@@ -14,7 +14,7 @@ interface Shared {
 
 /** Cycles of acquire and release. */
 export class LockCycles implements Workload {
-  readonly group = COORDINATION;
+  readonly group = COORDINATION_GROUP;
   readonly handOvers: Histogram | null;
   readonly #clients: readonly Cluster[];
   readonly #names: number;

@@ -1,9 +1,9 @@
 /** The cluster that a bench is about: one made for it, or the one that its user names. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
-import { ledByOneMax } from '../../protocol/shards.js';
+import { shardsPerLeaderMax } from '../../protocol/shards.js';
 import type { FaultsTaken, Keeper } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import type { ShellOptions } from '../options.js';
@@ -78,7 +78,7 @@ export async function settled(cluster: Cluster, count: number): Promise<void> {
   const isSettled = async () => {
     const there = cluster.members.filter((member) => member.connected);
     const states = await Promise.all(there.map(({ id }) => statusOf(cluster, id)));
-    const agree = [COORDINATION, cluster.groupOf()].every((group) => agreed(states, group));
+    const agree = [COORDINATION_GROUP, cluster.groupOf()].every((group) => agreed(states, group));
     return states.length === count && agree && spread(states);
   };
   if (await pollUntil(isSettled, SETTLE_MS_MAX, LOOK_MS)) return;
@@ -107,10 +107,12 @@ export function agreed(states: readonly (Pick<NodeState, 'groups'> | null)[], gr
 /** True when leaders are handed over no more. */
 function spread(states: readonly (NodeState | null)[]): boolean {
   const shardsOf = (state: NodeState | null) =>
-    Object.entries(state?.groups ?? {}).filter(([group]) => group !== COORDINATION);
+    Object.entries(state?.groups ?? {}).filter(([group]) => group !== COORDINATION_GROUP);
   return states.every((state) => {
     const shards = shardsOf(state);
-    return shards.filter(([, { role }]) => role === 'leader').length <= ledByOneMax(shards.length, states.length);
+    return (
+      shards.filter(([, { role }]) => role === 'leader').length <= shardsPerLeaderMax(shards.length, states.length)
+    );
   });
 }
 

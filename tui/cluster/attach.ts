@@ -5,9 +5,9 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { makeFolder } from '../../protocol/durable-folder.js';
+import { createDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { tryOr } from '../control-flow.js';
 import { attachAt } from './keeper-link.js';
 import { configFile, dataFolder, moveData, toldFolder } from './locate.js';
@@ -144,11 +144,11 @@ async function attachFolder(folder: string, config: string | null, options: Atta
 
 function madeFolder(folder: string): string {
   try {
-    makeFolder(folder);
+    createDirectory(folder);
     accessSync(folder, constants.R_OK | constants.W_OK | constants.X_OK);
     return realpathSync(folder);
   } catch (error) {
-    const message = `Cannot use the data directory ${folder}: ${systemMessage(error)}. Choose another one with --data.`;
+    const message = `Cannot use the data directory ${folder}: ${describeSystemError(error)}. Choose another one with --data.`;
     throw new ConcordError('START_FAILED', message);
   }
 }

@@ -5,10 +5,10 @@ import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml
 import * as z from 'zod';
 import { ConcordError } from '../../protocol/errors.js';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/quantity.js';
-import { REPLICAS_MAX, ZONE, ZONE_RULE } from '../../protocol/replication.js';
-import { findStrayPathText, hintAtUnquotedAddress } from '../../protocol/setting-text.js';
-import { systemMessage } from '../../protocol/system-message.js';
-import { TextError, textOf } from '../../protocol/text.js';
+import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/replication.js';
+import { findStrayPathText, unquotedAddressHint } from '../../protocol/setting-text.js';
+import { describeSystemError } from '../../protocol/system-message.js';
+import { decodeTextFile, TextDecodingError } from '../../protocol/text.js';
 import { NAME, NAME_RULE } from '../names.js';
 import { findVersionMismatch, foreignTextIn, yamlMistakes } from '../yaml-mistakes.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
@@ -93,7 +93,7 @@ const schema = z.strictObject({
   cache_bytes: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
   replicas: whole(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
-    .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE, { error: ZONE_ERROR }), {
+    .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
     })
     .optional(),
@@ -113,10 +113,10 @@ function quantity(unit: BaseUnit, min: number, max: number) {
 export function readConfig(file: string): ClusterConfig {
   let text: string;
   try {
-    text = textOf(readFileSync(file));
+    text = decodeTextFile(readFileSync(file));
   } catch (error) {
-    if (error instanceof TextError) throw mistake(file, error, '', error.what);
-    throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${systemMessage(error)}`, {
+    if (error instanceof TextDecodingError) throw mistake(file, error, '', error.problem);
+    throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${describeSystemError(error)}`, {
       details: { file },
     });
   }
@@ -145,7 +145,7 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   const foreign = foreignTextIn(text, document);
   if (foreign !== undefined) throw errorAt(foreign.offset, '', foreign.message);
   const [broken] = yamlMistakes(document);
-  if (broken !== undefined) throw errorAt(broken.offset, '', broken.message + hintAtUnquotedAddress(text));
+  if (broken !== undefined) throw errorAt(broken.offset, '', broken.message + unquotedAddressHint(text));
   let value: unknown;
   try {
     value = document.toJS({ maxAliasCount: 100 });

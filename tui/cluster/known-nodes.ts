@@ -4,7 +4,7 @@
  */
 import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { syncFolder } from '../../protocol/durable-folder.js';
+import { syncDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { tryOr } from '../control-flow.js';
 import type { NodeAddress } from './types.js';
@@ -108,7 +108,7 @@ export class KnownNodes {
       closeSync(file);
     }
     renameSync(draft, this.#file);
-    syncFolder(dirname(this.#file));
+    syncDirectory(dirname(this.#file));
     this.#remembered = next;
   }
 }

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { makeFolder, syncFolder } from '../../protocol/durable-folder.js';
+import { createDirectory, syncDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { tryOr } from '../control-flow.js';
 import { CLUSTER_FILE } from './known-nodes.js';
@@ -56,9 +56,9 @@ export async function moveData(old: string, folder: string): Promise<void> {
   const holder = await holderOf(old);
   if (holder !== null) throw refusal(old, `is in use: stop process ${holder.pid}, then try again`);
   try {
-    makeFolder(dirname(folder));
+    createDirectory(dirname(folder));
     renameSync(old, folder);
-    syncFolder(dirname(folder));
+    syncDirectory(dirname(folder));
   } catch (error) {
     // Another terminal was faster.
     if (!existsSync(old)) return;

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { isFolderLocked, lockFolder } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
 import { isRunning } from './processes.js';
 
 /** The name of the lock among those of a folder. */
@@ -34,7 +34,7 @@ export async function holderOf(folder: string): Promise<Holder | null> {
   const lives =
     holder.place === ownPlace()
       ? isRunning(holder.pid, keeperWords(holder.folder))
-      : await isFolderLocked(folder, LOCK);
+      : await isDirectoryLocked(folder, LOCK);
   return lives ? holder : null;
 }
 
@@ -55,7 +55,7 @@ export async function hasDeadKeeper(folder: string): Promise<boolean> {
 
 /** Takes the folder for this process, to its end. False when another keeper has it. */
 export async function takeLock(folder: string, socket: string): Promise<boolean> {
-  if (!(await lockFolder(folder, LOCK)) || (await holderOf(folder)) !== null) return false;
+  if (!(await lockDirectory(folder, LOCK)) || (await holderOf(folder)) !== null) return false;
   const holder: Holder = { pid: process.pid, socket, folder, place: ownPlace() };
   const newest = newestNumber(folder);
   const file = lockFile(folder, newest + 1);

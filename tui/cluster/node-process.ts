@@ -3,9 +3,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { makeFolder } from '../../protocol/durable-folder.js';
+import { createDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
-import { VARIABLE_PREFIX } from '../../protocol/settings.js';
+import { ENV_VAR_PREFIX } from '../../protocol/settings.js';
 import { type Deferred, deferred } from '../control-flow.js';
 import type { NodeSettings } from './config.js';
 import { KEEPER_FILES, type KnownNodes } from './known-nodes.js';
@@ -193,7 +193,7 @@ export class NodeProcess {
 
   #spawn(run: Run): void {
     const { id, address, http, data, cluster, way, program, faults, settings, zone = '' } = this.#plan;
-    makeFolder(data);
+    createDirectory(data);
     const logFile = join(data, KEEPER_FILES.log);
     const { fd: log, size: before } = openLog(logFile);
     const words = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...way];
@@ -335,7 +335,7 @@ export function heapFlags(memory_budget: number | null): string[] {
 
 /** Its environment: what is set for this process, and else what suits a node. What a local node is told stands in its command line alone, and a secret is not for it. */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
-  const isForOthers = (name: string) => name.startsWith(VARIABLE_PREFIX) || name === 'CONCORD_SECRET';
+  const isForOthers = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
   return {
     /** Node reads and writes files in this many threads at once. */
     UV_THREADPOOL_SIZE: '8',

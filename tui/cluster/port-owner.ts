@@ -70,12 +70,12 @@ function clusterAt(address: string): Promise<string | null> {
   const env = realEnv();
   return new Promise((resolve) => {
     const connection = dial(env, address, HELLO, {
-      ready(_, { cluster }) {
+      onReady(_, { cluster }) {
         resolve(cluster);
         connection.destroy();
       },
-      message() {},
-      close() {
+      onMessage() {},
+      onClose() {
         late.cancel();
         resolve(null);
       },

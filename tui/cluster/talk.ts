@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import type { Readable } from 'node:stream';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { type Field, FieldError, flag, type Held, text, u32 } from '../../protocol/fields.js';
+import { type Field, FieldError, type FieldValue, flag, text, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type LocalNode, NODE_VERBS, type NodeVerb } from './types.js';
 
@@ -54,10 +54,10 @@ export function spoken(error: unknown): SpokenError {
 }
 
 const verb: Field<NodeVerb> = {
-  holds: `one of ${NODE_VERBS.join(', ')}`,
+  typeName: `one of ${NODE_VERBS.join(', ')}`,
   check(value) {
     const known = NODE_VERBS.find((one) => one === value);
-    if (known === undefined) throw new FieldError(`expected ${this.holds}`);
+    if (known === undefined) throw new FieldError(`expected ${this.typeName}`);
     return known;
   },
 };
@@ -82,7 +82,7 @@ export function fromTerminal(value: unknown): FromTerminal {
 
 function record<F extends Record<string, Field<unknown>>>(fields: F, value: Record<string, unknown>) {
   const entries = Object.entries(fields).map(([name, field]) => [name, field.check(value[name])]);
-  return Object.fromEntries(entries) as { [K in keyof F]: Held<F[K]> };
+  return Object.fromEntries(entries) as { [K in keyof F]: FieldValue<F[K]> };
 }
 
 import split2 from 'split2';

@@ -4,7 +4,7 @@ import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, sta
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { isFolderLocked } from '../../protocol/folder-lock.js';
+import { isDirectoryLocked } from '../../protocol/folder-lock.js';
 import { SETTINGS } from '../../protocol/settings.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
@@ -90,7 +90,7 @@ async function surroundings(data: string): Promise<Pick<MachineFacts, 'disk' | '
 
 /** True if a node's process holds the lock of this data directory, even if the process hangs. */
 export function hasProcess(data: string): Promise<boolean> {
-  return isFolderLocked(data, 'node').catch(() => false);
+  return isDirectoryLocked(data, 'node').catch(() => false);
 }
 
 export function hasSystemd(): boolean {

@@ -1,8 +1,8 @@
 /** Tokens into values by the kind that is wanted. */
 import { isAddress } from '../../protocol/address.js';
-import { type Delivery, readReceipt } from '../../protocol/delivery.js';
-import { FENCE_RULE, type Fence, readFence } from '../../protocol/fence.js';
-import { pathProblem } from '../../protocol/file-path.js';
+import { type DeliveryReceipt, parseReceipt } from '../../protocol/delivery.js';
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
+import { findPathProblem } from '../../protocol/file-path.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { parseQuantity } from '../../protocol/quantity.js';
 import { LOCKS } from '../../protocol/services/locks.js';
@@ -93,8 +93,8 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
   }
 }
 
-function readDelivery(token: Token): Delivery {
-  const delivery = readReceipt(token.form === 'brackets' ? '' : token.text);
+function readDelivery(token: Token): DeliveryReceipt {
+  const delivery = parseReceipt(token.form === 'brackets' ? '' : token.text);
   if (delivery !== undefined) return delivery;
   throw usageError(
     `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteShort(token.text)}`,
@@ -155,7 +155,7 @@ function within(text: string, max: number, token: Token): string {
 
 function readFilePath(token: Token, name: string): string {
   const path = readText(token, name);
-  const problem = pathProblem(path);
+  const problem = findPathProblem(path);
   if (problem !== undefined) throw usageError(`${quoteShort(path)} ${problem}`, token.start);
   return path;
 }
@@ -167,7 +167,7 @@ function readNewcomer(token: Token, name: string): string {
 }
 
 function readFenceToken(token: Token, name: string): Fence {
-  const fence = readFence(readText(token, name));
+  const fence = parseFence(readText(token, name));
   if (fence === undefined) throw usageError(`${FENCE_RULE}, got ${quoteShort(token.text)}`, token.start);
   return fence;
 }

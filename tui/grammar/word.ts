@@ -1,7 +1,7 @@
 /** What a word of the terminal is, as data: its arguments and flags with their kinds, and the types that follow from these. */
 
 import type { LockMode } from '../../protocol/client/types.js';
-import type { Delivery } from '../../protocol/delivery.js';
+import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import type { Fence } from '../../protocol/fence.js';
 import type { Sides } from './sides.js';
 
@@ -24,9 +24,9 @@ export interface Kinds {
   /** 0 to 9. */
   priority: number;
   /** The receipt of a message, which `consume` shows. */
-  receipt: Delivery;
+  receipt: DeliveryReceipt;
   /** All tokens that are left, each a receipt. */
-  receipts: readonly Delivery[];
+  receipts: readonly DeliveryReceipt[];
   /** Two tokens: a queue, and a value for it. */
   message: MessageToPut;
   /** All tokens that are left, as they are. */

@@ -1,6 +1,6 @@
 /** Runs lines of `concord`, from standard input or from the arguments: opens the cluster, runs the lines, and closes it. */
 import type { Readable } from 'node:stream';
-import { withoutEchoes } from '../../protocol/signal-echoes.js';
+import { debounceSignal } from '../../protocol/signal-echoes.js';
 import type { FaultsTaken } from '../cluster/types.js';
 import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
@@ -87,7 +87,7 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 /** Calls `listener` each time that a signal asks this process to end. Returns a function that stops this. */
 export function onInterrupt(listener: () => void): () => void {
   const isProof = outlivesTerminal();
-  const interrupted = withoutEchoes(listener);
+  const interrupted = debounceSignal(listener);
   const hear = (signal: NodeJS.Signals) => {
     if (signal !== 'SIGHUP' || !isProof) interrupted();
   };

@@ -1,6 +1,6 @@
 /** The lines of a stream, each of a bounded length. */
 import { pipeline, type Readable, Transform } from 'node:stream';
-import { ofUtf8, TextError, ToUtf8 } from '../../protocol/text.js';
+import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../protocol/text.js';
 
 /**
  * The lines of `input`, without their ends (LF, CR LF, or CR alone); for one that is no text, the TextError that says so. Of a line longer than `bytes_max`
@@ -19,7 +19,7 @@ const LINE_FEED = 10;
 const RETURN = 13;
 
 class Lines extends Transform {
-  readonly #toUtf8 = new ToUtf8();
+  readonly #toUtf8 = new Utf8Transcoder();
   readonly #room_max: number;
   /** Of the line that has not ended yet. */
   #parts: Buffer[] = [];
@@ -82,11 +82,11 @@ class Lines extends Transform {
   }
 }
 
-function textOrError(line: Buffer, number: number): string | TextError {
+function textOrError(line: Buffer, number: number): string | TextDecodingError {
   try {
-    return ofUtf8(line, number);
+    return decodeUtf8Strictly(line, number);
   } catch (error) {
-    if (error instanceof TextError) return error;
+    if (error instanceof TextDecodingError) return error;
     throw error;
   }
 }

@@ -1,6 +1,6 @@
 /** Line mode: commands one after another, a reply to each, and one exit code at the end. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { TextError } from '../../protocol/text.js';
+import type { TextDecodingError } from '../../protocol/text.js';
 import { isBlank } from '../grammar/lex.js';
 import { parse } from '../grammar/parse.js';
 import { type ParsedCommand, wordOf } from '../grammar/words.js';
@@ -19,7 +19,7 @@ import { renderJson, renderProof, renderRaw, renderRawText, renderText } from '.
 /** How lines are run and answered. */
 export interface LineMode {
   /** The lines, one command each. */
-  readonly lines: Iterable<string> | AsyncIterable<string | TextError>;
+  readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
   /** Replies, and nothing else. */
   readonly out: Output;
   /** What is said to people: prompts, who answered. */
@@ -125,14 +125,14 @@ function meterOn(notes: Output): (text: string) => void {
 
 const LEFT = Symbol('left');
 
-function iterate(lines: LineMode['lines']): AsyncIterator<string | TextError> {
+function iterate(lines: LineMode['lines']): AsyncIterator<string | TextDecodingError> {
   if (Symbol.asyncIterator in lines) return lines[Symbol.asyncIterator]();
   const all = lines[Symbol.iterator]();
   return { next: async () => all.next() };
 }
 
 /** The command in a line, or the reply that says what is wrong with it. */
-function parsed(line: string | TextError, mode: LineMode): ParsedCommand | Reply {
+function parsed(line: string | TextDecodingError, mode: LineMode): ParsedCommand | Reply {
   if (typeof line !== 'string') {
     const { message, line: number, column } = line;
     return failed('', new ConcordError('USAGE', message, { details: { line: number, column } }), null);

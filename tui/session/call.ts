@@ -2,7 +2,7 @@
 import type { Readable } from 'node:stream';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Fence, fenceText } from '../../protocol/fence.js';
+import { type Fence, formatFence } from '../../protocol/fence.js';
 import type { Keeper } from '../cluster/types.js';
 import { WAIT_MS_MAX } from '../grammar/limits.js';
 import { nearest } from '../grammar/nearest.js';
@@ -255,7 +255,7 @@ export class Call {
       timeout_ms: Math.min(this.timeout_ms + more_ms, WAIT_MS_MAX),
       signal: this.#signal,
       ...(node === undefined ? {} : { node }),
-      ...(fence === undefined ? {} : { fence: fenceText(fence) }),
+      ...(fence === undefined ? {} : { fence: formatFence(fence) }),
       ...(this.trace === undefined ? {} : { trace: this.trace }),
     };
   }

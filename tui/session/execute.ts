@@ -1,6 +1,6 @@
 /** Runs a line of the terminal and answers with a reply, whatever happens. Screen, line mode and batches run their commands here. */
 import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
-import { redactSecrets, redactSecretsIn } from '../../protocol/secret-text.js';
+import { redactSecrets, redactSecretsDeep } from '../../protocol/secret-text.js';
 import { needsYes } from '../grammar/confirm.js';
 import { help, usage } from '../grammar/help.js';
 import { lex } from '../grammar/lex.js';
@@ -64,7 +64,7 @@ export function failed(line: string, error: unknown, ms: number | null): Reply {
     command: redactSecrets(line),
     ok: false,
     result: null,
-    error: { code, message: redactSecrets(message), definite, hint, details: redactSecretsIn(details) },
+    error: { code, message: redactSecrets(message), definite, hint, details: redactSecretsDeep(details) },
     node: textOrNull(details, 'node'),
     group: textOrNull(details, 'group'),
     term: numberOrNull(details, 'term'),

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 
 /** It is worth a word when it takes longer than on most disks, ms. */
@@ -17,7 +17,7 @@ const ANSWER_MS_MAX = 1000;
 /** Resolves once the cluster has begun, at once for any that ever has; `told` hears when that takes long. */
 export async function firstStart(cluster: Cluster, told: () => void, signal: AbortSignal): Promise<void> {
   const since = performance.now();
-  while (cluster.leaderOf(COORDINATION) === '' && (await isNew(cluster))) {
+  while (cluster.leaderOf(COORDINATION_GROUP) === '' && (await isNew(cluster))) {
     if (performance.now() - since > TELL_AFTER_MS) told();
     await sleep(LOOK_MS, undefined, { signal });
   }
@@ -26,7 +26,7 @@ export async function firstStart(cluster: Cluster, told: () => void, signal: Abo
 /** Every node that answers has yet to see its first term. */
 async function isNew(cluster: Cluster): Promise<boolean> {
   const states = await Promise.all(cluster.members.map(({ id }) => statusOf(cluster, id)));
-  const known = states.flatMap((state) => state?.groups[COORDINATION]?.term ?? []);
+  const known = states.flatMap((state) => state?.groups[COORDINATION_GROUP]?.term ?? []);
   return known.length > 0 && known.every((term) => term === 0);
 }
 

@@ -1,5 +1,5 @@
 /** Each group as a whole, put together from what the nodes tell of their replicas. Pure functions of the state of the screen. */
-import { groupsOf as allGroups } from '../../protocol/groups.js';
+import { allGroupNames as allGroups } from '../../protocol/groups.js';
 import { counts, isAlone, isLive, isPartitioned, shardsOf } from './selectors.js';
 import { type Standing, standingOf } from './standing.js';
 import type { NodeView, ReplicaView, ScreenState } from './state.js';

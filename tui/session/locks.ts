@@ -1,6 +1,6 @@
 /** The locks that the leader of `c` tells of: who has them, and who waits. Pure. */
 
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { LockClient, LockState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { groupOf } from './groups.js';
@@ -45,12 +45,12 @@ export function locksOf(state: ScreenState): LockRow[] {
 
 /** The leader of `c`, who tells of locks and files. What one told that is gone stands until the next one has spoken. */
 export function tellerOf(state: ScreenState, what: 'locks' | 'files' = 'locks'): NodeView | undefined {
-  const leader = ownValue(state.nodes, groupOf(state, COORDINATION)?.leader ?? '');
+  const leader = ownValue(state.nodes, groupOf(state, COORDINATION_GROUP)?.leader ?? '');
   if (leader?.told[what]?.length) return leader;
   const isHeard = Object.values(state.nodes).some((node) => isLive(state, node));
   const gone = Object.values(state.nodes).find(({ id, told }) => {
     const outage = ownValue(state.outages, id);
-    const isAway = outage !== undefined && outage.back === null && outage.led.includes(COORDINATION);
+    const isAway = outage !== undefined && outage.back === null && outage.led.includes(COORDINATION_GROUP);
     return isAway && told[what]?.length && (leader === undefined ? isHeard : state.now - outage.at < TOLD_MS);
   });
   return gone ?? leader;

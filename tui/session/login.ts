@@ -18,7 +18,7 @@ export type Login =
   | ({ readonly by: 'node' } & CertificatePaths);
 
 /** What new secrets of the same cluster have in common with the one that is shown. */
-export type Common = Pick<Secret, 'tls_name' | 'root'>;
+export type Common = Pick<Secret, 'tls_name' | 'authorityId'>;
 
 let warn = (_message: string) => {};
 
@@ -33,7 +33,7 @@ export function loggedIn(login: Login): { readonly env: Env; readonly common: Co
   const within = (network: Network, common: Common) => ({ env: { ...env, network }, common });
   if (login.by === 'node') {
     const credentials = ownCredentials(login);
-    return within(ownNetwork(login, credentials), { tls_name: credentials.name, root: credentials.root });
+    return within(ownNetwork(login, credentials), { tls_name: credentials.name, authorityId: credentials.root });
   }
   const variable = process.env['CONCORD_SECRET'] ?? '';
   if (login.by === 'variable' && variable === '') return { env, common: null };

@@ -1,6 +1,6 @@
 /** The queues that the nodes tell of, and how fast they fill and empty. Pure. */
 
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import type { QueueState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { groupOf } from './groups.js';
@@ -45,7 +45,7 @@ function told(state: ScreenState): QueueState[] {
 
 /** True also while a leader is known only by those who follow it: it has told nothing yet. */
 function isLeaderless(state: ScreenState, queue: string): boolean {
-  const shard = groupOf(state, placeOfQueue(queue, shardsOf(state)).group);
+  const shard = groupOf(state, routeQueue(queue, shardsOf(state)).group);
   const isHeard = Object.values(state.nodes).some((node) => isLive(state, node));
   return isHeard && (shard === undefined || shard.leader === '' || shard.since === null);
 }

@@ -1,4 +1,4 @@
-import { receiptText } from '../../protocol/delivery.js';
+import { formatReceipt } from '../../protocol/delivery.js';
 import { wordOf } from '../grammar/words.js';
 import type { OutputEntry } from './state.js';
 
@@ -10,7 +10,7 @@ export function receiptsIn(output: readonly OutputEntry[]): readonly string[] {
     const { parsed, result } = entry.reply;
     const word = wordOf(parsed.word);
     for (const receipt of word.taken?.(result) ?? []) held.add(receipt);
-    for (const delivery of word.settled?.(parsed) ?? []) held.delete(receiptText(delivery));
+    for (const delivery of word.settled?.(parsed) ?? []) held.delete(formatReceipt(delivery));
   }
   return [...held].reverse();
 }

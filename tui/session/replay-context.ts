@@ -1,6 +1,6 @@
 /** Hands a recording to the screen, in place of a terminal on its cluster. */
 import { ConcordError } from '../../protocol/errors.js';
-import { groupsOf, placeOfQueue } from '../../protocol/groups.js';
+import { allGroupNames, routeQueue } from '../../protocol/groups.js';
 import { commandIn, complete, signature } from '../grammar/index.js';
 import type { Context, Groups } from './call.js';
 import type { ScreenContext } from './context.js';
@@ -15,7 +15,7 @@ import { View } from './view.js';
 export function replayContext(recording: Recording, ascii: boolean): ScreenContext {
   const last = recording.stateAt(recording.to);
   const shards = shardsOf(last);
-  const groups: Groups = { groups: groupsOf(shards), groupOf: (name = '') => placeOfQueue(name, shards).group };
+  const groups: Groups = { groups: allGroupNames(shards), groupOf: (name = '') => routeQueue(name, shards).group };
   const nobody = async (): Promise<never> => {
     throw new ConcordError(
       'USAGE',

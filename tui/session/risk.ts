@@ -1,5 +1,5 @@
 /** What a further failure would stop, in few words however many groups there are. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { inOrder, someOf } from '../names.js';
 
 /** A group, and the voters of whom each alone would stop it by failing. */
@@ -48,8 +48,8 @@ export function nameGroups(ids: readonly string[], total: number, brief = false)
     return brief ? `${ids.length} groups` : `${ids.length} groups (${someOf(ids)})`;
   }
   if (brief) return `${ids.length === 1 ? 'group' : 'groups'} ${ids.join(' ')}`;
-  const shards = ids.filter((id) => id !== COORDINATION);
-  const coordination = shards.length < ids.length ? [`locks (${COORDINATION})`] : [];
+  const shards = ids.filter((id) => id !== COORDINATION_GROUP);
+  const coordination = shards.length < ids.length ? [`locks (${COORDINATION_GROUP})`] : [];
   return [...coordination, ...(shards.length > 0 ? [`queues (${someOf(shards)})`] : [])].join(', ');
 }
 

@@ -3,7 +3,7 @@ import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secret-text.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 
 const RETRY_MS = 10;
 
@@ -24,7 +24,7 @@ export function readSecretFile(path: string): Buffer {
 }
 
 function causeOf(error: unknown): string {
-  return (error as NodeJS.ErrnoException).code === 'EISDIR' ? 'it is a directory' : systemMessage(error);
+  return (error as NodeJS.ErrnoException).code === 'EISDIR' ? 'it is a directory' : describeSystemError(error);
 }
 
 function read(path: string): Buffer {

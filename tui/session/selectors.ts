@@ -1,6 +1,6 @@
 /** What the state means for each node: is it there, and in which state. Pure functions of the state of the screen. */
 
-import { placeOfQueue } from '../../protocol/groups.js';
+import { routeQueue } from '../../protocol/groups.js';
 import type { Fault, GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { inOrder } from '../names.js';
@@ -40,7 +40,7 @@ export function focusGroup(state: ScreenState): string {
   const { focus } = state.view;
   if (focus !== AUTO) return focus;
   const shards = shardsOf(state);
-  return shards === 0 ? '' : placeOfQueue('', shards).group;
+  return shards === 0 ? '' : routeQueue('', shards).group;
 }
 
 /** The state of a node as far as it can be known from here. */

@@ -1,6 +1,6 @@
 /** Lists the sessions of a cluster, with as many questions as that takes. */
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { SESSIONS } from '../../protocol/services/sessions.js';
 import { type Answer, answerOf, type Call } from './call.js';
 
@@ -45,5 +45,5 @@ export async function listSessions(call: Call, node: string | undefined): Promis
     told.push(...page);
   }
   const rows = told.map((row) => Object.fromEntries(COLUMNS.map((name) => [name, row[name] ?? null])) as SessionRow);
-  return { ...answerOf(receipt, rows), group: COORDINATION };
+  return { ...answerOf(receipt, rows), group: COORDINATION_GROUP };
 }

@@ -1,5 +1,5 @@
 /** How a group stands: which of its voters count, and whose failure would stop it. Pure arithmetic of majorities. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { majorityOf } from '../../protocol/replication.js';
 
@@ -58,5 +58,5 @@ export function vouchesFor(
   id: string,
 ): boolean {
   if (responsive === undefined || !members?.some((member) => member.id === id && member.connected)) return false;
-  return responsive.includes(id) || groups[COORDINATION]?.leader === id;
+  return responsive.includes(id) || groups[COORDINATION_GROUP]?.leader === id;
 }

@@ -3,7 +3,7 @@
  * screen shows them alike: whoever types one of them means the name that there is.
  */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
-import type { Delivery } from '../../protocol/delivery.js';
+import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fence } from '../../protocol/fence.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -96,9 +96,9 @@ async function renamed(kind: Kind, value: unknown, named: Named): Promise<unknow
       return { ...(value as Fence), lock: await named('lock', (value as Fence).lock) };
     case 'receipt':
     case 'message':
-      return inQueue(value as Delivery | MessageToPut);
+      return inQueue(value as DeliveryReceipt | MessageToPut);
     case 'receipts':
-      return Promise.all((value as readonly Delivery[]).map(inQueue));
+      return Promise.all((value as readonly DeliveryReceipt[]).map(inQueue));
     default:
       return value;
   }

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
-import type { ZoneOf } from '../../protocol/replication.js';
+import type { ZoneLookup } from '../../protocol/replication.js';
 import type { LocalNode } from '../cluster/types.js';
 import { inOrder } from '../names.js';
 import type { Call } from './call.js';
@@ -209,8 +209,8 @@ export function absentFor(id: string, { members }: NodeState): string[] {
 }
 
 /** Uses the node that has applied most of `c`. `replicas` is null if no node reports it. */
-export function clusterMapIn({ members }: Survey): { readonly replicas: number | null; readonly zoneOf: ZoneOf } {
-  const applied = (state: NodeState) => state.groups[COORDINATION]?.applied ?? 0;
+export function clusterMapIn({ members }: Survey): { readonly replicas: number | null; readonly zoneOf: ZoneLookup } {
+  const applied = (state: NodeState) => state.groups[COORDINATION_GROUP]?.applied ?? 0;
   const [newest] = members
     .flatMap(({ state }) => (state?.replicas === undefined ? [] : [state]))
     .sort((a, b) => applied(b) - applied(a));

@@ -1,13 +1,13 @@
 /** How many node and zone failures the cluster survives, computed from the voters that its Raft groups have. Pure. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import {
-  domainFailuresSurvived,
+  domainFailureTolerance,
   domainSizes,
-  evenSpread,
   fileQuorumOf,
   majorityOf,
   REPLICAS_DEFAULT,
-  type ZoneOf,
+  spreadEvenly,
+  type ZoneLookup,
 } from '../../protocol/replication.js';
 import { clusterMapIn, isUp, replicasIn, type Survey } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
@@ -79,22 +79,22 @@ export function stayingIn(found: Survey): string[] {
 /** The number of shards that are not moving, and have the voters that the replication factor and the zones ask for. */
 export function placedShards(found: Survey, replicas: number): number {
   const { zoneOf } = clusterMapIn(found);
-  const wanted = evenSpread(domainSizes(stayingIn(found), zoneOf), replicas).join();
+  const wanted = spreadEvenly(domainSizes(stayingIn(found), zoneOf), replicas).join();
   return groupRows(found, found.groups).filter(
     ({ group, replicas: voters, doing }) =>
-      group !== COORDINATION && doing === null && domainSizes(voters, zoneOf).join() === wanted,
+      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === wanted,
   ).length;
 }
 
 /** null if the `usable` nodes are not a quorum. */
-function marginOf({ needed, domains }: Quorum, usable: readonly string[], zoneOf: ZoneOf): Margin | null {
+function marginOf({ needed, domains }: Quorum, usable: readonly string[], zoneOf: ZoneLookup): Margin | null {
   const sizes = domainSizes(usable, zoneOf);
   if (usable.length < needed || sizes.length < domains) return null;
   // The fewest failures that leave too few domains take all nodes outside the largest ones.
   const outside = sizes.slice(domains - 1).reduce((sum, size) => sum + size, 0);
   return {
     nodes: Math.min(usable.length - needed, outside - 1),
-    zones: Math.min(domainFailuresSurvived(sizes, needed), sizes.length - domains),
+    zones: Math.min(domainFailureTolerance(sizes, needed), sizes.length - domains),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Draws a trace: its sentence, and below it a bar for each node, with what happened there and when. */
 import type { TraceReport, TraceSpan } from '../../protocol/client/types.js';
-import { CLIENT } from '../../protocol/waits.js';
+import { TRACE_CLIENT } from '../../protocol/waits.js';
 import { fitTo } from '../terminal/cells.js';
 
 /** Cells of a bar. */
@@ -47,7 +47,7 @@ function barOf(spans: readonly TraceSpan[], end_us: number): string {
 /** What happened at a place, each with the time since the call, ms. */
 function notesOf(place: string, own: readonly TraceSpan[], all: readonly TraceSpan[]): string[] {
   const notes: [us: number, text: string][] = [];
-  const asked = own.filter(({ what, where }) => what === 'way' && where === CLIENT);
+  const asked = own.filter(({ what, where }) => what === 'way' && where === TRACE_CLIENT);
   const sent = all.find(({ what, where, who }) => what === 'way' && where === place && who !== place);
   const [there] = asked;
   const back = asked.at(-1);

@@ -1,7 +1,7 @@
 /** `concord doctor`: looks at a cluster, and at this machine if nodes of it run here. */
 import { existsSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
-import { NODE_FILE } from '../../protocol/settings.js';
+import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { findKeeper } from '../cluster/attach.js';
 import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
 import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
@@ -50,7 +50,8 @@ async function diagnose(options: ShellOptions): Promise<Diagnosis> {
   if (temp) throw new ConcordError('USAGE', 'doctor checks an existing cluster, so it does not accept --temp');
   const isOwn = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
   const node = isOwn ? findOwnNode() : null;
-  const isClosed = node === null ? existsSync(NODE_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
+  const isClosed =
+    node === null ? existsSync(NODE_CONFIG_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
   if (isOwn && isClosed)
     throw new ConcordError(
       'USAGE',

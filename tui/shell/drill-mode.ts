@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import type { Batch } from '../batch/batch.js';
 import { readBatch } from '../batch/read.js';
 import { counted, headText, stepText } from '../batch/report-text.js';
@@ -159,6 +159,6 @@ async function written(
     writeFileSync(file, redactSecrets(text));
     return EXIT.ok;
   } catch (error) {
-    return tell(new ConcordError('USAGE', `cannot write ${file}: ${systemMessage(error)}`), file);
+    return tell(new ConcordError('USAGE', `cannot write ${file}: ${describeSystemError(error)}`), file);
   }
 }

@@ -23,8 +23,8 @@ export async function runInvite(options: ShellOptions): Promise<number> {
       );
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite is not allowed with --readonly');
     const cluster = await terminal.context.cluster();
-    const { shown: root } = await rootsOf(cluster);
-    return { invitation: invitationText(await invite(cluster, { tls_name: common.tls_name, root })) };
+    const { shown: authorityId } = await rootsOf(cluster);
+    return { invitation: invitationText(await invite(cluster, { tls_name: common.tls_name, authorityId })) };
   };
   const answer = answered('invite', options, standardOutput(), run, ({ invitation }) => invitationAdvice(invitation));
   return answer.finally(() => terminal.leave());

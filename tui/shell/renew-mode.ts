@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { drawSecret } from '../../protocol/secret.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { parseSecrets } from '../../protocol/secret-text.js';
 import { joinNames } from '../../protocol/tls/authorities.js';
 import { type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
@@ -174,12 +174,12 @@ export async function keepSecret(cluster: Cluster, file: string): Promise<void> 
   const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
   const { shown, next } = await rootsOf(cluster);
   const [first] = secrets;
-  if (secrets.some(({ root }) => root.equals(next))) return;
+  if (secrets.some(({ authorityId }) => authorityId.equals(next))) return;
   // A secret that is drawn and cannot be written down would push out the one that is in use.
   accessSync(file, constants.W_OK);
-  const newer = drawSecret(first.user, { tls_name: first.tls_name, root: next });
+  const newer = generateSecret(first.user, { tls_name: first.tls_name, authorityId: next });
   await addSecret(cluster, newer, true);
-  const kept = secrets.filter(({ root }) => root.equals(shown));
+  const kept = secrets.filter(({ authorityId }) => authorityId.equals(shown));
   writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
 }
 

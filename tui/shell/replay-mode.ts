@@ -1,7 +1,7 @@
 /** `concord replay` from the shell: a recording on the screen, without a cluster. */
 import { readFileSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { standardError } from '../plain/standard-streams.js';
@@ -37,6 +37,6 @@ function bytesOf(file: string): Buffer {
   try {
     return readFileSync(file);
   } catch (error) {
-    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${systemMessage(error)}`);
+    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${describeSystemError(error)}`);
   }
 }

@@ -1,7 +1,7 @@
 /** `concord with-lock` from the shell: gets the lock, runs the program, gives the lock back. */
 import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
-import { surelyLasts } from '../../protocol/clock.js';
+import { discountClockDrift } from '../../protocol/clock.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ShellOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
@@ -91,10 +91,10 @@ async function guarded(
   const stopNews = cluster.onLockNews((news) => {
     if (news.lock === lock.name && news.kind === 'asked') void notes.line(newsText(news));
   });
-  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + surelyLasts(hold);
+  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
   const safeFor_ms = () => {
     const session_ms = cluster instanceof Client ? cluster.sessionSureFor_ms : 0;
-    return Math.min(session_ms + surelyLasts(delay), holdEnd_ms - performance.now());
+    return Math.min(session_ms + discountClockDrift(delay), holdEnd_ms - performance.now());
   };
   const { code, failure } = await runGuarded(lock, program, {
     environment: process.env,

@@ -4,7 +4,7 @@
  */
 
 import { constants } from 'node:os';
-import { withoutEchoes } from '../../protocol/signal-echoes.js';
+import { debounceSignal } from '../../protocol/signal-echoes.js';
 import { stopForeground } from './environment.js';
 import type { FrameClock } from './frame-out.js';
 import type { KeyEvent } from './key-event.js';
@@ -136,7 +136,7 @@ export class TerminalSession {
    * alone and end the process before the cluster was let go of.
    */
   readonly #ends = END_SIGNALS.map((signal) => {
-    const end = withoutEchoes(() => {
+    const end = debounceSignal(() => {
       // A terminal that goes away says so twice: its input ends, and the signal comes.
       if (this.#state === 'closed' && signal === 'SIGHUP') return;
       if (this.#state === 'closed') process.exit(codeOfSignal(signal));

@@ -1,6 +1,6 @@
 /** Nodes in words: the mark, the name of their state, and one line about it. Every state has a word besides its colour. */
 
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { listOf } from '../names.js';
@@ -101,7 +101,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
   const condition = isCutOff(state, node) ? 'cut-off' : conditionOf(state, node);
   const own = node.groups[focusGroup(state)];
   // Where there are more nodes than replicas, one without the group in focus shows its part in the group that all have.
-  const replica = own ?? node.groups[COORDINATION];
+  const replica = own ?? node.groups[COORDINATION_GROUP];
   const isElsewhere = condition === 'no-replica' && replica !== undefined;
   const face = FACES[isElsewhere ? replica.role : condition];
   const stale = staleFor(state, node);
@@ -111,7 +111,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     address: node.address,
     condition,
     mark: look.glyphs[face.glyph],
-    word: isElsewhere ? `${face.word.toLowerCase()} in ${COORDINATION}` : face.word,
+    word: isElsewhere ? `${face.word.toLowerCase()} in ${COORDINATION_GROUP}` : face.word,
     tone: face.tone,
     line: stateLine(state, node, condition),
     since:

@@ -7,7 +7,7 @@
  * The program would also live on when somebody kills the whole group, and nobody would hold its lock any more.
  */
 import { spawn } from 'node:child_process';
-import { afterEchoes } from '../../protocol/signal-echoes.js';
+import { afterDuplicateSignals } from '../../protocol/signal-echoes.js';
 import { onSignals } from '../control-flow.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 
@@ -33,7 +33,7 @@ export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => 
     const before = recent.get(signal);
     if (before === undefined) {
       recent.set(signal, isOwn);
-      afterEchoes(() => recent.delete(signal));
+      afterDuplicateSignals(() => recent.delete(signal));
     }
     // After a signal from the keyboard, which all have heard, npm sends this process the same signal once more.
     const isEcho = before !== undefined && !(await before);

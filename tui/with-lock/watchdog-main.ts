@@ -1,5 +1,5 @@
 /** The watchdog process of `with-lock`. See watchdog.ts. */
-import { machineTime } from '../../protocol/clock.js';
+import { machineUptimeMs } from '../../protocol/clock.js';
 import { outliveSignals } from './signals.js';
 import { Started } from './started.js';
 import type { Report } from './watchdog.js';
@@ -21,7 +21,7 @@ let silentTicks = 0;
 let isEnding = false;
 
 function remainingTime({ safeUntil_ms }: Report): number {
-  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - MARGIN_MS - machineTime();
+  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - MARGIN_MS - machineUptimeMs();
 }
 
 async function endProgram(): Promise<void> {

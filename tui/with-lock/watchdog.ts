@@ -5,7 +5,7 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { machineTime } from '../../protocol/clock.js';
+import { machineUptimeMs } from '../../protocol/clock.js';
 import type { ProcessIdentity } from './started.js';
 
 const PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
@@ -99,7 +99,7 @@ export class Watchdog {
   #report(): void {
     const { mark, killAfter_ms, safeFor_ms } = this.#options;
     // In this order, a pause between the two clocks makes the time earlier and never later.
-    const until_ms = machineTime() + safeFor_ms();
+    const until_ms = machineUptimeMs() + safeFor_ms();
     const safeUntil_ms = Number.isFinite(until_ms) ? until_ms : null;
     const report: Report = { mark, root: this.#root, killAfter_ms, safeUntil_ms };
     this.#child?.stdin.write(`${JSON.stringify(report)}\n`);

@@ -1,12 +1,12 @@
 /** Reads the state of a running cluster, and turns it into the bytes of a backup. */
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { BackupWriter, KIND } from '../../protocol/backup.js';
+import { BackupWriter, RECORD_KIND } from '../../protocol/backup.js';
 import { type FileRoot, readChunks } from '../../protocol/backup-chunks.js';
 import type { Cluster, Receipt } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { Call } from '../session/call.js';
 import { Meter } from './meter.js';
 
@@ -75,17 +75,17 @@ export class BackupReader {
 
   async *pieces(): AsyncGenerator<Buffer, void, undefined> {
     this.#since = performance.now();
-    const shards = this.#cluster.groups.filter((group) => group !== COORDINATION);
+    const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     yield await this.#paced(this.#writer.begin('concord', shards.length));
     yield await this.#paced(this.#writer.addDate(this.#date));
     const files: FileRoot[] = [];
     // What shards hold may name sessions and locks, which then have to be known: so those who know them come last.
-    for (const group of [...shards, COORDINATION])
+    for (const group of [...shards, COORDINATION_GROUP])
       for await (const piece of this.#group(group, files)) yield await this.#paced(piece);
     for await (const chunk of readChunks(files, (hash) => this.#chunk(hash))) {
       if (chunk === null) this.missingChunks++;
       else {
-        yield await this.#paced(this.#writer.add(KIND.chunk, chunk));
+        yield await this.#paced(this.#writer.add(RECORD_KIND.chunk, chunk));
         this.chunks++;
       }
     }
@@ -112,7 +112,7 @@ export class BackupReader {
 
   /** @throws ConcordError NO_LEADER unless the backup may lack these groups */
   #leaveOut(groups: readonly string[]): void {
-    const hasCoordination = groups.includes(COORDINATION);
+    const hasCoordination = groups.includes(COORDINATION_GROUP);
     if (!hasCoordination && (groups.length === 0 || this.#allowsMissingShards)) {
       this.missingShards.push(...groups);
       return;
@@ -129,14 +129,14 @@ export class BackupReader {
     const begun = isMissing ? null : await this.#askLeader(group, { group }, this.#call.timeout_ms);
     if (begun === null) {
       if (!isMissing) this.#leaveOut([group]);
-      yield this.#writer.addMissing(group);
+      yield this.#writer.addMissingShard(group);
       return;
     }
     const { reading, head } = begun.value as Begun;
-    yield this.#writer.add(KIND.group, encode([group, head]));
+    yield this.#writer.add(RECORD_KIND.group, encode([group, head]));
     for (let part = 0; ; part++) {
       const { rows, files: named } = (await this.#ask({ reading, part }, begun.node)) as Part;
-      if (rows.length > 0) yield this.#writer.add(KIND.rows, rows);
+      if (rows.length > 0) yield this.#writer.add(RECORD_KIND.rows, rows);
       else if (named.length === 0) break;
       files.push(...named);
     }

@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { ARCHIVE_FAULT, ArchiveError, type BackupContents } from '../../protocol/backup.js';
+import { ARCHIVE_ERROR_PREFIX, ArchiveError, type BackupContents } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import type { Call } from '../session/call.js';
 
@@ -20,7 +20,7 @@ const ERROR_PREFIX = 'concord-node verify-backup: ';
 /** @throws ConcordError LOCAL_FILE if the backup does not restore */
 export async function verifyBackup(file: string, call: Call): Promise<BackupContents> {
   const failed = (what: string) => (error: unknown) => {
-    throw new ConcordError('LOCAL_FILE', `${what}: ${systemMessage(error)}`);
+    throw new ConcordError('LOCAL_FILE', `${what}: ${describeSystemError(error)}`);
   };
   const input = isStandardInput(file) ? takeInput(call) : null;
   const handle = input === null ? await open(file).catch(failed(`${file} cannot be read`)) : null;
@@ -77,14 +77,14 @@ async function restoreInChild(
     const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), ended]);
     const [json, errors, [code, signal]] = await call.untilAborted(output, true);
     if (readError !== undefined)
-      throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${systemMessage(readError)}`);
+      throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
     if (code === 0) return JSON.parse(json) as BackupContents;
     const reason = errors
       .trim()
       .replace(ERROR_PREFIX, '')
       .replace(/^(\/dev\/fd\/3|standard input): /, '');
     const name = isStandardInput(file) ? 'standard input' : file;
-    if (reason.startsWith(ARCHIVE_FAULT)) throw new ArchiveError(`${name} does not restore: ${reason}`);
+    if (reason.startsWith(ARCHIVE_ERROR_PREFIX)) throw new ArchiveError(`${name} does not restore: ${reason}`);
     throw new ConcordError(
       'LOCAL_FILE',
       `${name} does not restore: ${reason || `the trial ended with ${signal ?? code}`}`,

@@ -1,6 +1,6 @@
 /** The words about the cache: each node keeps copies of the keys that it was asked for, none of them ever stale. */
 import { ConcordError } from '../../protocol/errors.js';
-import { placeOf } from '../../protocol/groups.js';
+import { routeOperation } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { nodeOfCache } from '../../protocol/services/cache.js';
 import { listOf } from '../names.js';
@@ -348,5 +348,5 @@ function linesOf(asked: readonly Asked[], shards: number): object[] {
   return [...statesOf(asked)]
     .filter(([name]) => end === undefined || name <= end)
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, line]) => ({ key: name, group: placeOf('line.find', name, shards).group, ...line }));
+    .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
 }

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 
 /** The bytes of a file, reading no more than can be sent. @throws ConcordError INVALID, TOO_BIG */
 export async function bytesOfFile(path: string): Promise<Buffer> {
@@ -14,7 +14,7 @@ export async function bytesOfFile(path: string): Promise<Buffer> {
       read = (await file.read(buffer, length, buffer.length - length, null)).bytesRead;
     }
   } catch (error) {
-    throw new ConcordError('INVALID', `${path} cannot be read: ${systemMessage(error)}`);
+    throw new ConcordError('INVALID', `${path} cannot be read: ${describeSystemError(error)}`);
   }
   if (length === buffer.length) throw tooBig(`${path} is larger`);
   return buffer.subarray(0, length);

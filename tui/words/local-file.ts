@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 
 const openNumber = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
@@ -152,5 +152,5 @@ function unlessUnread(error: NodeJS.ErrnoException): undefined {
 
 function unwritable(file: string, error: unknown, then: string): unknown {
   if (error instanceof ConcordError) return error;
-  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${systemMessage(error)}${then}`);
+  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${describeSystemError(error)}${then}`);
 }

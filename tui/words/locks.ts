@@ -1,7 +1,7 @@
 /** The words about locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { write } from '../grammar/write.js';
@@ -101,7 +101,7 @@ export const LOCK_WORDS = {
         const [, held] = receipt.value as ResultOf<'lock.release'>;
         return answerOf(receipt, { lock, held });
       }
-      return withReceipt(COORDINATION, call.asking(call.node), async (asking) => {
+      return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
         await hold.release(asking);
         return { lock, held: call.locks.times(lock) };
       });
@@ -139,7 +139,7 @@ export const LOCK_WORDS = {
         const [, now, token] = receipt.value as ResultOf<'lock.convert'>;
         return answerOf(receipt, { lock, mode: modeOf(now), token, session: cluster.session.id });
       }
-      return withReceipt(COORDINATION, call.asking(call.node), async (asking) => {
+      return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
         const converting = spelled(() => hold.convert(mode, { ...asking, wait_ms }));
         await (wait_ms === 0 ? converting : tellingPlace([lock], cluster, call, converting));
         return rowOf(hold, cluster);
@@ -331,7 +331,7 @@ async function take(
     ...(delay === undefined ? {} : { delay_ms: delay }),
     ...(note === undefined ? {} : { note }),
   };
-  return withReceipt(COORDINATION, call.asking(call.node), async (asking) => {
+  return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
     const taking = spelled(() => call.locks.owner(cluster).acquire(wanted, { ...asking, ...options }));
     const held = await (wait_ms === 0 ? taking : tellingPlace(locks, cluster, call, taking));
     const rows = held.map((lock) => rowOf(lock, cluster));

@@ -1,10 +1,10 @@
 /** The work of the words about messages: take them, settle them, look at them. */
-import { plainBodyValue } from '../../protocol/body-value.js';
+import { decodePlainBody } from '../../protocol/body-value.js';
 import { type AckAnswers, isLate, refusalOf } from '../../protocol/client/queues/acks.js';
 import { peekPage, stacksOf } from '../../protocol/client/queues/upkeep.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
-import { type Delivery, receiptText } from '../../protocol/delivery.js';
+import { type DeliveryReceipt, formatReceipt } from '../../protocol/delivery.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
@@ -35,8 +35,8 @@ export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
   const rows = (receipt.value as Consumed).map(([id, body, delivery, failures]) => ({
     id,
-    body: plainBodyValue(body),
-    receipt: flags['auto-ack'] ? null : receiptText({ group: receipt.group, queue, id, delivery }),
+    body: decodePlainBody(body),
+    receipt: flags['auto-ack'] ? null : formatReceipt({ group: receipt.group, queue, id, delivery }),
     deliveries: delivery,
     failures,
   }));
@@ -45,12 +45,12 @@ export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
 
 /** Acknowledges messages, with one command for each queue. */
 export async function acknowledge(
-  receipts: readonly Delivery[],
+  receipts: readonly DeliveryReceipt[],
   produce: MessageToPut | undefined,
   call: Call,
 ): Promise<Answer<{ readonly receipt: string; readonly late: boolean }[]>> {
   const cluster = await call.cluster();
-  const queues = new Map<string, Delivery[]>();
+  const queues = new Map<string, DeliveryReceipt[]>();
   for (const one of receipts) {
     check(one, cluster);
     queues.set(one.queue, [...(queues.get(one.queue) ?? []), one]);
@@ -68,7 +68,7 @@ export async function acknowledge(
       const answer = (last.value as AckAnswers)[i];
       const refusal = refusalOf(queue, key, answer);
       if (refusal !== undefined) refused.push(refusal);
-      else rows.push({ receipt: receiptText(some[i] as Delivery), late: isLate(answer) });
+      else rows.push({ receipt: formatReceipt(some[i] as DeliveryReceipt), late: isLate(answer) });
     }
   }
   const [first] = refused;
@@ -90,7 +90,7 @@ function effectOf({ queue, body }: MessageToPut): [string, Buffer, number, numbe
 /** Tells the cluster what became of one message. `shown` makes the rest of the row from what the cluster answers. */
 export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
   operation: N,
-  delivery: Delivery,
+  delivery: DeliveryReceipt,
   argument: ArgumentOf<N>,
   call: Call,
   shown: (value: ResultOf<N>) => S,
@@ -102,10 +102,10 @@ export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'q
 }
 
 /** @throws ConcordError INVALID for a receipt of another cluster */
-function check(delivery: Delivery, cluster: Cluster): void {
+function check(delivery: DeliveryReceipt, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
-  const text = receiptText(delivery);
+  const text = formatReceipt(delivery);
   throw new ConcordError(
     'INVALID',
     `receipt ${text} belongs to another cluster: in this cluster, queue ${delivery.queue} is in shard ${group}`,
@@ -128,7 +128,7 @@ export async function looked(queue: string, state: string, n: number, call: Call
     rows.push(...more);
   }
   const result = rows.map(([id, is, body, deliveries, failures, until, reason]) => ({
-    ...{ id, state: is, body: plainBodyValue(body), deliveries, failures },
+    ...{ id, state: is, body: decodePlainBody(body), deliveries, failures },
     until: is === 'delayed' || is === 'taken' ? until : null,
     reason: reason || null,
   }));

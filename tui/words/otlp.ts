@@ -1,6 +1,6 @@
 /** A trace in the JSON form of OTLP, the protocol of OpenTelemetry: each node is a service, and the command is the parent of all that was done for it. */
 import type { TraceReport } from '../../protocol/client/types.js';
-import { CLIENT, waitText } from '../../protocol/waits.js';
+import { describeWait, TRACE_CLIENT } from '../../protocol/waits.js';
 
 /** Bytes of the ids that OTLP wants. */
 const TRACE_BYTES = 16;
@@ -36,7 +36,7 @@ export function otlpOf(command: string, { spans }: TraceReport, { ended_at, id }
         traceId,
         spanId: id(SPAN_BYTES),
         parentSpanId: root,
-        name: waitText({ what, where: at, who: who ?? '' }),
+        name: describeWait({ what, where: at, who: who ?? '' }),
         kind: what === 'way' ? REQUEST : INTERNAL,
         ...times(at_us, us),
         attributes: [
@@ -45,9 +45,11 @@ export function otlpOf(command: string, { spans }: TraceReport, { ended_at, id }
         ],
       }));
   return {
-    resourceSpans: [...new Set([CLIENT, ...spans.map(({ where }) => where)])].map((where) => ({
+    resourceSpans: [...new Set([TRACE_CLIENT, ...spans.map(({ where }) => where)])].map((where) => ({
       resource: { attributes: [{ key: 'service.name', value: { stringValue: `concord ${where}` } }] },
-      scopeSpans: [{ scope: { name: 'concord' }, spans: [...(where === CLIENT ? [whole] : []), ...parts(where)] }],
+      scopeSpans: [
+        { scope: { name: 'concord' }, spans: [...(where === TRACE_CLIENT ? [whole] : []), ...parts(where)] },
+      ],
     })),
   };
 }

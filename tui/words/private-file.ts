@@ -4,7 +4,7 @@ import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
 import { isBackup } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { systemMessage } from '../../protocol/system-message.js';
+import { describeSystemError } from '../../protocol/system-message.js';
 import { type Destination, save } from './local-file.js';
 
 interface FileKind {
@@ -61,7 +61,7 @@ async function checkReplaceable(file: string, options: PrivateFileOptions): Prom
     if (head.length === 0 || kind.matches(head)) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
-    problem = `could not be read to check that it is a ${kind.name} (${systemMessage(error)})`;
+    problem = `could not be read to check that it is a ${kind.name} (${describeSystemError(error)})`;
   }
   throw new ConcordError('LOCAL_FILE', `${file} exists and ${problem}: ${advice}`);
 }

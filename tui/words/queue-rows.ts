@@ -2,7 +2,7 @@
 
 import type { CallOptions, Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import {
   cliNameOf,
@@ -29,7 +29,7 @@ const PAGE = 1000;
 /** All queues whose names match the pattern, in all shards. */
 export async function queueRows(glob: string, call: Call): Promise<Answer<QueueRow[]>> {
   const cluster = await call.cluster();
-  const shards = cluster.groups.filter((group) => group !== COORDINATION);
+  const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
   const listing = new ShardListing(cluster, call);
   const rows = await Promise.all(
     shards.map((group) =>

@@ -1,5 +1,5 @@
 /** The words about queues. */
-import { plainBodyValue } from '../../protocol/body-value.js';
+import { decodePlainBody } from '../../protocol/body-value.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -77,7 +77,7 @@ export const QUEUE_WORDS = {
       const receipt = await call.telling('waiting for a message', wait, taking);
       if (receipt.value === null) return { ...answerOf(receipt, null), found: false };
       const [, body] = receipt.value as [number, Buffer];
-      return answerOf(receipt, plainBodyValue(body));
+      return answerOf(receipt, decodePlainBody(body));
     },
     values: (value) => [value],
     nothing: () => 'queue default is empty',

@@ -1,5 +1,5 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
-import { COORDINATION } from '../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { fileQuorumOf, isFileQuorum, majorityOf, REPLICAS_DEFAULT } from '../../protocol/replication.js';
 import { listOf, someOf } from '../names.js';
 import { clusterMapIn, isUp, type Survey } from '../session/survey.js';
@@ -74,7 +74,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
 }
 
 function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: Remaining): boolean {
-  const size = Math.min(group === COORDINATION ? COORDINATION_VOTERS_MIN : voters.length, all.length);
+  const size = Math.min(group === COORDINATION_GROUP ? COORDINATION_VOTERS_MIN : voters.length, all.length);
   // A voter can stay while it is down, but a new voter must catch up first.
   const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
   return candidates.length >= size && up.length >= majorityOf(size);

@@ -1,5 +1,5 @@
 /** The row of a word has everything about it: how it is typed, what it does, and how its answer is shown. */
-import type { Delivery } from '../../protocol/delivery.js';
+import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import type { Argument, Flag, ParsedArguments, ParsedFlags, Word } from '../grammar/word.js';
 import type { Answer, Call } from '../session/call.js';
 
@@ -45,7 +45,7 @@ export interface WordRow<A extends readonly Argument[], F extends readonly Flag[
   /** Receipts of the messages that this terminal has taken by the command, and has to settle. */
   taken?(result: NoInfer<R>): readonly string[];
   /** The messages that the command settles. */
-  settled?(command: Command<A, F>): readonly Delivery[];
+  settled?(command: Command<A, F>): readonly DeliveryReceipt[];
 }
 
 /** The row of any word. */

@@ -1,5 +1,5 @@
 /** States in words which failures the cluster survives, and how to survive more. */
-import { domainFailuresSurvived, domainSizes, evenSpread, REPLICAS_MAX } from '../../protocol/replication.js';
+import { domainFailureTolerance, domainSizes, REPLICAS_MAX, spreadEvenly } from '../../protocol/replication.js';
 import { listOf, someOf } from '../names.js';
 import type { Tolerance } from '../session/tolerance.js';
 import { some } from '../spelling.js';
@@ -54,7 +54,7 @@ function zoneLine({ replicas, zone_failures }: Tolerance, nodes: readonly Placed
     nodes.map(({ id }) => id),
     (node) => nodes.find(({ id }) => id === node)?.zone ?? '',
   );
-  if (domainFailuresSurvived(evenSpread(sizes, replicas)) > zone_failures)
+  if (domainFailureTolerance(spreadEvenly(sizes, replicas)) > zone_failures)
     return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
   if (zone_failures > 0) return fact;
   if (sizes.length < 3) return `${fact}; to survive 1 zone failure, spread the nodes over 3 zones`;

@@ -5,8 +5,8 @@ import { listUsers } from '../../protocol/client/listings.js';
 import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { type Right, readRights, rightsText } from '../../protocol/rights.js';
-import { drawSecret } from '../../protocol/secret.js';
+import { formatPermissions, type Permission, parsePermissions } from '../../protocol/rights.js';
+import { generateSecret } from '../../protocol/secret.js';
 import { packRights, USERS, unpackRights } from '../../protocol/services/users.js';
 import { type Answer, answerOf, type Call } from '../session/call.js';
 import {
@@ -162,7 +162,8 @@ async function changeUser(
     const survey = await surveyAuthorities(cluster, asking);
     const { current, next, nodes } = survey;
     const wanted = authority === undefined ? (next ?? current) : findAuthority(survey, authority);
-    const draw = (id: string) => drawSecret(name, { tls_name: common.tls_name, root: Buffer.from(id, 'hex') });
+    const draw = (id: string) =>
+      generateSecret(name, { tls_name: common.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the change.
     const before = isFirst && wanted !== current ? [draw(current)] : [];
     for (const one of before) await addSecret(cluster, one, false, asking);
@@ -181,7 +182,7 @@ async function changeUser(
   }
   if (action === 'secret') return issue(false);
   if (action === 'forget') refuseLockout(name, await surveyAuthorities(cluster, asking));
-  const rights = action === 'forget' ? null : readRights([action, ...what]);
+  const rights = action === 'forget' ? null : parsePermissions([action, ...what]);
   if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
   const stay = action === 'forget' ? BOTH - 1 : BOTH;
   const receipt = await cluster
@@ -194,7 +195,7 @@ async function changeUser(
 }
 
 /** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
-function explainUnknownPermission(error: unknown, rights: readonly Right[]): unknown {
+function explainUnknownPermission(error: unknown, rights: readonly Permission[]): unknown {
   const isMalformed = error instanceof ConcordError && error.message.includes('user.set has other arguments');
   if (!isMalformed || !rights.some(({ level }) => level === 'backup')) return error;
   return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
@@ -212,8 +213,8 @@ function refuseLockout(name: string, { users, nodes }: AuthoritySurvey): void {
   );
 }
 
-function mayText(rights: readonly Right[]): string {
-  return rightsText(rights) || 'nothing';
+function mayText(rights: readonly Permission[]): string {
+  return formatPermissions(rights) || 'nothing';
 }
 
 function userText({ user, may, secret, authority }: UserAnswer, gap = ' '): string {

@@ -6,7 +6,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { reads, writes } from '../../../protocol/rights.js';
+import { readAccess, writeAccess } from '../../../protocol/rights.js';
 import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../../protocol/services/cache.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
@@ -339,7 +339,7 @@ export class Lines implements Service<typeof CACHE> {
         const asked = sessions.has(session) ? readAsked(request) : undefined;
         if (asked === undefined) continue;
         const isWrite = 'write' in asked || ('take' in asked && modeOf(asked.take) !== TAKE.S);
-        yield { session, lane, need: isWrite ? writes('key', key) : reads('key', key) };
+        yield { session, lane, need: isWrite ? writeAccess('key', key) : readAccess('key', key) };
       }
   }
 
@@ -352,7 +352,7 @@ export class Lines implements Service<typeof CACHE> {
       for (const key of this.#state.heldBy(session)) {
         const line = this.#lines.get(key);
         if (line === undefined || line.orphan || holdOf(line, session)?.recall === RECALL.give) continue;
-        const need = line.owner === session ? writes('key', key) : reads('key', key);
+        const need = line.owner === session ? writeAccess('key', key) : readAccess('key', key);
         yield { session, need, end: (at, effects) => this.#recallHold(key, session, at, effects) };
       }
   }

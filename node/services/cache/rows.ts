@@ -66,7 +66,7 @@ export function holdOf({ holds }: Line, session: number): Hold | undefined {
  * restores add to it. `Entries.renumber` brings it back into range before a client gets it.
  */
 const VERSION: Field<number> = {
-  holds: 'a version',
+  typeName: 'a version',
   check(value) {
     if (typeof value !== 'number' || !Number.isInteger(value) || value < 0) throw new FieldError('expected a version');
     return value;

@@ -8,10 +8,10 @@ import { LIMITS } from '../../../protocol/limits.js';
 import {
   REPLICAS_DEFAULT,
   REPLICAS_MAX,
-  ZONE,
   ZONE_LENGTH_MAX,
+  ZONE_PATTERN,
   ZONE_RULE,
-  type ZoneOf,
+  type ZoneLookup,
 } from '../../../protocol/replication.js';
 import { CLUSTER } from '../../../protocol/services/cluster.js';
 import type { Housekeeping } from '../entry.js';
@@ -121,7 +121,7 @@ export class ClusterMap implements Service<typeof CLUSTER> {
     return this.facts?.copies ?? REPLICAS_DEFAULT;
   }
 
-  readonly zoneOf: ZoneOf = (id) => this.#zones.get(id) ?? '';
+  readonly zoneOf: ZoneLookup = (id) => this.#zones.get(id) ?? '';
 
   /** The present members by id, including those that are leaving. */
   members(): IterableIterator<Member> {
@@ -188,7 +188,7 @@ export class ClusterMap implements Service<typeof CLUSTER> {
   }
 
   #setZone(id: string, zone: string, index: number): Outcome {
-    if (zone !== '' && !ZONE.test(zone)) return refusal('INVALID', `a zone must be ${ZONE_RULE}`);
+    if (zone !== '' && !ZONE_PATTERN.test(zone)) return refusal('INVALID', `a zone must be ${ZONE_RULE}`);
     if ((this.member(id)?.state ?? 'removed') === 'removed')
       return refusal('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
     if (zone === this.zoneOf(id)) return result(encode(false));

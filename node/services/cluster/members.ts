@@ -6,7 +6,7 @@ import { isAddress } from '../../../protocol/address.js';
 import { encode } from '../../../protocol/codec.js';
 import { oneOf, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { isPlain, isPrintable } from '../../../protocol/printable.js';
+import { isPrintable, isPrintableAscii } from '../../../protocol/printable.js';
 import { MEMBER_STATES, type MemberState, NODE_ID, NODE_ID_RULE } from '../../../protocol/services/cluster.js';
 import type { Newcomer } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
@@ -147,7 +147,7 @@ export class Members {
     if (!NODE_ID.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
       return refusal('INVALID', 'a node address must have the form host:port');
-    if (!isPlain(incarnation) || incarnation === '')
+    if (!isPrintableAscii(incarnation) || incarnation === '')
       return refusal('INVALID', 'a joining node must send a valid incarnation ID');
     if (known !== undefined && known.incarnation !== incarnation)
       return refusal(

@@ -4,7 +4,7 @@
  */
 import { flag, list, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { groupsOfShards } from '../../../protocol/shards.js';
+import { shardGroupNames } from '../../../protocol/shards.js';
 import type { Move } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
 import type { RowForm } from '../stored-table.js';
@@ -61,7 +61,7 @@ export class Placements {
 
   /** Places all shards on the first members. */
   found(shards: number, replicas: readonly string[], index: number): void {
-    for (const group of groupsOfShards(shards))
+    for (const group of shardGroupNames(shards))
       this.#put({ group, replicas, leader: '', epoch: 1, settled: true }, index);
   }
 

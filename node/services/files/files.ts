@@ -4,10 +4,16 @@
  */
 
 import { encode } from '../../../protocol/codec.js';
-import { pathProblem } from '../../../protocol/file-path.js';
+import { findPathProblem } from '../../../protocol/file-path.js';
 import type { RecentFile } from '../../../protocol/node-state.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/operations.js';
-import { fileQuorumOf, isFileQuorum, NO_ZONES, REPLICAS_DEFAULT, type ZoneOf } from '../../../protocol/replication.js';
+import {
+  fileQuorumOf,
+  isFileQuorum,
+  NO_ZONES,
+  REPLICAS_DEFAULT,
+  type ZoneLookup,
+} from '../../../protocol/replication.js';
 import { expectedVersion, FILES } from '../../../protocol/services/files.js';
 import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
@@ -81,7 +87,7 @@ export type Forgotten = (version: Version) => void;
 /** The part of the cluster map that decides where the copies of a file must be. */
 export interface Replication {
   readonly replicas: number;
-  readonly zoneOf: ZoneOf;
+  readonly zoneOf: ZoneLookup;
 }
 
 /** The copies that a file needs before it is committed. */
@@ -314,7 +320,7 @@ export class Files implements Service<typeof FILES> {
 
   /** Why nothing can be written to that path; undefined when it is possible. */
   #whyNot(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
-    const problem = pathProblem(path);
+    const problem = findPathProblem(path);
     if (problem !== undefined) return refusal('BAD_PATH', `${path} ${problem}`, { path });
     const conflict = this.#conflict(path, condition);
     if (conflict !== undefined) return conflict;

@@ -1,5 +1,5 @@
 /** The rows of files. Hashes are strings with one character a byte: there are many of them, and Buffers take three times the memory. */
-import { bytes, type Held, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
+import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { DESCRIPTION, FILES, HASH } from '../../../protocol/services/files.js';
 import { plainRow, type RowForm } from '../stored-table.js';
@@ -90,6 +90,6 @@ export const HOLDER_ROW: RowForm<string, Holder> = {
 };
 
 /** Content type and metadata of a version. */
-export type Description = Held<typeof DESCRIPTION>;
+export type Description = FieldValue<typeof DESCRIPTION>;
 
 export const DESCRIPTION_ROW: RowForm<unknown, Description> = { ...plainRow(DESCRIPTION), since: 4 };

@@ -1,6 +1,6 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
 
-import { writes } from '../../../protocol/rights.js';
+import { writeAccess } from '../../../protocol/rights.js';
 import { FORBIDDEN_NEWS, LOCKS } from '../../../protocol/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
@@ -130,7 +130,7 @@ export class Locks implements Service<typeof LOCKS> {
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
       for (const { lane, items } of this.#state.requestsOf(session))
-        for (const { lock } of items) yield { session, lane, need: writes('lock', lock.name) };
+        for (const { lock } of items) yield { session, lane, need: writeAccess('lock', lock.name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
@@ -139,7 +139,7 @@ export class Locks implements Service<typeof LOCKS> {
         for (const hold of this.#state.holdsOf(owner))
           yield {
             session,
-            need: writes('lock', hold.lock.name),
+            need: writeAccess('lock', hold.lock.name),
             end: (at, effects) => this.#ending.forbid(hold, { at, effects }),
           };
   }

@@ -1,5 +1,5 @@
 /** Refusals of lock requests, in words and with data: what happened, to which lock, and which owners are in the way. */
-import { clip } from '../../../protocol/fields.js';
+import { clipText } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { lockModeName } from '../../../protocol/services/locks.js';
 import { type Outcome, refusal } from '../machine.js';
@@ -63,7 +63,7 @@ export class Refusals {
       return `${this.#nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#nameOf(to)}`;
     });
     const more = ordered.length > told.length ? `, and so on (${ordered.length} waits in total)` : '';
-    const why = clip(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
+    const why = clipText(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
     return refusal('DEADLOCK', why, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
   }
 

@@ -5,8 +5,8 @@
 import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { Reader } from '../../../protocol/reader.js';
-import { createScratch, Writer } from '../../../protocol/writer.js';
+import { MsgpackReader } from '../../../protocol/reader.js';
+import { createScratch, MsgpackWriter } from '../../../protocol/writer.js';
 import type { Mode } from './modes.js';
 import { type Item, LOCK_LIMITS, type Lock } from './rows.js';
 
@@ -14,15 +14,15 @@ const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
 
 const scratch = createScratch();
-const reader = new Reader('the argument');
+const reader = new MsgpackReader('the argument');
 
 /** The argument of `lock.acquire`, or undefined when the body is anything else. */
 export function readAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
-  return reader.whole(body, 7, () => {
+  return reader.tryReadArray(body, 7, () => {
     const owner = reader.u53();
     const locks: [string, number][] = [];
-    for (let left = reader.list(locks_per_request_max); left > 0; left--) {
-      if (reader.list(2) !== 2) throw new FieldError('expected a lock and its mode');
+    for (let left = reader.arrayLength(locks_per_request_max); left > 0; left--) {
+      if (reader.arrayLength(2) !== 2) throw new FieldError('expected a lock and its mode');
       locks.push([reader.text(name_length_max), reader.u32()]);
     }
     return [owner, locks, reader.u32(), reader.u32(), reader.u32(), reader.u53(), reader.text(note_length_max)];
@@ -31,28 +31,28 @@ export function readAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefine
 
 /** The argument of `lock.release`, or undefined when the body is anything else. */
 export function readRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
-  return reader.whole(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
+  return reader.tryReadArray(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
 }
 
 /** The MessagePack of [lock, mode, token]. */
 export function writeGrant(lock: Lock, mode: Mode): Buffer {
-  return putGrant(new Writer(scratch), lock, mode).copy();
+  return putGrant(new MsgpackWriter(scratch), lock, mode).copy();
 }
 
 /** The MessagePack of the grants for these items, as a list. `modeHeld` returns the mode in which the lock of an item is held. */
 export function writeGrants(items: readonly Item[], modeHeld: (item: Item) => Mode): Buffer {
-  const out = new Writer(scratch).array(items.length);
+  const out = new MsgpackWriter(scratch).array(items.length);
   for (const item of items) putGrant(out, item.lock, modeHeld(item));
   return out.copy();
 }
 
 /** The MessagePack of a list of a few integers of 0 to 2^53 - 1. */
 export function writeIntegers(integers: readonly number[]): Buffer {
-  const out = new Writer(scratch).array(integers.length);
+  const out = new MsgpackWriter(scratch).array(integers.length);
   for (const integer of integers) out.uint(integer);
   return out.copy();
 }
 
-function putGrant(out: Writer, { name, token }: Lock, mode: Mode): Writer {
+function putGrant(out: MsgpackWriter, { name, token }: Lock, mode: Mode): MsgpackWriter {
   return out.array(3).text(name).uint(mode).uint(token);
 }

@@ -1,6 +1,6 @@
 /** The waits and holds of sessions at queues, for revocation. */
 
-import { reads, writes } from '../../../protocol/rights.js';
+import { readAccess, writeAccess } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Effects, Position } from '../machine.js';
 import type { Messages } from '../messages/messages.js';
@@ -10,8 +10,9 @@ import type { Stock } from './stock.js';
 
 export function* queueWaits(sessions: ReadonlySet<number>, waiters: Waiters, stock: Stock): Iterable<WaitClaim> {
   for (const session of sessions) {
-    for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writes('queue', name) };
-    for (const { name, lane } of stock.events.listenersOf(session)) yield { session, lane, need: reads('queue', name) };
+    for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writeAccess('queue', name) };
+    for (const { name, lane } of stock.events.listenersOf(session))
+      yield { session, lane, need: readAccess('queue', name) };
   }
 }
 
@@ -27,7 +28,7 @@ export function* queueHolds(
 ): Iterable<HoldClaim> {
   const claim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
     session,
-    need: writes('queue', queue),
+    need: writeAccess('queue', queue),
     end(at, effects) {
       messages.pass(at.time);
       release(at);

@@ -1,7 +1,7 @@
 /** Stores the job events of a shard's queues in paged tables, with the indexes that avoid reading them. */
-import { plainBodyValue } from '../../../protocol/body-value.js';
+import { decodePlainBody } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
-import { hasId, isRangeEvent } from '../../../protocol/job-ids.js';
+import { bitmapHasId, hasIdBitmap } from '../../../protocol/job-ids.js';
 import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
@@ -221,16 +221,16 @@ export function spanOf(id: number): number {
 }
 
 function isRange({ event, value }: StoredEvent): boolean {
-  return isRangeEvent(JOB_EVENTS[event], value);
+  return hasIdBitmap(JOB_EVENTS[event], value);
 }
 
 function covers({ event, id, value }: StoredEvent, job: number): boolean {
-  return isRangeEvent(JOB_EVENTS[event], value) ? hasId(id, value, job) : id === job;
+  return hasIdBitmap(JOB_EVENTS[event], value) ? bitmapHasId(id, value, job) : id === job;
 }
 
 /** The percentage in a progress value, if it is one. Values are opaque bytes from clients, so they may not decode. */
 function percentOf(value: Buffer | null): number | undefined {
   if (value === null || value.length > NUMBER_BYTES) return undefined;
-  const percent = plainBodyValue(value);
+  const percent = decodePlainBody(value);
   return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
 }

@@ -2,7 +2,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
-import { encodeIds, isRangeEvent } from '../../../protocol/job-ids.js';
+import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/job-ids.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
 import { stringKey, tupleKey } from '../keys.js';
@@ -141,7 +141,7 @@ export class JobEvents {
     for (let from = 0, to = 0; from < sorted.length; from = to) {
       const first = sorted[from] as number;
       while (to < sorted.length && spanOf(sorted[to] as number) === spanOf(first)) to++;
-      this.note(queue, first, event, to - from === 1 ? null : encodeIds(sorted.slice(from, to)), at);
+      this.note(queue, first, event, to - from === 1 ? null : encodeIdBitmap(sorted.slice(from, to)), at);
     }
   }
 
@@ -188,7 +188,7 @@ export class JobEvents {
     const kept = this.keptBy(queue) === 0 ? undefined : this.#log.newest(queue, id);
     const event = kept && JOB_EVENTS[kept.event];
     if (kept === undefined || event === undefined) return null;
-    return [event, Math.max(0, date - kept.date), isRangeEvent(event, kept.value) ? null : kept.value];
+    return [event, Math.max(0, date - kept.date), hasIdBitmap(event, kept.value) ? null : kept.value];
   }
 
   /** The progress of jobs that were reported last, in percent, the newest first. */

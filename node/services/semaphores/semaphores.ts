@@ -2,7 +2,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { tuple, u32, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { writes } from '../../../protocol/rights.js';
+import { writeAccess } from '../../../protocol/rights.js';
 import { LOCKS } from '../../../protocol/services/locks.js';
 import { SEMAPHORES } from '../../../protocol/services/semaphores.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
@@ -135,7 +135,8 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { name, lane } of this.#waiters.ofSession(session)) yield { session, lane, need: writes('sem', name) };
+      for (const { name, lane } of this.#waiters.ofSession(session))
+        yield { session, lane, need: writeAccess('sem', name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
@@ -146,7 +147,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
           this.onForbidden(session, owner, name, effects);
           this.#serve(name, effects);
         };
-        yield { session, need: writes('sem', name), end };
+        yield { session, need: writeAccess('sem', name), end };
       }
   }
 

@@ -1,18 +1,18 @@
 /** Whether rights allow what is needed: by names, and never by what a request says of itself. */
-import type { Need, Right } from '../../../protocol/rights.js';
+import type { AccessRequirement, Permission } from '../../../protocol/rights.js';
 import { fitsGlob } from '../glob.js';
 
 /** The first need that is not met; undefined when all are. `owns`: the session is the user's. */
 export function missingOf(
-  rights: readonly Right[],
-  needs: readonly Need[],
+  rights: readonly Permission[],
+  needs: readonly AccessRequirement[],
   owns: (session: number) => boolean,
-): Need | undefined {
+): AccessRequirement | undefined {
   if (rights.some(({ level }) => level === 'operate')) return undefined;
   return needs.find((need) => !('session' in need ? owns(need.session) : rights.some((right) => allows(right, need))));
 }
 
-function allows({ level, kind, names }: Right, need: Exclude<Need, { session: number }>): boolean {
+function allows({ level, kind, names }: Permission, need: Exclude<AccessRequirement, { session: number }>): boolean {
   if (!('kind' in need)) return level === need.level;
   if (level !== need.level && !(level === 'write' && need.level === 'read')) return false;
   if (kind === 'all') return true;

@@ -4,8 +4,8 @@ import { encode } from '../../../protocol/codec.js';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { isPrintable } from '../../../protocol/printable.js';
-import type { Right } from '../../../protocol/rights.js';
-import { USER_NAME, USER_RULE } from '../../../protocol/secret.js';
+import type { Permission } from '../../../protocol/rights.js';
+import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secret.js';
 import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
 import {
   AUTHORITIES,
@@ -37,7 +37,7 @@ import type { Tables } from '../tables.js';
 
 /** A user. Another object after each change. */
 export interface User {
-  readonly rights: readonly Right[];
+  readonly rights: readonly Permission[];
   /** SHA-256 of each, the newest first. */
   readonly secrets: readonly Buffer[];
   /** The ID of the certificate authority of each secret, in the order of `secrets`; null or missing if unknown. */
@@ -61,7 +61,7 @@ export type UserLimits = ValuesOf<typeof USERS.limits>;
 
 /** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
 const END: Field<number> = {
-  holds: u53.holds,
+  typeName: u53.typeName,
   check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
 };
 const ROW = tuple(RIGHTS, list(bytes(SECRET_HASH_BYTES), USERS.limits.secrets_max.value), END);
@@ -191,7 +191,7 @@ export class Users implements Service<typeof USERS> {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
     if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return malformed('user.set');
     const known = this.#table.get(name);
-    if (!USER_NAME.test(name)) return refusal('INVALID', `a user name must be ${USER_RULE}`);
+    if (!USER_NAME_PATTERN.test(name)) return refusal('INVALID', `a user name must be ${USER_NAME_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES)
       return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     const rights = packed === null ? known?.rights : unpackRights(packed);
@@ -261,7 +261,7 @@ function packSecrets(secrets: readonly StoredSecret[]): Pick<User, 'secrets' | '
   return { secrets: secrets.map(({ hash }) => hash), ...(authorities.some((id) => id !== null) && { authorities }) };
 }
 
-function keepsAll(before: readonly Right[], after: readonly Right[]): boolean {
+function keepsAll(before: readonly Permission[], after: readonly Permission[]): boolean {
   return before.every((old) =>
     after.some(({ level, kind, names }) => level === old.level && kind === old.kind && names === old.names),
   );

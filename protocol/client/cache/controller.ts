@@ -3,7 +3,7 @@
  * and follows the table in transitions.ts. Nobody is told of a write before it is safe, in the row or with the backup that the row names. Until then reads get
  * the value before it.
  */
-import { surelyLasts } from '../../clock.js';
+import { discountClockDrift } from '../../clock.js';
 import type { Cause, LineState } from '../../services/cache.js';
 import type { Action, ControllerSettings, Give, Grant, PolicyName } from './actions.js';
 import { History } from './history.js';
@@ -137,7 +137,8 @@ export class Controller<R> {
       return;
     }
     // The shard measured the remaining time at some moment between the request and now.
-    line.copyUntil_ms = expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.asked_ms + surelyLasts(expire_left_ms);
+    line.copyUntil_ms =
+      expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.asked_ms + discountClockDrift(expire_left_ms);
     const record = { value, version, until_ms: line.copyUntil_ms };
     const cause = line.asked === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
     this.#forget(line);
@@ -482,7 +483,7 @@ export class Controller<R> {
     if (!isBacked) line.backup = 0;
     line.flushing = line.newest.version;
     // From here on the shard counts the time until the value expires, by another clock.
-    line.copyUntil_ms = now_ms + surelyLasts(line.newest.until_ms - now_ms);
+    line.copyUntil_ms = now_ms + discountClockDrift(line.newest.until_ms - now_ms);
     this.#behind.delete(line);
     this.#giveRecord(line, 'E', this.#backup);
   }
@@ -502,7 +503,7 @@ export class Controller<R> {
       line.backup = 0;
       line.flushing = 0;
       const { until_ms, ...record } = line.newest;
-      const left_ms = surelyLasts(until_ms - now_ms);
+      const left_ms = discountClockDrift(until_ms - now_ms);
       if (record.latest_ms === undefined)
         line.safe = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
       this.#behind.delete(line);

@@ -2,16 +2,16 @@
  * A cache as a client of the cluster: the controller, with a connection of its own, so that the end of its session costs no lock. Every node runs one, and so
  * does a program with a near cache. The host uses callbacks only: in a node nothing may depend on when promises run.
  */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import type { CloseReason } from '../../connection.js';
 import type { Env } from '../../env.js';
 import { ConcordError } from '../../errors.js';
-import { COORDINATION } from '../../groups.js';
+import { COORDINATION_GROUP } from '../../groups.js';
 import { getOrInsert } from '../../maps.js';
 import { CACHE_TTL_MS, type LineState } from '../../services/cache.js';
 import { OF_CACHE } from '../../services/sessions.js';
-import { groupOfShard, groupsOfShards, shardOf } from '../../shards.js';
+import { shardGroupName, shardGroupNames, shardOf } from '../../shards.js';
 import type { Link, News } from '../links/link.js';
 import type { Links, Obstacle } from '../links/links.js';
 import type { Task } from '../session/call.js';
@@ -86,7 +86,7 @@ export interface Surroundings {
 const PROGRAM: Surroundings = { isNeeded: () => false, isCutOff: () => false, patience_ms: CLOSE_MS };
 
 export class CacheHost<R> implements Service {
-  readonly alarms: Alarms;
+  readonly alarms: TimerHeap;
   readonly links: Links;
   readonly controller: Controller<R>;
   readonly #connection: ClusterConnection;
@@ -97,7 +97,7 @@ export class CacheHost<R> implements Service {
   readonly #isNode: boolean;
   readonly #watches = new Map<string, Watch>();
   readonly #takes = new Map<string, TakeWindow>();
-  readonly #tick = new Reminder(() => {
+  readonly #tick = new CallbackTimer(() => {
     this.do((controller, now_ms) => controller.tick(now_ms));
   });
   #acting = false;
@@ -159,7 +159,7 @@ export class CacheHost<R> implements Service {
 
   /** Why nobody can be asked for `key` at the moment, or undefined. */
   obstacleTo(key: string): Obstacle | undefined {
-    return this.links.obstacleTo(this.links.shards === 0 ? COORDINATION : this.#groupOf(key));
+    return this.links.obstacleTo(this.links.shards === 0 ? COORDINATION_GROUP : this.#groupOf(key));
   }
 
   /** The cluster cannot have ended the session. */
@@ -191,7 +191,7 @@ export class CacheHost<R> implements Service {
 
   /** Has every shard tell which lines to give back, and for which to answer as backup: a backup need not have a line of the shard itself. */
   watchAll(): void {
-    for (const group of groupsOfShards(this.links.shards)) this.#watch(group);
+    for (const group of shardGroupNames(this.links.shards)) this.#watch(group);
   }
 
   /** Answers as backup of `owner` in one shard: writes down the records of that owner, and then frees its lines. */
@@ -267,7 +267,7 @@ export class CacheHost<R> implements Service {
 
   /** Runs a command of `c` in this session, for the node. `done` gets the result, or undefined when the command was not done or nobody knows. */
   order(operation: number, body: Buffer, done: (value: unknown) => void): void {
-    this.#submit(COORDINATION, { operation, body, steadfast: true }, done);
+    this.#submit(COORDINATION_GROUP, { operation, body, steadfast: true }, done);
   }
 
   /** Sends `line.reclaim` to a shard. `done` gets the number of lines, which is 0 if the command failed. */
@@ -296,7 +296,7 @@ export class CacheHost<R> implements Service {
     const { isNeeded, isCutOff, patience_ms } = surroundings;
     this.#ending = true;
     const began_ms = this.alarms.now();
-    const wait = new Reminder(() => {
+    const wait = new CallbackTimer(() => {
       let leaving = 0;
       for (const { lines } of this.#giving.values()) leaving += lines;
       if (leaving < LEAVING) this.do((controller, now_ms) => controller.evictAll(now_ms, LEAVING));
@@ -306,7 +306,7 @@ export class CacheHost<R> implements Service {
       if (isWaiting && this.alarms.now() < began_ms + most_ms) this.alarms.set(wait, 5);
       else this.#end(done, isVain);
     });
-    if (this.#started && !this.#closed) wait.ring();
+    if (this.#started && !this.#closed) wait.fire();
     else this.#end(done, true);
   }
 
@@ -525,7 +525,7 @@ export class CacheHost<R> implements Service {
   }
 
   #groupOf(key: string): string {
-    return groupOfShard(shardOf(key, this.links.shards));
+    return shardGroupName(shardOf(key, this.links.shards));
   }
 
   /** Has the shard tell which lines others wait for. */
@@ -560,7 +560,7 @@ export class CacheHost<R> implements Service {
       done();
     };
     const isLeft = this.#isNode && !this.isHolding && !this.controller.isAsking;
-    if (isLeft || !this.#session.isOpen || this.links.leader(COORDINATION) === undefined) {
+    if (isLeft || !this.#session.isOpen || this.links.leader(COORDINATION_GROUP) === undefined) {
       finish();
       return;
     }

@@ -1,7 +1,7 @@
 /** The keys of a cluster in order. Each shard has some of them, and lists its own page by page. */
 
 import { isUnavailable } from '../../errors.js';
-import { COORDINATION, groupsOf } from '../../groups.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { CACHE } from '../../services/cache.js';
@@ -61,8 +61,8 @@ export async function* keysIn(
     }
   }
   yield* merged(
-    groupsOf(connection.links.shards)
-      .filter((group) => group !== COORDINATION)
+    allGroupNames(connection.links.shards)
+      .filter((group) => group !== COORDINATION_GROUP)
       .map(keysOf),
   );
 }

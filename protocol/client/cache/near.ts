@@ -1,7 +1,7 @@
 /** The near cache: lines in the program itself, so that a hit is a look into a Map. Writes go to the cache of a node, which takes the line back first. */
 
 import { types } from 'node:util';
-import { type Alarm, UNSET } from '../../alarms.js';
+import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import { CACHE_CLIENT, type LineState } from '../../services/cache.js';
 import { cancelled, onAbort } from '../session/abort.js';
@@ -29,18 +29,18 @@ const READS_MAX = 512;
 const UNSHARED = Symbol('unshared');
 
 /** A read that waits for a line. */
-class Waiting implements Alarm {
+class Waiting implements HeapTimer {
   at_ms = 0;
-  slot = UNSET;
-  final = false;
+  slot = UNSET_SLOT;
+  skipsGrace = false;
   readonly key: string;
-  readonly ring: () => void;
+  readonly fire: () => void;
   resolve: (value: unknown) => void = () => {};
   reject: (error: ConcordError) => void = () => {};
 
   constructor(key: string, late: () => void) {
     this.key = key;
-    this.ring = late;
+    this.fire = late;
   }
 }
 

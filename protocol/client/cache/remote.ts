@@ -1,7 +1,7 @@
 /** The caches of the nodes as programs use them: each call asks the cache of one node. */
 
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { placeOf } from '../../groups.js';
+import { routeOperation } from '../../groups.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { conditionOf, invalid, nameOf, needFunction, optionsOf, shown, type Terms } from '../session/arguments.js';
 import type { Question } from '../session/ask.js';
@@ -238,7 +238,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   #place(key: string) {
-    return placeOf('line.write', key, this.#connection.links.shards);
+    return routeOperation('line.write', key, this.#connection.links.shards);
   }
 }
 

@@ -2,7 +2,7 @@
  * Limits a cache's `line.take` commands in flight to one shard. A take is pending while another cache has the line,
  * and a shard rejects a session's pending commands with WAIT_LIMIT above `window_max`.
  */
-import { type Alarms, Reminder, UNSET } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import { LIMITS } from '../../limits.js';
 
 /** The other half is for outcomes that have arrived: the shard counts them as pending until they are confirmed. */
@@ -11,14 +11,14 @@ const IN_FLIGHT_MAX = LIMITS.window_max / 2;
 const PAUSE_MS = 25;
 
 export class TakeWindow {
-  readonly #alarms: Alarms;
-  readonly #pause = new Reminder(() => this.#sendQueued());
+  readonly #alarms: TimerHeap;
+  readonly #pause = new CallbackTimer(() => this.#sendQueued());
   /** Two stacks make a FIFO queue with constant time per take. `#next` has the oldest take last. */
   #added: (() => void)[] = [];
   #next: (() => void)[] = [];
   #inFlight = 0;
 
-  constructor(alarms: Alarms) {
+  constructor(alarms: TimerHeap) {
     this.#alarms = alarms;
   }
 
@@ -31,7 +31,7 @@ export class TakeWindow {
   /** `isShardFull`: the shard rejected the take with WAIT_LIMIT. */
   answered(isShardFull: boolean): void {
     this.#inFlight--;
-    if (isShardFull && this.#pause.slot === UNSET) this.#alarms.set(this.#pause, PAUSE_MS);
+    if (isShardFull && this.#pause.slot === UNSET_SLOT) this.#alarms.set(this.#pause, PAUSE_MS);
     this.#sendQueued();
   }
 
@@ -48,7 +48,7 @@ export class TakeWindow {
   }
 
   #sendQueued(): void {
-    while (this.#inFlight < IN_FLIGHT_MAX && this.#pause.slot === UNSET) {
+    while (this.#inFlight < IN_FLIGHT_MAX && this.#pause.slot === UNSET_SLOT) {
       if (this.#next.length === 0) this.#next = this.#added.splice(0).reverse();
       const send = this.#next.pop();
       if (send === undefined) return;

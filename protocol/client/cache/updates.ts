@@ -2,7 +2,7 @@
  * Runs a client's `update` calls. Calls for one key do not compete with each other: their functions run in call order
  * on the result of one read, and one conditional write stores the last result. Only other writers cause a retry.
  */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import type { Random } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { onAbort } from '../session/abort.js';
@@ -43,7 +43,7 @@ export interface UpdateRequest {
 
 /** What updates need of the client's connection. */
 interface Clocked {
-  readonly alarms: Alarms;
+  readonly alarms: TimerHeap;
   readonly random: Random;
 }
 
@@ -140,7 +140,7 @@ class UpdateQueue {
         resolve: settling(resolve),
         reject: settling(rejecter(resolve)),
       };
-      const timeout = new Reminder(() => {
+      const timeout = new CallbackTimer(() => {
         // A request with the same deadline is about to fail, and its error names the cause.
         const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
         if (endsWithRequest) alarms.set(timeout, RECHECK_MS);
@@ -289,7 +289,7 @@ class UpdateQueue {
     const span_ms = Math.min(attempt_ms * Math.min(this.#retries, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
     return new Promise((resolve) => {
       this.#endBackoff = resolve;
-      alarms.set(new Reminder(resolve), (span_ms * random.uint32()) / 2 ** 32);
+      alarms.set(new CallbackTimer(resolve), (span_ms * random.uint32()) / 2 ** 32);
     });
   }
 

@@ -1,5 +1,5 @@
 /** Recalls from one shard. The cache asks the leader of the shard once, and the leader goes on telling on the same connection. */
-import { Reminder } from '../../alarms.js';
+import { CallbackTimer } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
@@ -14,7 +14,7 @@ export class Watch {
   readonly #group: string;
   readonly #questions: Questions;
   readonly #heard: (wanted: Wanted) => void;
-  readonly #again = new Reminder(() => this.look());
+  readonly #again = new CallbackTimer(() => this.look());
   #session = 0;
   /** The link to the leader that tells, and its epoch; undefined while no leader surely tells. */
   #link: Link | undefined;

@@ -1,8 +1,8 @@
 /** How messages between a cache and the shards are encoded. */
-import { bodyValue } from '../../body-value.js';
+import { decodeBody } from '../../body-value.js';
 import { decode, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
-import { bytes, type Held, orNull, tuple, u53 } from '../../fields.js';
+import { bytes, type FieldValue, orNull, tuple, u53 } from '../../fields.js';
 import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../services/cache.js';
 import { encodeValue } from '../../user-value.js';
 import type { Give, Grant, TakeMode } from './actions.js';
@@ -130,9 +130,9 @@ export function alone<B extends Buffer | null>(bytes: B): B | Buffer {
 
 type Answered = 'line.take' | 'line.give' | 'line.watch';
 
-function checked<N extends Answered>(name: N, answer: unknown): Held<(typeof operations)[N]['result']> {
+function checked<N extends Answered>(name: N, answer: unknown): FieldValue<(typeof operations)[N]['result']> {
   try {
-    return operations[name].result.check(answer) as Held<(typeof operations)[N]['result']>;
+    return operations[name].result.check(answer) as FieldValue<(typeof operations)[N]['result']>;
   } catch (error) {
     throw new ConcordError('INTERNAL', `cannot decode the response to ${name}: ${(error as Error).message}`);
   }
@@ -149,7 +149,7 @@ export function bytesOf(value: unknown): Buffer {
 
 /** Decodes stored bytes. Returns undefined for null, which means that the key does not exist. */
 export function decodeStored(bytes: Buffer | null): unknown {
-  return bytes === null ? undefined : bodyValue(bytes);
+  return bytes === null ? undefined : decodeBody(bytes);
 }
 
 /** Decodes the value in the details of a CONFLICT. Returns any other error unchanged. */
@@ -158,6 +158,6 @@ export function withDecodedValue(error: unknown): unknown {
   const { code, message, definite, details } = error;
   return new ConcordError(code, message, {
     definite,
-    details: { ...details, value: bodyValue(error.details['value']) },
+    details: { ...details, value: decodeBody(error.details['value']) },
   });
 }

@@ -7,7 +7,7 @@ import { Readable } from 'node:stream';
 import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
 import { FILES, HASH_BYTES } from '../../services/files.js';
-import { systemMessage } from '../../system-message.js';
+import { describeSystemError } from '../../system-message.js';
 import { cancelled, onAbort } from '../session/abort.js';
 import { invalid, shown } from '../session/arguments.js';
 import type { FileSource } from './types.js';
@@ -175,7 +175,7 @@ async function* readable(file: string, stream: Readable): AsyncGenerator<Buffer,
 }
 
 function unreadable(file: string, error: unknown): ConcordError {
-  return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${systemMessage(error)}`);
+  return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${describeSystemError(error)}`);
 }
 
 /** The same pieces, until `signal` is aborted. Then this fails at once, however long the next piece takes. */

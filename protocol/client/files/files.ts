@@ -1,9 +1,9 @@
 /** The files of a cluster as programs use them. The group `c` keeps the names and versions, the nodes keep the bytes. */
 
 import { ConcordError } from '../../errors.js';
-import type { FieldError, Held } from '../../fields.js';
-import { pathProblem } from '../../file-path.js';
-import { AT_COORDINATION } from '../../groups.js';
+import type { FieldError, FieldValue } from '../../fields.js';
+import { findPathProblem } from '../../file-path.js';
+import { COORDINATION_DESTINATION } from '../../groups.js';
 import { DESCRIPTION, FILE_CLIENT, FILES, SPREAD } from '../../services/files.js';
 import { onAbort } from '../session/abort.js';
 import { conditionOf, invalid, optionsOf, ownName, shown, type Terms, versionOf } from '../session/arguments.js';
@@ -116,8 +116,12 @@ export class RemoteFiles implements Files, Service {
     const most = limits.files_per_list_max.value;
     for (let after = ''; ; ) {
       const argument = [prefix, after, most] as const;
-      const rows = await this.#connection.askAt(AT_COORDINATION, 'file.list', [...argument], options, ({ value }) =>
-        operations['file.list'].result.check(value),
+      const rows = await this.#connection.askAt(
+        COORDINATION_DESTINATION,
+        'file.list',
+        [...argument],
+        options,
+        ({ value }) => operations['file.list'].result.check(value),
       );
       for (const [path, version, size, sha256, age_ms, on] of rows)
         yield { path, version, size, sha256: sha256.toString('hex'), on, missing: this.#naming.without(on), age_ms };
@@ -141,7 +145,7 @@ export class RemoteFiles implements Files, Service {
 
   async versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]> {
     this.#check(path, FILE_OPTIONS.versions.check(options));
-    return this.#connection.askAt(AT_COORDINATION, 'file.versions', [path], options, ({ value }) =>
+    return this.#connection.askAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
         .check(value)
         .map(([version, size, sha256, age_ms]) => ({ version, size, sha256: sha256?.toString('hex') ?? null, age_ms })),
@@ -175,7 +179,7 @@ export class RemoteFiles implements Files, Service {
 
   #check(path: string, options: CallOptions | undefined): Terms {
     if (typeof path !== 'string') invalid(`the file path must be a string, got ${shown(path)}`);
-    const problem = pathProblem(path);
+    const problem = findPathProblem(path);
     if (problem !== undefined) throw new ConcordError('BAD_PATH', `${shown(path)} ${problem}`);
     return this.#connection.check(options);
   }
@@ -190,7 +194,7 @@ export class RemoteFiles implements Files, Service {
 
   #change<N extends 'file.remove' | 'file.move' | 'file.revert'>(
     name: N,
-    argument: Held<(typeof operations)[N]['argument']>,
+    argument: FieldValue<(typeof operations)[N]['argument']>,
     options: CallOptions,
   ): Promise<number> {
     return this.#connection.run(name, argument as never, options, ({ value }) => versionIn(value));

@@ -1,7 +1,7 @@
 /** The names of files, which the group `c` keeps: makes bytes that are on the nodes a version of a file. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import type { Held } from '../../fields.js';
-import { AT_COORDINATION } from '../../groups.js';
+import type { FieldValue } from '../../fields.js';
+import { COORDINATION_DESTINATION } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { type DESCRIPTION, FILES } from '../../services/files.js';
 import { conditionOf, type Terms } from '../session/arguments.js';
@@ -16,8 +16,8 @@ const { operations } = FILES;
 /** How often the chunks of a file are spread over the nodes, when `c` refuses them as too old or on too few nodes. */
 export const SPREADS_MAX = 5;
 
-export type FoundFile = NonNullable<Held<(typeof operations)['file.find']['result']>>;
-export type Description = Held<typeof DESCRIPTION>;
+export type FoundFile = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type Description = FieldValue<typeof DESCRIPTION>;
 
 /** A call that writes a file. */
 export interface Order {
@@ -43,8 +43,12 @@ export class Naming {
   }
 
   async find(path: string, version: number, options: CallOptions): Promise<FoundFile | undefined> {
-    const row = await this.#connection.askAt(AT_COORDINATION, 'file.find', [path, version], options, ({ value }) =>
-      operations['file.find'].result.check(value),
+    const row = await this.#connection.askAt(
+      COORDINATION_DESTINATION,
+      'file.find',
+      [path, version],
+      options,
+      ({ value }) => operations['file.find'].result.check(value),
     );
     this.isKnown = true;
     return row ?? undefined;
@@ -58,8 +62,12 @@ export class Naming {
   ): Promise<readonly [FoundFile, Description] | undefined> {
     const { result } = operations['file.look'];
     try {
-      const found = await this.#connection.askAt(AT_COORDINATION, 'file.look', [path, version], options, ({ value }) =>
-        result.check(value),
+      const found = await this.#connection.askAt(
+        COORDINATION_DESTINATION,
+        'file.look',
+        [path, version],
+        options,
+        ({ value }) => result.check(value),
       );
       this.isKnown = true;
       return found ?? undefined;

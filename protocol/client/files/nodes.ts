@@ -1,8 +1,8 @@
 /** Reads and writes chunks on the nodes. It has links of its own, so that no keepalive of the session waits behind these bytes. */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import type { Env } from '../../env.js';
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
-import { COORDINATION } from '../../groups.js';
+import { COORDINATION_GROUP } from '../../groups.js';
 import { FILES } from '../../services/files.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
@@ -112,7 +112,7 @@ export class ChunkNodes {
 
   /** Has the nodes keep these chunks, also chunks that are added to `hashes` later. Returns a function that ends this. */
   hold(hashes: readonly Buffer[], signal: AbortSignal): () => void {
-    const again = new Reminder(() => {
+    const again = new CallbackTimer(() => {
       void this.#touch(hashes, signal);
       this.#questions.alarms.set(again, TOUCH_MS);
     });
@@ -183,7 +183,8 @@ export class ChunkNodes {
     const message: Question['message'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const ask = () => {
-      const { node = '' } = this.#questions.links.get(terms.node) ?? this.#questions.links.leader(COORDINATION) ?? {};
+      const { node = '' } =
+        this.#questions.links.get(terms.node) ?? this.#questions.links.leader(COORDINATION_GROUP) ?? {};
       return this.#question({ ...patient(terms), node }, LOOK, message);
     };
     try {
@@ -220,7 +221,7 @@ export class ChunkNodes {
 }
 
 /** Waits for `ms`, or until the caller gives up. */
-export function pause(alarms: Alarms, ms: number, signal: AbortSignal | undefined): Promise<void> {
+export function pause(alarms: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {
     const end = () => {
@@ -228,7 +229,7 @@ export function pause(alarms: Alarms, ms: number, signal: AbortSignal | undefine
       timer.cancel();
       resolve();
     };
-    const timer = alarms.strict(ms, end);
+    const timer = alarms.setStrict(ms, end);
     const unlisten = onAbort(signal, end);
   });
 }

@@ -1,5 +1,5 @@
 /** The link to one member of the cluster: a connection that is made again whenever it is lost, and the requests on it. */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../connection.js';
 import type { Env, Timer } from '../../env.js';
 import { ConcordError } from '../../errors.js';
@@ -106,13 +106,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The address that was called last, and the member that the node there was to lead to, or ''. */
   #called: Route;
   readonly #env: Env;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #owner: LinkOwner;
   readonly #backoff: Backoff;
-  readonly #redial = new Reminder(() => this.connect());
-  readonly #look = new Reminder(() => this.#lookForLife());
-  readonly #late = new Reminder(() => this.drop(`no response within ${STRAIGHT_MS_MAX / 1000} s`), false);
-  readonly #nextHedge = new Reminder(() => this.#startHedge());
+  readonly #redial = new CallbackTimer(() => this.connect());
+  readonly #look = new CallbackTimer(() => this.#lookForLife());
+  readonly #late = new CallbackTimer(() => this.drop(`no response within ${STRAIGHT_MS_MAX / 1000} s`), false);
+  readonly #nextHedge = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new Requests<Request>();
   /** To be called once there is room for new requests, in this order. */
   readonly #held = new Set<() => void>();
@@ -141,7 +141,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** `patience`: looks in a row without a sign of life after which a connection to a 0.2.0 node is dropped. */
   constructor(
     env: Env,
-    alarms: Alarms,
+    alarms: TimerHeap,
     owner: LinkOwner,
     address: string,
     options: { node: string; seed: boolean; patience?: number | undefined },
@@ -209,7 +209,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   hurry(): void {
     const call = this.#connection;
-    if (call?.connecting !== true || this.led || this.#alarms.now() < this.#overdue_ms) {
+    if (call?.isConnecting !== true || this.led || this.#alarms.now() < this.#overdue_ms) {
       this.connect();
       return;
     }
@@ -278,7 +278,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** As `Connection.handed`. */
   get handed(): number {
-    return this.#connection?.handed ?? 0;
+    return this.#connection?.writeCount ?? 0;
   }
 
   /** Returns a correlation id: the answer to a message that has it comes to `request`. Only for a link that is up. */
@@ -293,7 +293,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Whether there is room for a new request. If not, `wake` is called once there is; it is not called when the link is lost. */
   hasRoom(wake: () => void): boolean {
-    if (this.#held.size === 0 && (this.#connection?.waiting ?? 0) < WAITING_BYTES_MAX) return true;
+    if (this.#held.size === 0 && (this.#connection?.pendingBytes ?? 0) < WAITING_BYTES_MAX) return true;
     this.#held.add(wake);
     return false;
   }
@@ -334,7 +334,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const connection = this.#connection;
     if (connection === undefined) return;
     const error = new ConcordError('UNREACHABLE', why);
-    this.close(connection, { by: 'us', error, message: why });
+    this.onClose(connection, { by: 'us', error, message: why });
     connection.destroy(error);
   }
 
@@ -345,13 +345,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const connection = this.#connection;
     // What has still to leave is not to be asked elsewhere too.
     connection?.flush();
-    if (connection !== undefined) this.close(connection, { by: 'us', error: null, message: 'closed by the client' });
+    if (connection !== undefined) this.onClose(connection, { by: 'us', error: null, message: 'closed by the client' });
     this.#alarms.clear(this.#redial);
     connection?.end();
   }
 
   /** Only the connection calls the methods from here on. */
-  ready(connection: Connection, welcome: MessageOf<'welcome'>): void {
+  onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
     this.#stopHedging();
@@ -378,13 +378,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#upSince_ms = this.#alarms.now();
     this.#silentLooks = 0;
     this.#heard = true;
-    this.#alarms.setWithOthers(this.#look, LOOK_MS);
+    this.#alarms.setAligned(this.#look, LOOK_MS);
     if (this.#owner.linkUp(this, welcome)) return;
     this.#up = false;
     this.stop();
   }
 
-  message(connection: Connection, message: Message): void {
+  onMessage(connection: Connection, message: Message): void {
     if (connection !== this.#connection) return;
     this.#heard = true;
     switch (message.kind) {
@@ -406,14 +406,14 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     }
   }
 
-  drained(connection: Connection): void {
+  onDrain(connection: Connection): void {
     if (connection !== this.#connection || this.#held.size === 0) return;
     const held = [...this.#held];
     this.#held.clear();
     for (const wake of held) wake();
   }
 
-  close(connection: Connection, reason: CloseReason): void {
+  onClose(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
     this.#held.clear();
     const wasUp = this.#up;
@@ -427,7 +427,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (wasUp && this.#alarms.now() - this.#upSince_ms >= GOOD_MS) this.#backoff.reset();
     const spent_ms = wasUp ? 0 : this.#alarms.now() - this.#dialled_ms;
     if (!this.#closed) this.#alarms.set(this.#redial, this.#backoff.next() - spent_ms);
-    for (const request of this.#requests.clear()) request.lost(this, connection.handed);
+    for (const request of this.#requests.clear()) request.lost(this, connection.writeCount);
     this.#owner.linkDown(this, wasUp, this.failure);
   }
 
@@ -438,7 +438,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       return;
     }
     const late = this.#alarms.now() - this.#look.at_ms > LATE_MS;
-    const received = this.#connection?.received ?? 0;
+    const received = this.#connection?.receivedBytes ?? 0;
     if (this.#heard || received !== this.#received) this.#silentLooks = 0;
     else if (!late) this.#silentLooks++;
     this.#heard = false;
@@ -448,7 +448,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       return;
     }
     if (this.#silentLooks === 1 || late) this.send({ kind: 'ping', correlation: 0 });
-    this.#alarms.setWithOthers(this.#look, LOOK_MS);
+    this.#alarms.setAligned(this.#look, LOOK_MS);
   }
 
   /** Extra patience is only needed with a node that sends no receipts during a slow upload. */

@@ -1,8 +1,8 @@
 /** The links to every known member, and the ways to choose one: by name, by leadership, or the nearest. */
 
-import type { Alarms } from '../../alarms.js';
+import type { TimerHeap } from '../../alarms.js';
 import type { CloseReason } from '../../connection.js';
-import type { Env, Identity } from '../../env.js';
+import type { ClientIdentity, Env } from '../../env.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../messages.js';
@@ -41,7 +41,7 @@ export interface Obstacle {
 /** All links of a client. */
 export class Links implements LinkOwner {
   readonly #env: Env;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #watchers: LinksWatcher[] = [];
   /** The name that the program gave, or else that of the first node that welcomed us: a client never connects to two clusters. */
   #cluster: string;
@@ -64,7 +64,7 @@ export class Links implements LinkOwner {
   #closed = false;
 
   /** `patience`: as for `Link`. */
-  constructor(env: Env, alarms: Alarms, options: { cluster: string; clientId: string; patience?: number }) {
+  constructor(env: Env, alarms: TimerHeap, options: { cluster: string; clientId: string; patience?: number }) {
     this.#env = env;
     this.#alarms = alarms;
     this.#cluster = options.cluster;
@@ -97,7 +97,7 @@ export class Links implements LinkOwner {
   }
 
   /** How this client shows who it is, where it has to. */
-  get identity(): Identity | undefined {
+  get identity(): ClientIdentity | undefined {
     return this.#env.network.identity;
   }
 

@@ -1,5 +1,5 @@
 /** News of locks. One command of the session waits at the cluster until something happens to its locks that the client has not asked for. */
-import { Reminder } from '../../alarms.js';
+import { CallbackTimer } from '../../alarms.js';
 import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
@@ -22,7 +22,7 @@ export class NewsFeed {
   readonly #wanted: () => boolean;
   readonly #heard: (news: LockEvent) => void;
   readonly #forbidden: (owner: number, name: string, token: number) => void;
-  readonly #pause = new Reminder(() => this.start());
+  readonly #pause = new CallbackTimer(() => this.start());
   #asking = false;
   /** Number of the latest news in this session. */
   #seq = 0;

@@ -1,5 +1,5 @@
 /** The handle with which a program uses a lock that it holds. */
-import { fenceText } from '../../fence.js';
+import { formatFence } from '../../fence.js';
 import type { LockMode } from '../../services/locks.js';
 import { optionsOf, promised } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
@@ -60,7 +60,7 @@ export class Handle implements Lock, Claim {
   }
 
   get fence(): string {
-    return fenceText({ lock: this.hold.name, token: this.hold.token });
+    return formatFence({ lock: this.hold.name, token: this.hold.token });
   }
 
   get state(): Lock['state'] {

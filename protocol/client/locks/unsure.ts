@@ -2,7 +2,7 @@
  * Grants that arrive while the session is in danger. The session lived when the command ran, but nobody knows how long it will live. So a grant is handed
  * out after the next keepalive that is answered, or given back if none is answered in time.
  */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import { cancelled, onAbort } from '../session/abort.js';
 
@@ -13,10 +13,10 @@ interface Grant {
 
 /** The grants that wait: never more than there are commands that ask for them. */
 export class Unsure {
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #grants = new Set<Grant>();
 
-  constructor(alarms: Alarms) {
+  constructor(alarms: TimerHeap) {
     this.#alarms = alarms;
   }
 
@@ -35,7 +35,7 @@ export class Unsure {
           giveBack();
           reject(error);
         });
-      const late = new Reminder(() =>
+      const late = new CallbackTimer(() =>
         giveUp(
           new ConcordError(
             'LOCK_LOST',

@@ -1,6 +1,6 @@
 /** Acknowledgements of one queue. While one command is under way further ones gather, and go together in the next. */
 import { ConcordError } from '../../errors.js';
-import type { Held } from '../../fields.js';
+import type { FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import { ACKED, QUEUES } from '../../services/queues.js';
 import { SAYING } from '../session/call.js';
@@ -9,7 +9,7 @@ import type { CallOptions } from '../session/types.js';
 import type { InHand, Key } from './in-hand.js';
 
 /** The answer to each acknowledgement. */
-export type AckAnswers = Held<(typeof QUEUES.operations)['queue.ack']['result']>;
+export type AckAnswers = FieldValue<(typeof QUEUES.operations)['queue.ack']['result']>;
 
 interface Waiting {
   readonly key: Key;

@@ -1,9 +1,9 @@
 /** What becomes of the jobs of a queue, as programs hear it: all that listen to one queue share one command, which waits in the cluster for news. */
-import { Reminder } from '../../alarms.js';
-import { bodyValue } from '../../body-value.js';
+import { CallbackTimer } from '../../alarms.js';
+import { decodeBody } from '../../body-value.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Destination } from '../../groups.js';
-import { decodeIds, isRangeEvent } from '../../job-ids.js';
+import { decodeIdBitmap, hasIdBitmap } from '../../job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { callListener } from '../callbacks.js';
@@ -108,7 +108,7 @@ export class JobEvents {
         ({ hasEnded, report }) => hasEnded && settle(report ?? death),
         (error: ConcordError) => settle(death ?? error),
       );
-    const late = new Reminder(() => settle(undefined));
+    const late = new CallbackTimer(() => settle(undefined));
     const unlisten = await this.listen((news) => {
       if (news.kind === 'missed') void look();
       // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
@@ -174,9 +174,9 @@ export class JobEvents {
         if (missed > 0) this.#tell({ kind: 'missed', count: missed });
         for (const one of told) {
           const [first, kind, ago_ms, value] = one;
-          if (!isRangeEvent(kind, value)) this.#tell(reportOf(one));
+          if (!hasIdBitmap(kind, value)) this.#tell(reportOf(one));
           else {
-            for (const id of decodeIds(first, value)) this.#tell(reportOf([id, kind, ago_ms, null]));
+            for (const id of decodeIdBitmap(first, value)) this.#tell(reportOf([id, kind, ago_ms, null]));
             // One response can cover a million jobs. Let the listeners run before more calls are queued.
             await undefined;
             if (signal.aborted) return;
@@ -189,7 +189,7 @@ export class JobEvents {
           this.#end();
           return;
         }
-        await new Promise<void>((resolve) => alarms.set(new Reminder(resolve), backoff.next()));
+        await new Promise<void>((resolve) => alarms.set(new CallbackTimer(resolve), backoff.next()));
       }
   }
 
@@ -216,7 +216,7 @@ export class JobEvents {
 
 function reportOf([id, kind, ago_ms, value]: Told): JobStatus {
   if (kind === 'completed') return { kind, id, ago_ms, ...decodeResult(value) };
-  const said = value === null ? undefined : bodyValue(value);
+  const said = value === null ? undefined : decodeBody(value);
   if (kind === 'progress') return { kind, id, ago_ms, value: said };
   if (kind === 'failed' || kind === 'dead') return { kind, id, ago_ms, reason: typeof said === 'string' ? said : '' };
   return { kind, id, ago_ms, reason: REASONS[kind] };

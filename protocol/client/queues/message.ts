@@ -1,9 +1,9 @@
 /** Messages that this client was given, and what it tells the cluster about them. */
 
-import { bodyValue } from '../../body-value.js';
-import { receiptText } from '../../delivery.js';
+import { decodeBody } from '../../body-value.js';
+import { formatReceipt } from '../../delivery.js';
 import { ConcordError } from '../../errors.js';
-import { clip, type Held } from '../../fields.js';
+import { clipText, type FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
@@ -27,7 +27,7 @@ type Operations = (typeof QUEUES)['operations'];
 const REASON_MAX = QUEUES.limits.reason_length_max.value;
 
 /** A message as it arrives: [id, body, delivery, failures]. */
-export type Given = Held<Operations['queue.consume']['result']>[number];
+export type Given = FieldValue<Operations['queue.consume']['result']>[number];
 
 /** The queue from which messages are, and the connection to it. */
 export interface Source {
@@ -63,7 +63,7 @@ export class Taken<Job> implements Message<Job> {
   constructor(source: Source, [id, body, delivery, failures]: Given) {
     this.#source = source;
     this.id = id;
-    this.body = bodyValue(body) as Job;
+    this.body = decodeBody(body) as Job;
     this.deliveries = delivery;
     this.failures = failures;
     this.#key = [id, delivery];
@@ -76,7 +76,7 @@ export class Taken<Job> implements Message<Job> {
 
   get receipt(): string {
     const { group, name } = this.place;
-    return receiptText({ group, queue: name, id: this.id, delivery: this.deliveries });
+    return formatReceipt({ group, queue: name, id: this.id, delivery: this.deliveries });
   }
 
   ack(given?: AckOptions): Promise<{ readonly late: boolean }> {
@@ -101,7 +101,7 @@ export class Taken<Job> implements Message<Job> {
       const { delay_ms, release, error, ...options } = optionsOf(QUEUE_OPTIONS.nack.check(given));
       const delay = delay_ms === undefined || delay_ms === null ? null : spanOf('delay_ms', delay_ms);
       const take = (value: unknown) => {
-        const [state, again_ms] = value as Held<Operations['queue.nack']['result']>;
+        const [state, again_ms] = value as FieldValue<Operations['queue.nack']['result']>;
         this.outcome = { state, again_ms };
         return this.outcome;
       };
@@ -123,7 +123,7 @@ export class Taken<Job> implements Message<Job> {
 
   reject(reason = '', options?: CallOptions): Promise<void> {
     return this.#ending('reject', 'back', () => {
-      const argument: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clip(String(reason), REASON_MAX)];
+      const argument: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(String(reason), REASON_MAX)];
       return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), SAYING, () => {
         this.outcome = { state: 'dead', again_ms: 0 };
       });
@@ -274,8 +274,8 @@ export function describeError(error: unknown): [reason: string, stack: string] {
   try {
     const { message, stack } = Object(error) as { readonly message?: unknown; readonly stack?: unknown };
     return [
-      clip(typeof message === 'string' && message !== '' ? message : String(error), REASON_MAX),
-      clip(typeof stack === 'string' ? stack : '', QUEUES.limits.stack_length_max.value),
+      clipText(typeof message === 'string' && message !== '' ? message : String(error), REASON_MAX),
+      clipText(typeof stack === 'string' ? stack : '', QUEUES.limits.stack_length_max.value),
     ];
   } catch {
     return ['the thrown value cannot be converted to a string', ''];

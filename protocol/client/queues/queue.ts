@@ -1,8 +1,8 @@
 /** Queues as programs see them: a handle for each, which takes and returns values, and the shard that keeps it. */
 
-import { bodyValue } from '../../body-value.js';
+import { decodeBody } from '../../body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { type Destination, placeOfQueue } from '../../groups.js';
+import { type Destination, routeQueue } from '../../groups.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../operations.js';
 import { encodeValue } from '../../user-value.js';
 import {
@@ -84,7 +84,7 @@ export class Queues {
   /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
   placeOf(name: string): Destination {
     if (name === DEFAULT_QUEUE || name === '') return this.#default().place;
-    return placeOfQueue(nameOf('the queue name', name), this.connection.links.shards);
+    return routeQueue(nameOf('the queue name', name), this.connection.links.shards);
   }
 
   /** Takes the first message. It is lent until this client has confirmed it. Nodes of an earlier release give it for good at once. */
@@ -110,7 +110,7 @@ export class Queues {
 
   #default(): { readonly place: Destination; readonly queue: Queue } {
     if (this.#standard === undefined) {
-      const place = placeOfQueue(DEFAULT_QUEUE, this.connection.links.shards);
+      const place = routeQueue(DEFAULT_QUEUE, this.connection.links.shards);
       this.#standard = { place, queue: new NamedQueue(() => place, this) };
     }
     return this.#standard;
@@ -272,5 +272,5 @@ function takeMessage<Job>({ value, node }: CallResponse): { id: number; body: Jo
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
-  return { id, body: bodyValue(body) as Job };
+  return { id, body: decodeBody(body) as Job };
 }

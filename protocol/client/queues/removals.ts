@@ -3,7 +3,7 @@
  * because a queue need not keep events. Only jobs that have run for a whole interval are included, so a worker with
  * short jobs sends nothing.
  */
-import { Reminder, UNSET } from '../../alarms.js';
+import { CallbackTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
 import { valueIn } from '../session/receipts.js';
@@ -18,7 +18,7 @@ const IDS_MAX = QUEUES.limits.messages_per_command_max.value;
 export class RemovalPoller<Job> {
   readonly #source: Source;
   readonly #running: ReadonlySet<TaskInHand<Job>>;
-  readonly #timer = new Reminder(() => void this.#poll());
+  readonly #timer = new CallbackTimer(() => void this.#poll());
   /** The tasks that were running when the timer was set. */
   #candidates: TaskInHand<Job>[] = [];
   #isPolling = false;
@@ -32,7 +32,7 @@ export class RemovalPoller<Job> {
 
   /** Must be called after handlers have started. The timer then runs until no handler does. */
   watch(interval_ms = INTERVAL_MS): void {
-    if (this.#timer.slot !== UNSET || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
+    if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#candidates = [...this.#running];
     this.#source.connection.alarms.set(this.#timer, interval_ms);
   }

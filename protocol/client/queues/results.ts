@@ -2,9 +2,9 @@
  * Job results as they are stored. In place of a result that cannot be stored, a worker stores the reason, as a
  * MessagePack extension that no application value encodes to. Nodes treat both as opaque bytes.
  */
-import { bodyValue } from '../../body-value.js';
+import { decodeBody } from '../../body-value.js';
 import { ConcordError } from '../../errors.js';
-import { clip } from '../../fields.js';
+import { clipText } from '../../fields.js';
 import { QUEUES } from '../../services/queues.js';
 
 const BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
@@ -26,13 +26,13 @@ export function checkSize(what: 'result' | 'progress', bytes: Buffer): Buffer {
 
 /** The bytes that are stored in place of a result. */
 export function encodeResultError(reason: string): Buffer {
-  const text = Buffer.from(clip(reason, REASON_MAX));
+  const text = Buffer.from(clipText(reason, REASON_MAX));
   return Buffer.concat([Buffer.from([EXT_16, text.length >> 8, text.length & 0xff, RESULT_ERROR_TYPE]), text]);
 }
 
 /** The fields of a `completed` event. `bytes` is null if the job returned nothing. */
 export function decodeResult(bytes: Buffer | null): { readonly value: unknown; readonly resultError?: string } {
   if (bytes === null) return { value: undefined };
-  if (bytes[0] !== EXT_16 || bytes[HEAD_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: bodyValue(bytes) };
+  if (bytes[0] !== EXT_16 || bytes[HEAD_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: decodeBody(bytes) };
   return { value: undefined, resultError: bytes.toString('utf8', HEAD_BYTES) };
 }

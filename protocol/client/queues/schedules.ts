@@ -1,5 +1,5 @@
 /** Schedules of a queue: what is to be produced at certain times, one for each name. The cluster keeps them and needs no program for them. */
-import { bodyValue } from '../../body-value.js';
+import { decodeBody } from '../../body-value.js';
 
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
@@ -72,7 +72,7 @@ function scheduleOf<Job>([
   const times = cron === '' ? { every_ms } : { cron, timezone: timezone || 'UTC' };
   return {
     name,
-    body: bodyValue(body) as Job,
+    body: decodeBody(body) as Job,
     priority,
     ...times,
     missed: skips ? 'skip' : 'once',

@@ -1,6 +1,6 @@
 /** A message that a worker has in hand. It stays with the worker for as long as the handler runs, or up to a limit. */
 
-import { Reminder } from '../../alarms.js';
+import { CallbackTimer } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
@@ -41,7 +41,7 @@ export class TaskInHand<Job> extends Taken<Job> implements Task<Job> {
   #stop: AbortController | undefined;
   /** Why the work was aborted, or undefined. */
   #reason: { readonly error: unknown } | undefined;
-  readonly #reminder = new Reminder(() => void this.#look());
+  readonly #reminder = new CallbackTimer(() => void this.#look());
   /** When the limit is reached, monotonic ms; Infinity without a limit. */
   #end_ms: number;
   /** Until this time, monotonic ms, nobody else is given the message. */

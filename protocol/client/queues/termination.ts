@@ -4,7 +4,7 @@
  */
 import { constants } from 'node:os';
 import timers from 'node:timers';
-import { afterEchoes } from '../../signal-echoes.js';
+import { afterDuplicateSignals } from '../../signal-echoes.js';
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 type Signal = (typeof SIGNALS)[number];
@@ -65,7 +65,7 @@ export class Termination {
     }
     const wish = { signal, isEchoing: true };
     this.#wish = wish;
-    afterEchoes(() => {
+    afterDuplicateSignals(() => {
       wish.isEchoing = false;
       // The system deals with the next signal. But it does nothing to process 1 of a container, which has to listen itself.
       if (this.#wish === wish && this.#process.pid !== 1) this.#stop();

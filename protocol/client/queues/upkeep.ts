@@ -1,6 +1,6 @@
 /** A queue as people care for it: what is in it, what has failed, what is set for it. */
 
-import { bodyValue } from '../../body-value.js';
+import { decodeBody } from '../../body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../operations.js';
@@ -255,7 +255,7 @@ function messageOf<Job>([
   reason,
   priority,
 ]: Looked): QueuedMessage<Job> {
-  return { id, state, body: bodyValue(body) as Job, deliveries, failures, priority, until_ms, reason };
+  return { id, state, body: decodeBody(body) as Job, deliveries, failures, priority, until_ms, reason };
 }
 
 /** Converts a caller's value to the one that a shard stores. @throws ConcordError INVALID */

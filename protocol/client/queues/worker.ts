@@ -1,5 +1,5 @@
 /** A worker: takes messages of a queue and calls the handler with each. No message is lost, whatever becomes of the handler or of this program. */
-import { Reminder } from '../../alarms.js';
+import { CallbackTimer } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
 import { callListener, warnOfError } from '../callbacks.js';
@@ -52,8 +52,8 @@ export class Worker<Job> {
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
   readonly #removals: RemovalPoller<Job>;
-  readonly #again = new Reminder(() => this.#look());
-  readonly #late = new Reminder(() => this.#giveBack());
+  readonly #again = new CallbackTimer(() => this.#look());
+  readonly #late = new CallbackTimer(() => this.#giveBack());
   /** Why the cluster refuses for good to give messages. */
   #refusal: ConcordError | undefined;
   #ended: (() => void) | undefined;

@@ -4,7 +4,7 @@
  */
 
 import { ConcordError } from '../../errors.js';
-import { readFence } from '../../fence.js';
+import { parseFence } from '../../fence.js';
 import { LIMITS } from '../../limits.js';
 import { redactSecrets } from '../../secret-text.js';
 import { Hops } from './hops.js';
@@ -55,7 +55,7 @@ export function termsOf(options: CallOptions, standard_ms: number): Terms {
   if (node !== undefined && node !== null && typeof node !== 'string')
     invalid(`\`node\` must be a node id such as "n1", got ${shown(node)}`);
   // '' and null are wrong too: a program that means to send a fence is not to go on without one.
-  if (fence !== undefined && (typeof fence !== 'string' || readFence(fence) === undefined))
+  if (fence !== undefined && (typeof fence !== 'string' || parseFence(fence) === undefined))
     invalid(`\`fence\` must be a lock name and its fencing token, such as "deploy:4711", got ${shown(fence)}`);
   if (onReceipt !== undefined && onReceipt !== null && typeof onReceipt !== 'function')
     invalid(`\`onReceipt\` must be a function, got ${shown(onReceipt)}`);

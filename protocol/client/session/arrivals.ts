@@ -1,5 +1,5 @@
 /** Outcomes of pending commands that have arrived. The group keeps each until it is confirmed, and many are confirmed by one command. */
-import { type Alarms, Reminder, UNSET } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import { LIMITS } from '../../limits.js';
 import { OPERATIONS } from '../../operations.js';
@@ -23,16 +23,16 @@ export interface ArrivalsOwner {
 
 /** The lane numbers to be confirmed. */
 export class Arrivals {
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #owner: ArrivalsOwner;
   readonly #numbers = new Set<number>();
   /** Numbers of commands that were lent messages at once: the next command confirms them. */
   readonly #lent = new Set<number>();
-  readonly #reminder = new Reminder(() => this.#look());
+  readonly #reminder = new CallbackTimer(() => this.#look());
   /** Numbers that a command is confirming. There is one such command at a time: while the lane stands still, further numbers wait in `#numbers`. */
   #underWay: readonly number[] | undefined;
 
-  constructor(alarms: Alarms, owner: ArrivalsOwner) {
+  constructor(alarms: TimerHeap, owner: ArrivalsOwner) {
     this.#alarms = alarms;
     this.#owner = owner;
   }
@@ -75,7 +75,8 @@ export class Arrivals {
   }
 
   #remind(): void {
-    if (this.#underWay === undefined && this.#reminder.slot === UNSET) this.#alarms.set(this.#reminder, CONFIRM_MS);
+    if (this.#underWay === undefined && this.#reminder.slot === UNSET_SLOT)
+      this.#alarms.set(this.#reminder, CONFIRM_MS);
   }
 
   #look(): void {

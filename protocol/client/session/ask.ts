@@ -1,9 +1,9 @@
 /** Questions. Each is put to one node at a time, and to another when that one cannot answer. So it may be done twice, and has to be harmless then. */
-import { type Alarm, Alarms, Reminder, UNSET } from '../../alarms.js';
+import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../alarms.js';
 import type { Env, Random } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import type { Message, MessageOf } from '../../messages.js';
-import type { Hop } from '../../told.js';
+import type { TraceHop } from '../../told.js';
 import { Backoff } from '../links/backoff.js';
 import type { Answer, Link, Request } from '../links/link.js';
 import { Links } from '../links/links.js';
@@ -47,14 +47,14 @@ export interface Question {
 
 /** The questions of a client, and the links on which they are asked. */
 export class Questions {
-  readonly alarms: Alarms;
+  readonly alarms: TimerHeap;
   readonly random: Random;
   readonly links: Links;
   readonly underWay = new Set<Ask>();
 
   /** `patience`: as for `Link`. */
   constructor(env: Env, settings: { readonly cluster: string; readonly clientId: string; readonly patience?: number }) {
-    this.alarms = new Alarms(env.scheduler);
+    this.alarms = new TimerHeap(env.scheduler);
     this.random = env.random;
     this.links = new Links(env, this.alarms, settings);
     this.links.watch(this);
@@ -82,14 +82,14 @@ export class Questions {
 }
 
 /** A question under way. */
-export class Ask implements Alarm, Request {
+export class Ask implements HeapTimer, Request {
   at_ms = 0;
-  slot = UNSET;
-  final = false;
+  slot = UNSET_SLOT;
+  skipsGrace = false;
   readonly #questions: Questions;
   readonly #question: Question;
   readonly #backoff: Backoff;
-  readonly #pause = new Reminder(() => {
+  readonly #pause = new CallbackTimer(() => {
     this.#askRound = true;
     this.#go();
     this.#askRound = false;
@@ -112,7 +112,7 @@ export class Ask implements Alarm, Request {
   /** What the link had handed on when this was sent. */
   #handed = 0;
   /** The last attempt, where it is noted. */
-  #hop: Hop | undefined;
+  #hop: TraceHop | undefined;
   #sent_ms = 0;
   /** When the first attempt without an answer was sent. */
   #doubtSince_ms = 0;
@@ -180,7 +180,7 @@ export class Ask implements Alarm, Request {
     this.#question.failed(new ConcordError(code, message, { definite, details }));
   }
 
-  ring(): void {
+  fire(): void {
     const { node } = this.#question;
     const ms = Math.round(this.#questions.alarms.now() - this.#started_ms);
     const what = `no response${node === '' ? '' : ` from ${node}`} within ${ms} ms`;
@@ -264,7 +264,7 @@ export class Ask implements Alarm, Request {
         this.#giveUp(obstacle);
         return;
       }
-      if (this.#pause.slot === UNSET) alarms.set(this.#pause, this.#backoff.next());
+      if (this.#pause.slot === UNSET_SLOT) alarms.set(this.#pause, this.#backoff.next());
       return;
     }
     alarms.clear(this.#pause);
@@ -291,7 +291,7 @@ export class Ask implements Alarm, Request {
   #whyLost(): string {
     const node = this.#link?.node ?? '';
     if (this.#link?.up && this.#link.life !== this.#life) return `node ${node} restarted before it responded`;
-    if (this.#link?.failure?.isDeserted) return `lost the connection to ${node}, which no longer accepts connections`;
+    if (this.#link?.failure?.isPortClosed) return `lost the connection to ${node}, which no longer accepts connections`;
     const isForgotten = this.#questions.alarms.now() - this.#doubtSince_ms >= AGAIN_MS_MAX;
     return isForgotten ? `no response from ${node} within ${AGAIN_MS_MAX / 1000} s` : '';
   }

@@ -4,7 +4,7 @@ import { ConcordError } from '../../errors.js';
 import { type Field, requestCodeOf } from '../../fields.js';
 import { LIMITS } from '../../limits.js';
 import { OPERATIONS, type OperationName } from '../../operations.js';
-import { bytesSize, Writer } from '../../writer.js';
+import { bytesSize, MsgpackWriter } from '../../writer.js';
 
 /** The encoded argument of an operation. @throws ConcordError INVALID, TOO_BIG */
 export function bodyOf(name: OperationName, form: 'command' | 'read', given: unknown): Buffer {
@@ -42,5 +42,5 @@ function isBytes(argument: unknown): argument is readonly [Buffer] {
 
 /** The same as `encode([bytes])`, but faster. */
 function encodeBytes(bytes: Buffer): Buffer {
-  return new Writer(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
+  return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
 }

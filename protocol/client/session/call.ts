@@ -1,10 +1,10 @@
 /** One command, from the call of a program to its answer: what is to be run, how far it has come, and the promise that the program waits for. */
-import { type Alarm, UNSET } from '../../alarms.js';
+import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
 import { decode, encode } from '../../codec.js';
 import { encodeEnvelope } from '../../envelope.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { OPERATIONS, operationOf } from '../../operations.js';
-import type { Hop } from '../../told.js';
+import { findOperation, OPERATIONS } from '../../operations.js';
+import type { TraceHop } from '../../told.js';
 import type { Answer, Link, Request } from '../links/link.js';
 import { onAbort } from './abort.js';
 import { rejecter } from './failing.js';
@@ -70,10 +70,10 @@ const NOTHING = Buffer.alloc(0);
 const LENDING: ReadonlySet<number> = new Set([OPERATIONS['queue.take'].number, OPERATIONS['queue.consume'].number]);
 
 /** A call. Only its lane changes its fields. */
-export class Call implements Alarm, Request {
+export class Call implements HeapTimer, Request {
   at_ms = Number.POSITIVE_INFINITY;
-  slot = UNSET;
-  final = false;
+  slot = UNSET_SLOT;
+  skipsGrace = false;
   operation: number;
   readonly name: string;
   body: Buffer;
@@ -105,7 +105,7 @@ export class Call implements Alarm, Request {
   doubt = false;
   /** Where attempts are noted, and the last one there; undefined for a call that nobody traces. */
   readonly hops: Hops | undefined;
-  hop: Hop | undefined;
+  hop: TraceHop | undefined;
   /** Given up: `lane.void` goes in its place from now on. */
   void = false;
   /** Why the command was refused. The caller is told once it is sure that the command did not run. */
@@ -254,7 +254,7 @@ export class Call implements Alarm, Request {
     });
   }
 
-  ring(): void {
+  fire(): void {
     this.#keeper.abandon(this, 'DEADLINE');
   }
 
@@ -293,7 +293,7 @@ export class Call implements Alarm, Request {
 
 /** What an operation is about, for errors: `queue jobs` or `lock deploy`; '' when that has no name. */
 export function subjectOf({ operation, name, body }: Pick<Task, 'operation' | 'name' | 'body'>): string {
-  const [kind] = operationOf(operation)?.name.split('.') ?? [];
+  const [kind] = findOperation(operation)?.name.split('.') ?? [];
   // Operations of `c` have the name in their argument only.
   const named = name || firstText(decode(body));
   return named ? `${kind === 'line' ? 'key' : kind} ${named}` : '';

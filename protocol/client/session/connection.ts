@@ -2,12 +2,12 @@
  * The connection of a client to its cluster: links to the nodes, a session, its lanes, and questions. Services (locks, queues, cache, files) hold it.
  * It knows none of them: a service watches it to hear of the session, of the nodes, and of the end.
  */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import type { CloseReason } from '../../connection.js';
 import type { Env, Random } from '../../env.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { AT_COORDINATION, COORDINATION, type Destination } from '../../groups.js';
+import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '../../groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../operations.js';
 import type { Link, News } from '../links/link.js';
 import type { Links, LinksWatcher } from '../links/links.js';
@@ -73,7 +73,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly settings: Settings;
   readonly env: Env;
   readonly questions: Questions;
-  readonly alarms: Alarms;
+  readonly alarms: TimerHeap;
   readonly random: Random;
   readonly links: Links;
   readonly session: Session;
@@ -109,7 +109,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Resolves when the first node has welcomed the client, and has told who the members are and how many shards there are. */
   async connect(): Promise<void> {
-    const late = new Reminder(() => this.#connecting?.reject(this.#unreachable()), false);
+    const late = new CallbackTimer(() => this.#connecting?.reject(this.#unreachable()), false);
     try {
       await new Promise<void>((resolve) => {
         this.#connecting = { resolve, reject: rejecter(resolve) };
@@ -133,7 +133,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     take: (receipt: CallResponse) => T,
     manner?: Manner,
   ): Promise<T> {
-    return this.runAt(AT_COORDINATION, name, argument, options, take, manner);
+    return this.runAt(COORDINATION_DESTINATION, name, argument, options, take, manner);
   }
 
   /** Runs an operation in the lane of its group: a command, or a read that has to go through the log. */
@@ -231,7 +231,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   closeSession(session: number, timeout_ms: number, done: () => void): void {
     const operation = OPERATIONS['session.close'].number;
     const task: Task = { operation, name: '', body: encode([session]), fence: '', take: same };
-    this.lane(COORDINATION).submitOwn(task, timeout_ms, done);
+    this.lane(COORDINATION_GROUP).submitOwn(task, timeout_ms, done);
   }
 
   /**
@@ -303,7 +303,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const service of this.#services) service.leaving?.();
     await this.#answers();
     // A session that cannot be closed expires.
-    if (this.session.isOpen && this.links.leader(COORDINATION) !== undefined)
+    if (this.session.isOpen && this.links.leader(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, CLOSE_MS, resolve));
     this.#hasLeft = true;
     this.session.close();
@@ -316,14 +316,14 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   /** Resolves when all that was asked is answered, or when no answer has come for too long. Also confirms what callers have received: it is theirs. */
   async #answers(): Promise<void> {
     await new Promise<void>((resolve) => {
-      const late = new Reminder(resolve);
+      const late = new CallbackTimer(resolve);
       this.alarms.set(late, ANSWERS_MS);
       const asked = new Promise<void>((answered) => {
-        const look = new Reminder(() => {
+        const look = new CallbackTimer(() => {
           if ([...this.questions.underWay].some(({ hasEffect }) => hasEffect)) this.alarms.set(look, LOOK_MS);
           else answered();
         });
-        look.ring();
+        look.fire();
       });
       void Promise.all([asked, ...[...this.#lanes.values()].map((lane) => lane.settled())]).then(() => {
         this.alarms.clear(late);

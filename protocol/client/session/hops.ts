@@ -1,7 +1,7 @@
 /** What was asked for a call, of which nodes, and when: noted for whoever wants to know where its time went. */
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
-import type { Hop, Told } from '../../told.js';
+import type { RequestTimings, TraceHop } from '../../told.js';
 import type { Answer, Link } from '../links/link.js';
 import { readReply } from './treatment.js';
 
@@ -9,7 +9,7 @@ import { readReply } from './treatment.js';
 const HOPS_MAX = 1000;
 
 export class Hops {
-  readonly all: Hop[] = [];
+  readonly all: TraceHop[] = [];
   readonly now: () => number;
   readonly began: number;
   readonly #asks: boolean;
@@ -27,9 +27,9 @@ export class Hops {
   }
 
   /** A request is about to leave. The question about it goes ahead of it, so that the node knows it when it comes. */
-  sent(link: Link, correlation: number, group: string): Hop | undefined {
+  sent(link: Link, correlation: number, group: string): TraceHop | undefined {
     if (this.all.length === HOPS_MAX) return undefined;
-    const hop: Hop = {
+    const hop: TraceHop = {
       node: link.node,
       group,
       sent: this.now(),
@@ -47,7 +47,7 @@ export class Hops {
     return hop;
   }
 
-  answered(hop: Hop | undefined, answer: Answer): void {
+  answered(hop: TraceHop | undefined, answer: Answer): void {
     if (hop === undefined) return;
     hop.answered = this.now();
     if (answer.kind === 'failure') hop.refused = answer.code;
@@ -56,7 +56,7 @@ export class Hops {
   }
 
   /** A command that waited has its outcome. */
-  ended(hop: Hop | undefined, outcome: MessageOf<'outcome'>): void {
+  ended(hop: TraceHop | undefined, outcome: MessageOf<'outcome'>): void {
     if (hop === undefined || hop.ended !== null) return;
     hop.heldBy = holdersIn(readReply(outcome, hop.node));
     hop.ended = this.now();
@@ -65,7 +65,7 @@ export class Hops {
   }
 
   /** The connection was lost before an answer came. */
-  lost(hop: Hop | undefined): void {
+  lost(hop: TraceHop | undefined): void {
     if (hop === undefined) return;
     hop.answered = this.now();
     hop.refused = 'UNREACHABLE';
@@ -77,7 +77,7 @@ export class Hops {
     else this.#whole = done;
   }
 
-  #ask(link: Link, request: number, hop: Hop): void {
+  #ask(link: Link, request: number, hop: TraceHop): void {
     this.#open++;
     const end = () => {
       if (--this.#open === 0) this.#whole?.();
@@ -101,6 +101,6 @@ function holdersIn(value: unknown): string {
     .join(' and ');
 }
 
-function toldIn(value: unknown): Told | null {
-  return typeof value === 'object' && value !== null && 'arrived' in value ? (value as Told) : null;
+function toldIn(value: unknown): RequestTimings | null {
+  return typeof value === 'object' && value !== null && 'arrived' in value ? (value as RequestTimings) : null;
 }

@@ -2,9 +2,9 @@
  * The lane of a session in one group: what becomes of each command that the pipeline sends, and what the caller is told. A command that is sent again keeps
  * its number, and the group answers a repeated number from its record. So each command runs once or not at all, whatever happens on the way.
  */
-import type { Alarms } from '../../alarms.js';
+import type { TimerHeap } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { COORDINATION } from '../../groups.js';
+import { COORDINATION_GROUP } from '../../groups.js';
 import type { MessageOf } from '../../messages.js';
 import { hashedPart } from '../../shards.js';
 import type { Answer, Link } from '../links/link.js';
@@ -28,7 +28,7 @@ export class Lane implements Keeper {
   readonly group: string;
   readonly #session: Session;
   readonly #links: Links;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #pipeline: Pipeline;
   readonly #arrivals: Arrivals;
   /** The group has been told that every number up to this one is answered. */
@@ -270,7 +270,7 @@ export class Lane implements Keeper {
     this.#unsure.delete(call);
     if (!call.settled) {
       // While no session is open, everything waits for the group that opens sessions.
-      const obstacle = this.#links.obstacleTo(this.#pipeline.session === 0 ? COORDINATION : this.group);
+      const obstacle = this.#links.obstacleTo(this.#pipeline.session === 0 ? COORDINATION_GROUP : this.group);
       call.reject(endingOf(call, why, this.#alarms.now() - call.started_ms, obstacle));
     }
     if (call.steadfast && why !== 'CLOSED') return;

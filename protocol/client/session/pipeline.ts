@@ -2,7 +2,7 @@
  * Sends the commands of a lane to the leader of its group: in the order of their numbers, and many without waiting for answers. When the connection or the
  * leader is lost, it sends them again in the same order.
  */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
 import type { Call } from './call.js';
@@ -27,7 +27,7 @@ export class Pipeline {
   session = 0;
   readonly #group: string;
   readonly #session: Session;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #refuse: (call: Call, error: ConcordError) => void;
   /** Calls to be sent again out of order: pending ones, and a `lane.void` for each call that was given up and may be lent a message. */
   readonly #again = new Set<Call>();
@@ -35,7 +35,7 @@ export class Pipeline {
   #cursor = 1;
   /** A call that was sent to a node which may not lead. Until it is answered nothing else is sent. */
   #barrier: Call | undefined;
-  readonly #barrierLate = new Reminder(() => this.#passBarrier());
+  readonly #barrierLate = new CallbackTimer(() => this.#passBarrier());
   /** A link has room again. */
   readonly #room = () => this.wake();
 

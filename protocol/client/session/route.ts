@@ -1,5 +1,5 @@
 /** Where a lane sends its commands: to the leader of its group. After a refusal there is a pause. While no leader is known, one node after the other is asked. */
-import { type Alarms, Reminder } from '../../alarms.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { Backoff } from '../links/backoff.js';
 import type { Link } from '../links/link.js';
 import type { Links } from '../links/links.js';
@@ -14,10 +14,10 @@ const PAUSE_LAST_MS = 1000;
 export class Route {
   readonly #group: string;
   readonly #links: Links;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #follow: boolean;
   readonly #backoff: Backoff;
-  readonly #reminder: Reminder;
+  readonly #reminder: CallbackTimer;
   #leader: Link | undefined;
   #epoch = 0;
   #refusals = 0;
@@ -34,7 +34,7 @@ export class Route {
     this.#alarms = questions.alarms;
     this.#follow = follow;
     this.#backoff = new Backoff(questions.random, PAUSE_FIRST_MS, PAUSE_LAST_MS);
-    this.#reminder = new Reminder(() => {
+    this.#reminder = new CallbackTimer(() => {
       this.#askRound = true;
       this.#left = this.#links.all.length;
       ready();

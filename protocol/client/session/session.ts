@@ -1,11 +1,11 @@
 /** The session of a client. The first command that needs it opens it, and keepalives to the leader of `c` renew it. The clock tells when it may have ended. */
-import { type Alarms, Reminder } from '../../alarms.js';
-import { surelyLasts } from '../../clock.js';
+import { CallbackTimer, type TimerHeap } from '../../alarms.js';
+import { discountClockDrift } from '../../clock.js';
 import { encode } from '../../codec.js';
 import type { Timer } from '../../env.js';
 import { encodeEnvelope } from '../../envelope.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { COORDINATION } from '../../groups.js';
+import { COORDINATION_GROUP } from '../../groups.js';
 import type { MessageOf } from '../../messages.js';
 import { OPERATIONS } from '../../operations.js';
 import { Ask, type Questions } from './ask.js';
@@ -54,9 +54,9 @@ export class Session {
   readonly follow: boolean;
   readonly kept: KeptSession;
   readonly #settings: SessionSettings;
-  readonly #alarms: Alarms;
+  readonly #alarms: TimerHeap;
   readonly #watchers: SessionWatcher[] = [];
-  readonly #keepalive = new Reminder(() => this.#keepAlive());
+  readonly #keepalive = new CallbackTimer(() => this.#keepAlive());
   /** Rings when the session may have ended. It does not wait until input is read: locks have to be given up at this moment. */
   #danger: Timer | undefined;
   #id = 0;
@@ -111,7 +111,7 @@ export class Session {
   ready(now_ms?: number): boolean {
     if (this.sure(now_ms) || this.#check === 'unanswered') return true;
     if (this.#check === 'asked') return false;
-    if (this.questions.links.leader(COORDINATION) === undefined) return true;
+    if (this.questions.links.leader(COORDINATION_GROUP) === undefined) return true;
     this.#check = 'asked';
     this.#ask(CHECK_MS, () => {
       if (this.#check !== 'asked') return;
@@ -162,7 +162,7 @@ export class Session {
 
   /** How long the session is sure after a keepalive was sent. The leader counts from its arrival. */
   get #sure_ms(): number {
-    return surelyLasts(this.#settings.ttl_ms);
+    return discountClockDrift(this.#settings.ttl_ms);
   }
 
   /** If an answer is lost a second session may be opened. The first one expires. */
@@ -171,12 +171,12 @@ export class Session {
     const body = encode([clientId, ttl_ms]);
     const operation = OPERATIONS['session.open'].number;
     const principal = this.questions.links.identity?.user ?? '';
-    const place = { group: COORDINATION, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
+    const place = { group: COORDINATION_GROUP, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
     new Ask(
       this.questions,
       {
         node: '',
-        group: COORDINATION,
+        group: COORDINATION_GROUP,
         leader: true,
         follow,
         effect: false,
@@ -241,7 +241,7 @@ export class Session {
       this.questions,
       {
         node: '',
-        group: COORDINATION,
+        group: COORDINATION_GROUP,
         leader: true,
         follow: true,
         effect: false,
@@ -279,7 +279,7 @@ export class Session {
   #guard(now_ms: number): void {
     this.#danger?.cancel();
     const left_ms = this.#sureUntil_ms - now_ms;
-    this.#danger = this.#alarms.strict(left_ms, () => this.#runOut(this.#alarms.now()));
+    this.#danger = this.#alarms.setStrict(left_ms, () => this.#runOut(this.#alarms.now()));
   }
 
   /** This loop has not renewed the session in time. The deputy may have. */

@@ -1,8 +1,8 @@
 /** What the library does about a refusal, by its code. */
 import { decode } from '../../codec.js';
-import { CODES, ConcordError, detailsIn, type ErrorCode, isErrorCode } from '../../errors.js';
+import { CODES, ConcordError, type ErrorCode, isErrorCode, toErrorDetails } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
-import { operationOf, REFUSAL } from '../../operations.js';
+import { ERROR_RESULT, findOperation } from '../../operations.js';
 
 /**
  * elsewhere: another node may do it. again: send it again after a pause. ended: the session has ended. forgotten: nobody will ever know whether it ran.
@@ -39,7 +39,7 @@ const HOLDS_SINCE = 2;
 
 /** True if even a steadfast command must fail with `code`, because retrying it would block its lane. */
 export function isPermanent(code: ErrorCode, operation: number): boolean {
-  if (code === 'UNKNOWN_COMMAND') return (operationOf(operation)?.operation.since ?? 1) > HOLDS_SINCE;
+  if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > HOLDS_SINCE;
   return PERMANENT.has(code);
 }
 
@@ -64,7 +64,7 @@ export function errorOf(code: string, message: string, details: unknown, definit
   const name: ErrorCode = known ? code : 'INTERNAL';
   return new ConcordError(name, known ? message || CODES[name].meaning : `${code}: ${message}`, {
     definite: definite ?? CODES[name].definite,
-    details: detailsIn(details),
+    details: toErrorDetails(details),
   });
 }
 
@@ -73,7 +73,7 @@ export function readReply(reply: { readonly ok: boolean; readonly result: Buffer
   try {
     const value = decode(reply.result);
     if (reply.ok) return value;
-    const [code, message, details] = REFUSAL.check(value);
+    const [code, message, details] = ERROR_RESULT.check(value);
     // INTERNAL leaves the effect of a command open, unless an operator has skipped its entry.
     return errorOf(code, message, details, Object(details).skipped === true || undefined);
   } catch (error) {

@@ -2,14 +2,21 @@
  * The way of a call, put together from what its client noted and what nodes have told. Each tells times by its own clock, so only durations count: what a node
  * did is put in the middle between question and answer, and half of the rest is the way there.
  */
-import type { EntryTimes, Hop } from '../../told.js';
-import { CLIENT, type StayAt, type Wait, waitsOfEntry, waitsOfMember, work } from '../../waits.js';
+import type { EntryTimings, TraceHop } from '../../told.js';
+import {
+  breakDownEntry,
+  breakDownReplication,
+  type MemberDiskTime,
+  TRACE_CLIENT,
+  type WaitInterval,
+  workInterval,
+} from '../../waits.js';
 
 /** An entry of a log, as its leader and the other members tell of it. */
 export interface Entry {
   readonly leader: string;
-  readonly times: EntryTimes;
-  readonly stay: StayAt;
+  readonly times: EntryTimings;
+  readonly stay: MemberDiskTime;
   /** Who has sent the command, and which, for those that ended the wait of another one; else ''. */
   readonly sender: string;
 }
@@ -18,18 +25,18 @@ export interface Entry {
 export type EntryOf = (group: string, index: number) => Entry | undefined;
 
 /** A part of the way. Those that are not `beside` follow each other without gaps, from the call to its end. */
-export interface Part extends Wait {
+export interface Part extends WaitInterval {
   /** It went on meanwhile, and nobody waited for it. */
   readonly beside?: true;
 }
 
 /** The way of a call that lasted from `began` to `ended`. `leaderless`: the group whose leader the client did not know at first, or ''. */
 export function pathOf(
-  hops: readonly Hop[],
+  hops: readonly TraceHop[],
   { began, ended, leaderless }: { readonly began: number; readonly ended: number; readonly leaderless: string },
   entryOf: EntryOf,
 ): Part[] {
-  return new Walk(entryOf, leaderless).call(CLIENT, hops, began, ended).filter(({ from, to }) => to > from);
+  return new Walk(entryOf, leaderless).call(TRACE_CLIENT, hops, began, ended).filter(({ from, to }) => to > from);
 }
 
 class Walk {
@@ -42,14 +49,14 @@ class Walk {
   }
 
   /** Goes back from the end: of requests that were under way together, the one that was answered last held the call up. */
-  call(where: string, hops: readonly Hop[], began: number, ended: number): Part[] {
+  call(where: string, hops: readonly TraceHop[], began: number, ended: number): Part[] {
     const parts: Part[][] = [];
-    const endOf = (hop: Hop) => (hop.isWaiting ? ended : (hop.ended ?? hop.answered ?? ended));
-    let next: Hop | undefined;
+    const endOf = (hop: TraceHop) => (hop.isWaiting ? ended : (hop.ended ?? hop.answered ?? ended));
+    let next: TraceHop | undefined;
     for (let end = ended; end > began; end = next.sent) {
       const last = hops
         .filter((hop) => hop.sent < end && endOf(hop) <= end)
-        .reduce<Hop | undefined>((a, b) => (a === undefined || endOf(b) >= endOf(a) ? b : a), undefined);
+        .reduce<TraceHop | undefined>((a, b) => (a === undefined || endOf(b) >= endOf(a) ? b : a), undefined);
       const from = last === undefined ? began : endOf(last);
       parts.unshift([this.#pause(where, last, next, from, end)]);
       if (last === undefined) break;
@@ -60,13 +67,19 @@ class Walk {
   }
 
   /** Between two requests. Where the one before was refused, or nobody was known to ask, the next one waited for a leader. */
-  #pause(where: string, last: Hop | undefined, next: Hop | undefined, from: number, to: number): Wait {
+  #pause(
+    where: string,
+    last: TraceHop | undefined,
+    next: TraceHop | undefined,
+    from: number,
+    to: number,
+  ): WaitInterval {
     const isLost = last === undefined ? this.#leaderless === next?.group : last.refused !== '';
-    if (!isLost || next === undefined || next.group === '') return work(where, from, to);
+    if (!isLost || next === undefined || next.group === '') return workInterval(where, from, to);
     return { what: 'leader', where: next.group, who: '', from, to };
   }
 
-  #hop(where: string, hop: Hop, end: number): Part[] {
+  #hop(where: string, hop: TraceHop, end: number): Part[] {
     const { node, sent, refused, told } = hop;
     const answered = hop.answered ?? end;
     if (refused !== '') return [{ what: 'refused', where: node, who: refused, from: sent, to: answered }];
@@ -88,9 +101,9 @@ class Walk {
   }
 
   /** What the node did between the arrival of the request and its answer. */
-  #at({ node, told }: Hop, entry: Entry | undefined, arrived: number, answered: number): Part[] {
+  #at({ node, told }: TraceHop, entry: Entry | undefined, arrived: number, answered: number): Part[] {
     if (entry !== undefined)
-      return [...waitsOfEntry(node, arrived, answered, entry.times, entry.stay), ...othersOf(entry)];
+      return [...breakDownEntry(node, arrived, answered, entry.times, entry.stay), ...othersOf(entry)];
     const { by = '', stored = false, hops = [] } = told ?? {};
     const waits = this.call(node, hops, arrived, answered);
     const last = waits.at(-1);
@@ -100,7 +113,7 @@ class Walk {
   }
 
   /** The wait in a line: until somebody else did something, and then until that was safe. `ahead`: of the clock of the leader. */
-  #line(where: string, { group, endedBy, heldBy }: Hop, from: number, to: number, ahead: number): Part[] {
+  #line(where: string, { group, endedBy, heldBy }: TraceHop, from: number, to: number, ahead: number): Part[] {
     const entry = endedBy === 0 ? undefined : this.#entryOf(group, endedBy);
     const { appended = null, committed = null } = entry?.times ?? {};
     const who = heldBy || (entry?.sender ?? '');
@@ -110,7 +123,7 @@ class Walk {
     const safe = clamp(committed + ahead, given, to);
     return [
       { what: 'line', where: group, who, from, to: given },
-      ...within(moved(waitsOfEntry(entry.leader, appended, committed, entry.times, entry.stay), ahead), given, safe),
+      ...within(moved(breakDownEntry(entry.leader, appended, committed, entry.times, entry.stay), ahead), given, safe),
       between(where, entry.leader, safe, to),
     ];
   }
@@ -123,7 +136,7 @@ function othersOf({ leader, times, stay }: Entry): Part[] {
   const others = members.flatMap(([member, left, answered]) =>
     left === null || answered === null || answered === committed
       ? []
-      : waitsOfMember(leader, member, left, answered, stay(member)),
+      : breakDownReplication(leader, member, left, answered, stay(member)),
   );
   return [...own.map((span) => ({ what: 'disk', where: leader, who: '', ...span }) as const), ...others].map(
     (wait) => ({
@@ -134,8 +147,8 @@ function othersOf({ leader, times, stay }: Entry): Part[] {
 }
 
 /** The way from one node to another. The cache of a node may ask the node itself. */
-function between(where: string, who: string, from: number, to: number): Wait {
-  return where === who ? work(where, from, to) : { what: 'way', where, who, from, to };
+function between(where: string, who: string, from: number, to: number): WaitInterval {
+  return where === who ? workInterval(where, from, to) : { what: 'way', where, who, from, to };
 }
 
 function moved(parts: readonly Part[], by: number): Part[] {

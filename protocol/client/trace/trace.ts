@@ -1,7 +1,7 @@
 /** A trace as programs use it: notes what their calls ask, and then has the nodes tell what they did meanwhile. */
-import { COORDINATION } from '../../groups.js';
-import type { EntryTimes, Hop } from '../../told.js';
-import { type Wait, waitText } from '../../waits.js';
+import { COORDINATION_GROUP } from '../../groups.js';
+import type { EntryTimings, TraceHop } from '../../told.js';
+import { describeWait, type WaitInterval } from '../../waits.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { Hops } from '../session/hops.js';
 import { same } from '../session/receipts.js';
@@ -15,7 +15,7 @@ const PAUSES_MS = [0, 20, 80, 250] as const;
 /** Entries that are looked through for those that gave a waiting command what it wanted. */
 const ROWS_MAX = 100;
 
-const UNKNOWN: EntryTimes = { appended: null, saved: null, committed: null, members: [] };
+const UNKNOWN: EntryTimings = { appended: null, saved: null, committed: null, members: [] };
 
 interface LogRow {
   readonly index: number;
@@ -55,7 +55,7 @@ export class CallTrace extends Hops implements Trace {
   /** Resolves when each node has told of its requests, or does not do so in time. */
   #told(): Promise<void> {
     return new Promise((resolve) => {
-      const late = this.#connection.alarms.strict(ASK_MS, resolve);
+      const late = this.#connection.alarms.setStrict(ASK_MS, resolve);
       this.whole(() => {
         late.cancel();
         resolve();
@@ -66,10 +66,10 @@ export class CallTrace extends Hops implements Trace {
   /** `behind`: the entry of the command that waited for this one. */
   async #entry(leader: string, group: string, index: number, behind?: number): Promise<Entry | undefined> {
     const sender = behind === undefined ? '' : this.#sender(leader, group, index, behind);
-    let times: EntryTimes | undefined;
+    let times: EntryTimings | undefined;
     for (const pause_ms of PAUSES_MS) {
-      if (pause_ms > 0) await new Promise<void>((resolve) => this.#connection.alarms.strict(pause_ms, resolve));
-      times = await this.#ask<EntryTimes>(leader, 'trace', { group, index });
+      if (pause_ms > 0) await new Promise<void>((resolve) => this.#connection.alarms.setStrict(pause_ms, resolve));
+      times = await this.#ask<EntryTimings>(leader, 'trace', { group, index });
       if (times?.members.every(([, left, answered]) => left === null || answered !== null) !== false) break;
     }
     // A leader of an earlier release can still tell who sent the entry.
@@ -79,7 +79,7 @@ export class CallTrace extends Hops implements Trace {
     await Promise.all(
       there.map(async ([member]) => {
         const { appended = null, saved = null } =
-          (await this.#ask<EntryTimes>(member, 'trace', { group, index })) ?? {};
+          (await this.#ask<EntryTimings>(member, 'trace', { group, index })) ?? {};
         if (appended !== null && saved !== null) stays.set(member, saved - appended);
       }),
     );
@@ -102,7 +102,7 @@ export class CallTrace extends Hops implements Trace {
   }
 
   async #nameOf(session: number): Promise<string> {
-    const leader = this.#connection.links.leaderOf(COORDINATION);
+    const leader = this.#connection.links.leaderOf(COORDINATION_GROUP);
     const rows = await this.#ask<{ id: number; client: string }[]>(leader, 'sessions', { after: session - 1 });
     const [row] = rows ?? [];
     if (row?.id !== session) return `session ${session}`;
@@ -124,7 +124,7 @@ export class CallTrace extends Hops implements Trace {
 }
 
 /** Commands among these requests, and among what caches asked for them. */
-function asked(hops: readonly Hop[]): Hop[] {
+function asked(hops: readonly TraceHop[]): TraceHop[] {
   return hops.flatMap((hop) => [
     ...(hop.group !== '' && hop.index > 0 && hop.refused === '' ? [hop] : []),
     ...asked(hop.told?.hops ?? []),
@@ -152,9 +152,9 @@ function reportOf(parts: readonly Part[], began: number): TraceReport {
 }
 
 /** The whole time, and what most of it was spent on. */
-function sentenceOf(waits: readonly Wait[]): string {
+function sentenceOf(waits: readonly WaitInterval[]): string {
   const sums = new Map<string, number>();
-  for (const wait of waits) sums.set(waitText(wait), (sums.get(waitText(wait)) ?? 0) + wait.to - wait.from);
+  for (const wait of waits) sums.set(describeWait(wait), (sums.get(describeWait(wait)) ?? 0) + wait.to - wait.from);
   const all = [...sums.values()].reduce((sum, ms) => sum + ms, 0);
   const [first] = [...sums].sort(([, a], [, b]) => b - a);
   if (first === undefined) return 'no request was sent to any node';

@@ -2,20 +2,20 @@
  * Checks permissions. Each node checks a request against its own replica of `c`, so a change has taken effect once the
  * nodes have applied it. While a change is in flight, either the old or the new permissions can decide.
  */
-import type { Right } from '../../../protocol/rights.js';
+import type { Permission } from '../../../protocol/rights.js';
 import { BrokenPromise } from '../promise.js';
 
 /** The permissions of a user from one entry of `c` on. */
 export interface Grant {
   readonly index: number;
   /** Without wildcards. Null if the user was removed. */
-  readonly rights: readonly Right[] | null;
+  readonly rights: readonly Permission[] | null;
 }
 
 /** A request of a user that has ended. */
 export interface Attempt {
   readonly what: string;
-  readonly need: Right;
+  readonly need: Permission;
   /** 'ok', or the error code. */
   readonly code: string;
   /** An index of `c` that every node that could serve the request had applied before the request began. */
@@ -51,9 +51,9 @@ export function checkAttempt(grants: readonly Grant[], attempt: Attempt): boolea
   return verdicts.size === 1;
 }
 
-function verdictOn(need: Right, rights: Grant['rights']): string {
+function verdictOn(need: Permission, rights: Grant['rights']): string {
   if (rights === null) return 'LOGIN_FAILED';
-  const covers = ({ level, kind, names }: Right) =>
+  const covers = ({ level, kind, names }: Permission) =>
     kind === need.kind && names === need.names && (level === 'write' || level === need.level);
   return rights.some(covers) ? 'ok' : 'FORBIDDEN';
 }

@@ -5,8 +5,8 @@ import type { Outcome } from '../../../node/services/machine.js';
 import { coordinationMachine, type MachineLimits, shardMachine } from '../../../node/services/machines.js';
 import { decode } from '../../../protocol/codec.js';
 import type { Envelope } from '../../../protocol/envelope.js';
-import { COORDINATION } from '../../../protocol/groups.js';
-import { type ArgumentOf, type OperationName, operationOf, type ResultOf } from '../../../protocol/operations.js';
+import { COORDINATION_GROUP } from '../../../protocol/groups.js';
+import { type ArgumentOf, findOperation, type OperationName, type ResultOf } from '../../../protocol/operations.js';
 import type { CommittedEntry } from '../shadow.js';
 
 /** Entries of lower kinds belong to the Raft core. */
@@ -49,7 +49,9 @@ export function replayAnswers(
   visit?: Visitor,
 ): Answer[] {
   const machine =
-    group === COORDINATION ? coordinationMachine(undefined, limits).machine : shardMachine(group, undefined, limits);
+    group === COORDINATION_GROUP
+      ? coordinationMachine(undefined, limits).machine
+      : shardMachine(group, undefined, limits);
   const commands = new Map<string, Envelope>();
   const answered = new Set<string>();
   const all: Answer[] = [];
@@ -78,7 +80,7 @@ export function replayAnswers(
 }
 
 function isVoid({ operation }: Envelope): boolean {
-  return operationOf(operation)?.name === 'lane.void';
+  return findOperation(operation)?.name === 'lane.void';
 }
 
 function answerOf(
@@ -87,7 +89,7 @@ function answerOf(
   at: LogPoint,
 ): Answer {
   return {
-    operation: operationOf(operation)?.name,
+    operation: findOperation(operation)?.name,
     name,
     session,
     argument: decode(body),

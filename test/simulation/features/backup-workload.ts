@@ -1,11 +1,11 @@
 /** Clients that write to every shard and take backups during faults. At the end, backups are restored and compared. */
 import { LastBackup } from '../../../node/services/last-backup.js';
-import { BackupWriter, KIND } from '../../../protocol/backup.js';
+import { BackupWriter, RECORD_KIND } from '../../../protocol/backup.js';
 import { listUsers } from '../../../protocol/client/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { COORDINATION } from '../../../protocol/groups.js';
+import { COORDINATION_GROUP } from '../../../protocol/groups.js';
 import type { Calls } from '../calls.js';
 import { FAIR } from '../fair.js';
 import { BrokenPromise } from '../promise.js';
@@ -79,8 +79,8 @@ export class BackupWork implements Work {
 
   async check(): Promise<void> {
     const { cluster, dice } = this.#context;
-    for (const id of this.#isRecorded ? cluster.leaders(COORDINATION) : [])
-      if (cluster.replica(id, COORDINATION)?.machine.service(LastBackup)?.time === 0)
+    for (const id of this.#isRecorded ? cluster.leaders(COORDINATION_GROUP) : [])
+      if (cluster.replica(id, COORDINATION_GROUP)?.machine.service(LastBackup)?.time === 0)
         throw new BrokenPromise(`Backup: ${id} has lost the time of the last backup`);
     const backup = this.#backups[dice.below(this.#backups.length)];
     if (backup === undefined) return;
@@ -124,20 +124,20 @@ export class BackupWork implements Work {
     const { cluster } = this.#context;
     const acknowledged = new Set(this.#acknowledged);
     const writer = new BackupWriter();
-    const shards = cluster.groups.filter((group) => group !== COORDINATION);
+    const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     const pieces = [writer.begin('concord', shards.length)];
     try {
-      for (const group of [...shards, COORDINATION]) {
+      for (const group of [...shards, COORDINATION_GROUP]) {
         const leader = client.leaderOf(group);
         const { node, value } = await client.admin('backup', { group }, leader === '' ? {} : { node: leader });
         const { reading, head } = value as { readonly reading: number; readonly head: Buffer };
-        pieces.push(writer.add(KIND.group, encode([group, head])));
+        pieces.push(writer.add(RECORD_KIND.group, encode([group, head])));
         for (let part = 0; ; part++) {
           const { rows } = (await client.admin('backup', { reading, part }, { node })).value as {
             readonly rows: Buffer;
           };
           if (rows.length === 0) break;
-          pieces.push(writer.add(KIND.rows, rows));
+          pieces.push(writer.add(RECORD_KIND.rows, rows));
         }
       }
     } catch (error) {

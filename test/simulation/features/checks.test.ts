@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { JobNews } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/codec.js';
-import type { Right } from '../../../protocol/rights.js';
+import type { Permission } from '../../../protocol/rights.js';
 import { ACKED } from '../../../protocol/services/queues.js';
 import { checkAttempt } from './access-check.js';
 import type { Answer, LogPoint } from './answers.js';
@@ -138,7 +138,7 @@ describe('batched enqueue checker', () => {
 });
 
 describe('permission checker', () => {
-  const need: Right = { level: 'write', kind: 'queue', names: 'q' };
+  const need: Permission = { level: 'write', kind: 'queue', names: 'q' };
   const grants = [
     { index: 1, rights: [need] },
     { index: 10, rights: [{ ...need, level: 'read' as const }] },

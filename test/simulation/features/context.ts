@@ -1,7 +1,7 @@
 /** What the feature workloads share: checked calls, simulated pauses, and the committed log. */
 import type { MachineLimits } from '../../../node/services/machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
-import { placeOfQueue } from '../../../protocol/groups.js';
+import { routeQueue } from '../../../protocol/groups.js';
 import { Calls } from '../calls.js';
 import type { SimulatedCluster } from '../cluster.js';
 import type { Dice, Swarm } from '../swarm.js';
@@ -73,7 +73,7 @@ export class FeatureContext {
 
   /** The shard of a queue or key. */
   groupOf(name: string): string {
-    return placeOfQueue(name, this.cluster.groups.length - 1).group;
+    return routeQueue(name, this.cluster.groups.length - 1).group;
   }
 
   /** The successful commands in the committed log of a Raft group. */

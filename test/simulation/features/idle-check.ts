@@ -4,7 +4,7 @@
  */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
-import { placeOfQueue } from '../../../protocol/groups.js';
+import { routeQueue } from '../../../protocol/groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/operations.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
@@ -109,7 +109,7 @@ const PROBES: readonly Probe[] = [
 export async function checkIdle(cluster: SimulatedCluster): Promise<void> {
   const client = await cluster.result(cluster.client(CLIENT, { ttl_ms: TTL_MS, timeout_ms: 30_000 }));
   for (const probe of PROBES) {
-    const { group } = placeOfQueue(probe.what, cluster.groups.length - 1);
+    const { group } = routeQueue(probe.what, cluster.groups.length - 1);
     if (probe.needsDate && !cluster.knowsDate(group)) continue;
     await watch(cluster, client, probe, group);
     await cluster.result(probe.disarm?.(client, probe.what) ?? Promise.resolve());

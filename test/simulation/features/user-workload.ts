@@ -2,10 +2,10 @@
 import type { Node } from '../../../node/node.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
-import type { Identity } from '../../../protocol/env.js';
-import { COORDINATION } from '../../../protocol/groups.js';
-import type { Right } from '../../../protocol/rights.js';
-import { hashOf } from '../../../protocol/secret.js';
+import type { ClientIdentity } from '../../../protocol/env.js';
+import { COORDINATION_GROUP } from '../../../protocol/groups.js';
+import type { Permission } from '../../../protocol/rights.js';
+import { hashSecret } from '../../../protocol/secret.js';
 import { packRights, unpackRights } from '../../../protocol/services/users.js';
 import type { Calls } from '../calls.js';
 import { BrokenPromise } from '../promise.js';
@@ -14,14 +14,14 @@ import { type Attempt, checkAttempt, type Grant } from './access-check.js';
 import { type FeatureContext, PATIENT_MS } from './context.js';
 
 const USERS = ['ann', 'bob'] as const;
-type Resource = Omit<Right, 'level'>;
+type Resource = Omit<Permission, 'level'>;
 const RESOURCES: readonly [Resource, ...Resource[]] = [
   { kind: 'queue', names: 'mail' },
   { kind: 'queue', names: 'jobs' },
   { kind: 'key', names: 'conf' },
 ];
 /** Users wait at this queue. Only the operator sends to it, after each change, so that it is mostly empty. */
-const INBOX: Right = { level: 'write', kind: 'queue', names: 'inbox' };
+const INBOX: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
 /** The probability that an action waits at INBOX. */
 const WAITS = 0.05;
 const WAIT_MS = 3000;
@@ -61,7 +61,7 @@ export class UserWork implements Work {
     for (const user of USERS) await this.#grant(client, user, PATIENT_MS);
   }
 
-  identityOf(client: string): Identity {
+  identityOf(client: string): ClientIdentity {
     const user = this.#context.dice.one(USERS);
     this.#logins.set(client, { user, progress: new Map(this.#progress) });
     return { user, secret: () => Buffer.from(secretOf(user)), trust: null };
@@ -133,19 +133,19 @@ export class UserWork implements Work {
 
   async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
     const { dice } = this.#context;
-    const draw = (resource: Resource): Right[] =>
+    const draw = (resource: Resource): Permission[] =>
       dice.happens(0.2) ? [] : [{ ...resource, level: dice.one(['read', 'write', 'write']) }];
     const rights = packRights([...RESOURCES, INBOX].flatMap(draw));
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
-      (options) => operator.command('user.set', [user, rights, 0, hashOf(secretOf(user)), 0], options),
+      (options) => operator.command('user.set', [user, rights, 0, hashSecret(secretOf(user)), 0], options),
       { timeout_ms },
     );
     return code;
   }
 
-  async #attempt(client: Cluster, need: Right, timeout_ms?: number): Promise<void> {
+  async #attempt(client: Cluster, need: Permission, timeout_ms?: number): Promise<void> {
     const context = this.#context;
     const { judge, time } = context.cluster;
     const login = this.#logins.get(client.clientId);
@@ -180,7 +180,7 @@ export class UserWork implements Work {
       code,
       from,
       connectedFrom,
-      to: judge.committed(COORDINATION),
+      to: judge.committed(COORDINATION_GROUP),
       canWait,
       sentFrom,
     });
@@ -200,7 +200,7 @@ function secretOf(user: string): string {
 
 function use(
   client: Cluster,
-  { level, kind, names }: Right,
+  { level, kind, names }: Permission,
   value: number,
   options: { readonly timeout_ms: number },
 ): Promise<unknown> {

@@ -2,7 +2,7 @@
  * The deputy renews the sessions of a program while its event loop is busy: a program that computes is alive. It runs in a thread (in-thread.ts) that gets
  * it as text, so this function uses nothing but its arguments.
  */
-import type { Network, Scheduler, SocketHandlers, Timer, Trust } from '../../../env.js';
+import type { Network, Scheduler, SocketHandlers, Timer, TrustSettings } from '../../../env.js';
 
 /** A way to a member of the cluster: an address, and the frame with the `hello` for it. */
 export interface Way {
@@ -21,7 +21,7 @@ export interface Kept {
   /** First the member that most likely leads. */
   readonly ways: readonly Way[];
   /** By what the nodes are known, where they show certificates. */
-  readonly trust: Trust | null;
+  readonly trust: TrustSettings | null;
   /** The frame with the `keepalive`, and the frame by which the leader answers that the session lives. */
   readonly question: Uint8Array;
   readonly yes: Uint8Array;

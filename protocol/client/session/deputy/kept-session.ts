@@ -1,7 +1,7 @@
 /** What the event loop tells the deputy about its session, and what it learns from it. */
 import type { Timer } from '../../../env.js';
 import { FrameWriter } from '../../../frame.js';
-import { COORDINATION } from '../../../groups.js';
+import { COORDINATION_GROUP } from '../../../groups.js';
 import type { Message } from '../../../messages.js';
 import { addMessage } from '../../../wire.js';
 import type { Questions } from '../ask.js';
@@ -80,7 +80,7 @@ export class KeptSession {
   }
 
   leaderChanged(group: string): void {
-    if (group === COORDINATION) this.#tell();
+    if (group === COORDINATION_GROUP) this.#tell();
   }
 
   /** The session has ended, or is not renewed any more. */
@@ -93,7 +93,7 @@ export class KeptSession {
 
   #tell(): void {
     if (!this.#isNeeded || this.#renewed === undefined) return;
-    const ways = this.#questions.links.ways(COORDINATION).map(({ address, hello }): Way => {
+    const ways = this.#questions.links.ways(COORDINATION_GROUP).map(({ address, hello }): Way => {
       return { address, hello: frameOf(hello) };
     });
     this.#deputy?.keep({

@@ -1,7 +1,7 @@
 /** The thread of this process in which the deputies of its clients run. */
 import { URL } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { machineTime } from '../../../clock.js';
+import { machineUptimeMs } from '../../../clock.js';
 import type { Deputy } from './deputy.js';
 import type { Told } from './in-thread.js';
 import { PROGRAM } from './text.js';
@@ -16,7 +16,7 @@ let clients = 0;
 export function deputyOfProcess(): Deputy {
   const number = ++clients;
   return {
-    now: machineTime,
+    now: machineUptimeMs,
     keep(kept) {
       if (thread === undefined) thread = begin();
       thread?.postMessage([number, kept] satisfies Told);
