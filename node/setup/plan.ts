@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/address.js';
 import { connect } from '../../protocol/client/index.js';
-import { readInvitation } from '../../protocol/client/invitation.js';
+import { parseInvitation } from '../../protocol/client/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { quoteForPasting } from '../../protocol/setting-text.js';
 import { pemPaths } from '../../protocol/tls/certificate-files.js';
@@ -58,7 +58,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   if (options.replicas !== undefined)
     throw usage('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
   validate(options);
-  const { nodes, secret } = readInvitation(invitation);
+  const { nodes, secret } = parseInvitation(invitation);
   await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_MS_MAX }).catch((error: Error) => {
     throw error instanceof ConcordError && error.code === 'LOGIN_FAILED'
       ? new ConcordError(error.code, TOO_LATE)

@@ -5,7 +5,12 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { invitationAdvice, invitationText, invite, readInvitation } from '../../protocol/client/invitation.js';
+import {
+  createInvitation,
+  formatInvitation,
+  formatJoinInstructions,
+  parseInvitation,
+} from '../../protocol/client/invitation.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked } from '../../protocol/folder-lock.js';
@@ -144,7 +149,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
 }
 
 async function isFromOtherCluster(invitation: string): Promise<boolean> {
-  const { secret } = readInvitation(invitation);
+  const { secret } = parseInvitation(invitation);
   const own = await readCertificates(readSettings().config);
   return own === null || own.name !== secret.tls_name || !own.authorities.some((id) => id.equals(secret.authorityId));
 }
@@ -208,7 +213,7 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
         ? `✓ ${id} at ${address} resumed the cluster ${name} with the existing data in ${config.data}. ` +
           'Its certificate is new, so clients need new secrets'
         : `✓ ${id} at ${address} started the cluster ${name}`,
-      ...invitationAdvice(invitationText(await invite(cluster, common)))
+      ...formatJoinInstructions(formatInvitation(await createInvitation(cluster, common)))
         .split('\n')
         .map((line) => `  ${line}`),
       `  open the TUI:  concord --connect ${known}`,

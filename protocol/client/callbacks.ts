@@ -6,17 +6,17 @@ const { emitWarning } = process;
 /** Calls `listener`, which can be async. `name` identifies it in the warning, as in "queue jobs: onFailure". */
 export function callListener<T>(name: string, listener: (argument: T) => unknown, argument: T): void {
   try {
-    const returned = listener(argument);
-    if (typeof (returned as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function')
-      Promise.resolve(returned).catch((error: unknown) => warnOfError(`${name} threw`, error));
+    const result = listener(argument);
+    if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function')
+      Promise.resolve(result).catch((error: unknown) => emitErrorWarning(`${name} threw`, error));
   } catch (error) {
-    warnOfError(`${name} threw`, error);
+    emitErrorWarning(`${name} threw`, error);
   }
 }
 
 /** Emits a process warning of the form "what: error". */
-export function warnOfError(what: string, error: unknown): void {
-  emitWarning(`${what}: ${describeError(error)}`, { type: 'ConcordWarning' });
+export function emitErrorWarning(prefix: string, error: unknown): void {
+  emitWarning(`${prefix}: ${describeError(error)}`, { type: 'ConcordWarning' });
 }
 
 /** Applications can throw anything, including objects that cannot be converted to a string. */

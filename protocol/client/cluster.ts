@@ -34,9 +34,9 @@ export class Client implements Cluster {
   readonly #queues: Queues;
 
   /** `deputy`: renews the session while the event loop is busy. */
-  constructor(settings: Settings, env: Env, deputy: Deputy | undefined) {
+  constructor(settings: Settings, env: Env, keepaliveThread: Deputy | undefined) {
     this.clientId = settings.clientId;
-    this.#connection = new ClusterConnection(settings, env, deputy);
+    this.#connection = new ClusterConnection(settings, env, keepaliveThread);
     this.#observers = new Observers(this.#connection);
     this.#caches = new Caches(this.#connection);
     this.files = new RemoteFiles(this.#connection);
@@ -53,7 +53,7 @@ export class Client implements Cluster {
   }
 
   /** For `with-lock`; not part of `Cluster`. See `Session.sureFor_ms`. */
-  get sessionSureFor_ms(): number {
+  get leaseRemaining_ms(): number {
     return this.#connection.session.sureFor_ms;
   }
 
@@ -87,9 +87,9 @@ export class Client implements Cluster {
       );
     return promised(() => {
       CLUSTER_OPTIONS.command.check(options);
-      const place = this.#serving(name, options?.key ?? options?.queue);
-      if (name === 'queue.dequeue') return this.#queues.dequeue(place, argument as [number], options, same);
-      return this.#connection.runAt(place, name, argument, options, same);
+      const destination = this.#destinationOf(name, options?.key ?? options?.queue);
+      if (name === 'queue.dequeue') return this.#queues.dequeue(destination, argument as [number], options, same);
+      return this.#connection.runAt(destination, name, argument, options, same);
     });
   }
 
@@ -97,13 +97,13 @@ export class Client implements Cluster {
     return promised(() => {
       const { key, queue, group } = CLUSTER_OPTIONS.read.check(options) ?? {};
       if (group !== undefined && !this.groups.includes(group)) invalid(`unknown Raft group ${shown(group)}`);
-      const place = group === undefined ? this.#serving(name, key ?? queue) : { group, name: '' };
-      return this.#connection.askAt(place, name, argument, options, same);
+      const destination = group === undefined ? this.#destinationOf(name, key ?? queue) : { group, name: '' };
+      return this.#connection.askAt(destination, name, argument, options, same);
     });
   }
 
   /** Where an operation goes that is about `name`. @throws ConcordError INVALID */
-  #serving(operation: OperationName, name?: string | null): Destination {
+  #destinationOf(operation: OperationName, name?: string | null): Destination {
     if (!Object.hasOwn(OPERATIONS, operation)) invalid(`unknown operation ${shown(operation)}`);
     return routeOperation(
       operation,
@@ -114,15 +114,15 @@ export class Client implements Cluster {
 
   admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
     return promised(() => {
-      const terms = this.#connection.check(CLUSTER_OPTIONS.admin.check(options));
-      if (terms.fence !== '')
+      const resolved = this.#connection.check(CLUSTER_OPTIONS.admin.check(options));
+      if (resolved.fence !== '')
         invalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
-      const message = (correlation: number, deadline_ms: number) =>
-        ({ kind: 'admin', correlation, deadline_ms, word, argument: sent }) as const;
+      const buildMessage = (correlation: number, deadline_ms: number) =>
+        ({ kind: 'admin', correlation, deadline_ms, word, argument: argumentCopy }) as const;
       // As the argument is now: it may be sent more than once.
-      const sent = decode(encode(argument));
-      checkAdminMessage(message(0, 0));
-      return this.#connection.ask(terms, { effect: true, answers: 'answer', group: '' }, message, same);
+      const argumentCopy = decode(encode(argument));
+      checkAdminMessage(buildMessage(0, 0));
+      return this.#connection.ask(resolved, { effect: true, answers: 'answer', group: '' }, buildMessage, same);
     });
   }
 
@@ -157,7 +157,7 @@ export class Client implements Cluster {
     return this.#locks.semaphore(name);
   }
 
-  onLockNews(listener: (news: LockEvent) => void): () => void {
+  onLockNews(listener: (event: LockEvent) => void): () => void {
     return this.#locks.listen(listener);
   }
 
@@ -170,7 +170,7 @@ export class Client implements Cluster {
     return this.#caches.near<T>(options);
   }
 
-  observe(listener: (news: NodeEvent) => void, options?: { readonly interval_ms?: number }): () => void {
+  observe(listener: (event: NodeEvent) => void, options?: { readonly interval_ms?: number }): () => void {
     needFunction('the listener', listener);
     return this.#observers.add(listener, intervalOf(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }

@@ -18,8 +18,8 @@ export type { ArgumentOf, OperationName } from '../operations.js';
 export { WAIT_MS } from './locks/defaults.js';
 export type * from './types.js';
 
-const TTL_MS = 10_000;
-const TIMEOUT_MS = 5000;
+const DEFAULT_TTL_MS = 10_000;
+const DEFAULT_TIMEOUT_MS = 5000;
 
 /**
  * Connects to a cluster. Resolves when the first node has accepted the client and returned the list of members. The
@@ -34,17 +34,17 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
   const { secret, ca } = options;
   let env = options.env ?? { ...realEnv(), deputy: deputyOfProcess };
   const settings: Settings = {
-    nodes: nodesOf(options.nodes),
+    nodes: checkNodes(options.nodes),
     cluster: options.cluster ?? '',
     clientId: options.clientId ?? `client-${env.random.uint32().toString(16).padStart(8, '0')}`,
     follow: options.follow ?? true,
-    ttl_ms: options.ttl_ms ?? TTL_MS,
-    timeout_ms: timeoutOf(options.timeout_ms, TIMEOUT_MS),
+    ttl_ms: options.ttl_ms ?? DEFAULT_TTL_MS,
+    timeout_ms: timeoutOf(options.timeout_ms, DEFAULT_TIMEOUT_MS),
   };
   checkSettings(settings);
   if (options.env === undefined && secret !== undefined) {
-    const authorities = caOf(ca);
-    env = { ...env, network: new SecretNetwork(await SecretStore.open(secret, settings.timeout_ms), authorities) };
+    const caPem = parseCa(ca);
+    env = { ...env, network: new SecretNetwork(await SecretStore.open(secret, settings.timeout_ms), caPem) };
   }
   const client = new Client(settings, env, env.deputy?.());
   await client.connect();
@@ -52,16 +52,16 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
 }
 
 /** @throws ConcordError INVALID */
-function caOf(ca: unknown): string | undefined {
+function parseCa(ca: unknown): string | undefined {
   if (ca === undefined) return undefined;
   // A list is not declared, but tls.connect() takes one, and so it has always worked.
-  if (Array.isArray(ca)) return ca.map(caOf).join('\n');
+  if (Array.isArray(ca)) return ca.map(parseCa).join('\n');
   if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
   return invalid(`\`ca\` must be PEM text as a string or a Buffer, got ${shown(ca)}`);
 }
 
 /** @throws ConcordError INVALID */
-function nodesOf(nodes: readonly string[]): readonly string[] {
+function checkNodes(nodes: readonly string[]): readonly string[] {
   if (!Array.isArray(nodes))
     invalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${shown(nodes)}`);
   if (nodes.length === 0 || nodes.length > LIMITS.members_max)

@@ -6,19 +6,19 @@ import { listUsers } from './listings.js';
 import type { Cluster } from './types.js';
 
 /** For so long one is good, cluster time. */
-const GOOD_MS = 3_600_000;
+const INVITATION_TTL_MS = 3_600_000;
 
 export interface Invitation {
   readonly nodes: readonly string[];
   readonly secret: Secret;
 }
 
-export function invitationText({ nodes, secret }: Invitation): string {
+export function formatInvitation({ nodes, secret }: Invitation): string {
   return `${nodes.join(',')}/${secret.text}`;
 }
 
 /** @throws ConcordError USAGE when it is none */
-export function readInvitation(text: string): Invitation {
+export function parseInvitation(text: string): Invitation {
   const slash = text.indexOf('/');
   const nodes = text.slice(0, Math.max(0, slash)).split(',');
   const secret = parseSecret(text.slice(slash + 1));
@@ -30,20 +30,24 @@ export function readInvitation(text: string): Invitation {
 }
 
 /** A new one, under the next free name. */
-export async function invite(cluster: Cluster, common: Pick<Secret, 'tls_name' | 'authorityId'>): Promise<Invitation> {
+export async function createInvitation(
+  cluster: Cluster,
+  clusterTrust: Pick<Secret, 'tls_name' | 'authorityId'>,
+): Promise<Invitation> {
   const { rows } = await listUsers(cluster, 'join-');
-  const taken = rows.map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
-  const secret = generateSecret(`join-${Math.max(0, ...taken) + 1}`, common);
-  await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashSecret(secret.text), GOOD_MS]);
-  const up = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);
-  return { nodes: up.slice(0, 1), secret };
+  const usedNumbers = rows.map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
+  const secret = generateSecret(`join-${Math.max(0, ...usedNumbers) + 1}`, clusterTrust);
+  await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashSecret(secret.text), INVITATION_TTL_MS]);
+  const connectedAddresses = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);
+  return { nodes: connectedAddresses.slice(0, 1), secret };
 }
 
 /** What to do with it, for whoever reads it. */
-export function invitationAdvice(invitation: string): string {
+export function formatJoinInstructions(invitation: string): string {
   // The brackets of an IPv6 address are a glob pattern, and zsh rejects a pattern without a match.
-  const word = invitation.includes('[') ? `'${invitation}'` : invitation;
-  return ['to add a node, run this on its machine within an hour:', `  echo ${word} | sudo concord-node setup`].join(
-    '\n',
-  );
+  const shellArgument = invitation.includes('[') ? `'${invitation}'` : invitation;
+  return [
+    'to add a node, run this on its machine within an hour:',
+    `  echo ${shellArgument} | sudo concord-node setup`,
+  ].join('\n');
 }

@@ -25,7 +25,7 @@ export async function addSecret(
 export interface SecretListing {
   readonly users: readonly UserSecrets[];
   /** False if the cluster is too old to record authorities. */
-  readonly isRecorded: boolean;
+  readonly recordsCas: boolean;
 }
 
 /** The list of an invitation is empty. */
@@ -37,14 +37,14 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
       const { value } = await cluster.read('user.authorities', [after, USERS.limits.user_rows_max.value], options);
       const [rows, hasMore] = value as ResultOf<'user.authorities'>;
       for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);
-      if (!hasMore) return { users, isRecorded: true };
+      if (!hasMore) return { users, recordsCas: true };
     }
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
     const { rows } = await listUsers(cluster, '', options);
     return {
       users: rows.map(([user, , secrets, left_ms]) => [user, new Array(left_ms > 0 ? 0 : secrets).fill(null)]),
-      isRecorded: false,
+      recordsCas: false,
     };
   }
 }

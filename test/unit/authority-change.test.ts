@@ -40,7 +40,7 @@ describe('choice of the next certificate authority', () => {
 
 describe('the `doctor` report on certificate authorities', () => {
   const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
-    const { findings, notes } = authorityReport({ nodes, users: usersOf(secrets), isRecorded: true, current, next });
+    const { findings, notes } = authorityReport({ nodes, users: usersOf(secrets), recordsCas: true, current, next });
     return [...findings.map(({ what }) => what), ...notes.map((note) => `note: ${note}`)];
   };
 

@@ -12,7 +12,7 @@ import { fileText } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
 import { chooseAddress, validate } from '../../node/setup/plan.js';
 import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
-import { invitationAdvice } from '../../protocol/client/invitation.js';
+import { formatJoinInstructions } from '../../protocol/client/invitation.js';
 import { SETTINGS } from '../../protocol/settings.js';
 
 const ANALYZE = '/usr/bin/systemd-analyze';
@@ -54,8 +54,8 @@ describe('concord-node setup', () => {
   });
 
   it('quotes an invitation only if a shell would expand it', () => {
-    expect(invitationAdvice('10.0.0.1:7101/j@c/x')).to.contain('echo 10.0.0.1:7101/j@c/x |');
-    expect(invitationAdvice('[fd00::1]:7101/j@c/x')).to.contain("echo '[fd00::1]:7101/j@c/x' |");
+    expect(formatJoinInstructions('10.0.0.1:7101/j@c/x')).to.contain('echo 10.0.0.1:7101/j@c/x |');
+    expect(formatJoinInstructions('[fd00::1]:7101/j@c/x')).to.contain("echo '[fd00::1]:7101/j@c/x' |");
   });
 
   describe('with a data directory', () => {

@@ -72,8 +72,8 @@ async function askNode(cluster: Cluster, options?: CallOptions): Promise<NodeCer
 }
 
 /** The users who need a secret for `authority`. Where authorities are not recorded, a second secret has to do. */
-export function unreadyUsers(authority: string, { users, isRecorded }: SecretListing): string[] {
-  return isRecorded
+export function unreadyUsers(authority: string, { users, recordsCas }: SecretListing): string[] {
+  return recordsCas
     ? usersWithout(authority, users)
     : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
 }

@@ -1,7 +1,7 @@
 /** `concord invite` and `concord certs`: what other machines need to become nodes of a cluster. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { invitationAdvice, invitationText, invite } from '../../protocol/client/invitation.js';
+import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { selfSigned } from '../../protocol/tls/self-signed.js';
@@ -24,9 +24,13 @@ export async function runInvite(options: ShellOptions): Promise<number> {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite is not allowed with --readonly');
     const cluster = await terminal.context.cluster();
     const { shown: authorityId } = await rootsOf(cluster);
-    return { invitation: invitationText(await invite(cluster, { tls_name: common.tls_name, authorityId })) };
+    return {
+      invitation: formatInvitation(await createInvitation(cluster, { tls_name: common.tls_name, authorityId })),
+    };
   };
-  const answer = answered('invite', options, standardOutput(), run, ({ invitation }) => invitationAdvice(invitation));
+  const answer = answered('invite', options, standardOutput(), run, ({ invitation }) =>
+    formatJoinInstructions(invitation),
+  );
   return answer.finally(() => terminal.leave());
 }
 

@@ -93,7 +93,7 @@ async function guarded(
   });
   const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
   const safeFor_ms = () => {
-    const session_ms = cluster instanceof Client ? cluster.sessionSureFor_ms : 0;
+    const session_ms = cluster instanceof Client ? cluster.leaseRemaining_ms : 0;
     return Math.min(session_ms + discountClockDrift(delay), holdEnd_ms - performance.now());
   };
   const { code, failure } = await runGuarded(lock, program, {

@@ -34,10 +34,10 @@ export const USER_WORDS = {
     shown: 'rows',
     async run(_, call) {
       const cluster = await call.cluster();
-      const { rows, receipt } = await listUsers(cluster, '', call.asking(call.node));
+      const { rows, response } = await listUsers(cluster, '', call.asking(call.node));
       const authorities = new Map((await listSecrets(cluster, call.asking(call.node))).users);
       return answerOf<UserRow[]>(
-        receipt,
+        response,
         rows.map(([user, may, secrets, left]) => ({
           user,
           may: mayText(unpackRights(may)),

@@ -8,7 +8,7 @@ import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
-import { warnOfError } from '../callbacks.js';
+import { emitErrorWarning } from '../callbacks.js';
 import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
 import { type Manner, SAYING } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -150,7 +150,7 @@ export class Taken<Job> implements Message<Job> {
       onIgnored?.();
       if (this.#hasWarned || (error instanceof ConcordError && error.code === 'CLOSED')) return;
       this.#hasWarned = true;
-      warnOfError(`queue ${this.place.name}: ${method}() of message ${this.id} failed and was not awaited`, error);
+      emitErrorWarning(`queue ${this.place.name}: ${method}() of message ${this.id} failed and was not awaited`, error);
     });
   }
 

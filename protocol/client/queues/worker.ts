@@ -2,7 +2,7 @@
 import { CallbackTimer } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
-import { callListener, warnOfError } from '../callbacks.js';
+import { callListener, emitErrorWarning } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { invalid, needFunction, shown, spanOf, termsOf, timeWithWait } from '../session/arguments.js';
@@ -322,8 +322,9 @@ function noMoreTime(): ConcordError {
 /** For programs without `onFailure`: otherwise nobody would see a job that always fails. */
 function warn(queue: string, { error, task, outcome, completed }: WorkFailure): void {
   const what = task === undefined ? 'fetching messages failed' : `message ${task.id} failed`;
-  if (completed) warnOfError(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
-  else warnOfError(`queue ${queue}: ${what} ${nextOf(task, outcome)}`, error);
+  if (completed)
+    emitErrorWarning(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
+  else emitErrorWarning(`queue ${queue}: ${what} ${nextOf(task, outcome)}`, error);
 }
 
 function nextOf(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
