@@ -341,7 +341,7 @@ export class Subsystems {
       time: () => groups.coordination.machine.time,
       isLed: () => groups.coordination.raft.leader !== '',
       tell: (upTo, missing, done) =>
-        this.cache.host.order(HOLDS, encode([self, upTo, missing]), (told) => done(told === true)),
+        this.cache.host.runCommand(HOLDS, encode([self, upTo, missing]), (told) => done(told === true)),
     });
   }
 

@@ -1,10 +1,10 @@
 /** Chooses the node that keeps the writes of this node's cache until they are in the log, and keeps writes for others. */
 import { CallbackTimer } from '../../protocol/alarms.js';
-import type { Controller } from '../../protocol/client/cache/controller.js';
+import type { CacheController } from '../../protocol/client/cache/controller.js';
 import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { LineRecord } from '../../protocol/client/cache/line.js';
-import type { Wanted } from '../../protocol/client/cache/wire.js';
-import { recordBytes, recordOf } from '../../protocol/client/cache/wire.js';
+import type { RecallNotice } from '../../protocol/client/cache/wire.js';
+import { decodeBackupRecord, encodeBackupRecord } from '../../protocol/client/cache/wire.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { Backups } from './backups.js';
 import { type Bystanders, type StoppingHost, Stops } from './stops.js';
@@ -21,8 +21,10 @@ const AVOID_MS = 10_000;
 
 /** The cache of this node, for requests of any type. */
 type KeepingHost = StoppingHost &
-  Pick<CacheHost<unknown>, 'session' | 'isSure' | 'watchAll' | 'recover' | 'save'> & {
-    do(what: (controller: Pick<Controller<unknown>, 'nameBackup' | 'kept'>, now_ms: number) => void): void;
+  Pick<CacheHost<unknown>, 'session' | 'hasLease' | 'watchAll' | 'recover' | 'save'> & {
+    withController(
+      what: (controller: Pick<CacheController<unknown>, 'setBackupReplica' | 'onBackupAck'>, now_ms: number) => void,
+    ): void;
   };
 
 /** What a cache needs to know about the other nodes. */
@@ -120,7 +122,7 @@ export class Keeping {
     this.#backup = backup;
     this.#node = next;
     alarms.clear(this.#silent);
-    this.#host.do((controller, now_ms) => controller.nameBackup(backup, now_ms));
+    this.#host.withController((controller, now_ms) => controller.setBackupReplica(backup, now_ms));
   }
 
   /** The first of the most suitable `candidates`, or ''. */
@@ -154,7 +156,7 @@ export class Keeping {
   /** Sends a write of this cache to its backup. Lines may still name an earlier backup, which no longer counts. */
   record(key: string, backup: number, record: LineRecord): void {
     if (backup !== this.#backup) return;
-    const bytes = recordBytes(record, this.#host.alarms.now());
+    const bytes = encodeBackupRecord(record, this.#host.alarms.now());
     this.#send(this.#node, { backup, flushed: 0, key, record: bytes });
     if (this.#silent.slot < 0) this.#host.alarms.set(this.#silent, SILENCE_MS);
   }
@@ -186,7 +188,7 @@ export class Keeping {
         const { owner, backup, key, version } = message;
         if (owner !== this.#host.session.id) return;
         if (backup === this.#backup) this.#host.alarms.clear(this.#silent);
-        this.#host.do((controller, now_ms) => controller.kept(key, backup, version, now_ms));
+        this.#host.withController((controller, now_ms) => controller.onBackupAck(key, backup, version, now_ms));
         break;
       }
       case 'stopping':
@@ -205,16 +207,16 @@ export class Keeping {
     // A backup forgets what the log has, even if its own session has ended.
     this.backups.forget(owner, key, message.flushed);
     // A record for an earlier session was kept in memory that is lost; and nobody relies on a session that may have ended.
-    if (backup !== this.#host.session.id || !this.#host.isSure()) return;
+    if (backup !== this.#host.session.id || !this.#host.hasLease()) return;
     if (message.record.length === 0) return;
-    const record = recordOf(message.record, this.#host.alarms.now());
+    const record = decodeBackupRecord(message.record, this.#host.alarms.now());
     if (record === undefined || !this.backups.keep(owner, key, record)) return;
     this.#unheard.watch();
     this.#peers.send(from, { kind: 'kept', owner, backup, key, version: record.version });
   }
 
   /** The sessions of these owners have ended, and their lines in `group` wait for the records that this node has. */
-  answer(group: string, orphans: Wanted['orphans']): void {
+  answer(group: string, orphans: RecallNotice['orphans']): void {
     for (const owner of new Set(orphans.map(([session]) => session))) {
       const answer = `${group} ${owner}`;
       // One answer frees all lines of an owner in a group. The recall may come in many parts, and each would have all records sent again.
@@ -233,7 +235,7 @@ export class Keeping {
     this.#backup = 0;
     this.#node = '';
     this.#host.alarms.clear(this.#silent);
-    this.#host.do((controller, now_ms) => controller.nameBackup(0, now_ms));
+    this.#host.withController((controller, now_ms) => controller.setBackupReplica(0, now_ms));
   }
 
   /** Looks at the sessions that were opened since the last call; false when none belongs to a node's cache. */

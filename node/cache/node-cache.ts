@@ -1,8 +1,8 @@
 /** The cache of this node, as its clients use it. */
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
-import type { Line, LineRecord } from '../../protocol/client/cache/line.js';
-import { alone, readChange, type Wanted } from '../../protocol/client/cache/wire.js';
+import type { CacheLine, LineRecord } from '../../protocol/client/cache/line.js';
+import { decodeCacheWrite, type RecallNotice, unpooled } from '../../protocol/client/cache/wire.js';
 import { Hops } from '../../protocol/client/session/hops.js';
 import { encode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
@@ -111,7 +111,7 @@ export class NodeCache implements HostHandlers<Request> {
     this.#peers = peers;
     this.#touch = touch;
     this.#lacksSpace = lacksSpace;
-    this.host = new CacheHost({ ...settings, clientId: `cache:${id}`, cluster: '', nodes, owns: true }, env, this);
+    this.host = new CacheHost({ ...settings, clientId: `cache:${id}`, cluster: '', nodes, canOwn: true }, env, this);
     this.#keeping = new Keeping(this.host, peers);
   }
 
@@ -122,7 +122,7 @@ export class NodeCache implements HostHandlers<Request> {
   turn(applied: number): void {
     if (applied === this.#applied) return;
     this.#applied = applied;
-    this.host.begin();
+    this.host.ensureSession();
     this.#keeping.look();
   }
 
@@ -142,7 +142,7 @@ export class NodeCache implements HostHandlers<Request> {
 
   #answerRead(client: Client, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
-    const line = this.host.hit(key, now_ms);
+    const line = this.host.tryHit(key, now_ms);
     if (line !== undefined)
       client.answer(replyTo(correlation, flags === 0 ? answerOf(line) : flaggedAnswerOf(line, flags)));
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
@@ -161,9 +161,9 @@ export class NodeCache implements HostHandlers<Request> {
       );
       return;
     }
-    let change: ReturnType<typeof readChange>;
+    let change: ReturnType<typeof decodeCacheWrite>;
     try {
-      change = readChange(message.change);
+      change = decodeCacheWrite(message.change);
     } catch (error) {
       fail(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
       return;
@@ -171,7 +171,7 @@ export class NodeCache implements HostHandlers<Request> {
     const request = this.#wait(client, message);
     const known = this.#writers.begin(message, request, this.host.alarms.now());
     if (known === undefined && change.value !== null && this.#lacksSpace())
-      this.failed(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
+      this.onError(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (known === undefined) this.host.write(key, change, request);
     else if (known === 'full')
       this.#fail(
@@ -200,7 +200,7 @@ export class NodeCache implements HostHandlers<Request> {
     const { run, isDone, answer } = orderOf<Request>(word, argument);
     const { alarms, controller } = this.host;
     const until_ms = alarms.now() + deadline_ms;
-    this.host.do(run);
+    this.host.withController(run);
     this.#touch();
     const look = new CallbackTimer(() => {
       if (isDone(controller) || alarms.now() >= until_ms) done(answer(controller, this.backup));
@@ -236,7 +236,7 @@ export class NodeCache implements HostHandlers<Request> {
     this.host.close(done, {
       isNeeded: () => !keeping.mayStop(),
       isCutOff: () => keeping.isCutOff,
-      patience_ms: SETTLE_MS_MAX,
+      timeout_ms: SETTLE_MS_MAX,
     });
   }
 
@@ -245,12 +245,12 @@ export class NodeCache implements HostHandlers<Request> {
     this.host.halt();
   }
 
-  told(request: Request, { value, version }: LineRecord, state: LineState): void {
+  onResult(request: Request, { value, version }: LineRecord, state: LineState): void {
     const result = request.writer === 0 ? [valueFor(request.flags, value), version, state, 'miss'] : [version, state];
     this.#settle(request, replyTo(request.correlation, encode(result)));
   }
 
-  refused(request: Request, { value, version }: LineRecord): void {
+  onConflict(request: Request, { value, version }: LineRecord): void {
     const message =
       value === null
         ? 'the key does not exist'
@@ -259,42 +259,42 @@ export class NodeCache implements HostHandlers<Request> {
     this.#settle(request, { ...replyTo(request.correlation, result), ok: false });
   }
 
-  failed(request: Request, error: ConcordError): void {
+  onError(request: Request, error: ConcordError): void {
     // Another node's cache may serve a request that this one had not begun when its node was stopped.
     const told = error.code === 'CLOSED' ? new ConcordError('STOPPING') : error;
     this.#settle(request, { kind: 'failure', correlation: request.correlation, ...failureOf(told) });
   }
 
-  invalidated(): void {
+  onLineDropped(): void {
     this.#touch();
   }
 
   /** This process has the data folder, so the former process of this name is gone: end its session, so that its lines need not wait for the TTL. */
-  opened(session: number): void {
+  onSessionOpened(session: number): void {
     for (const { id, node } of [...this.#peers.sessions(0)])
       if (node === this.#peers.self && id < session) this.host.closeSession(id, FORMER_MS, () => {});
     this.#keeping.choose();
   }
 
-  ended(): void {
+  onSessionEnded(): void {
     this.#keeping.ended();
   }
 
-  record(key: string, backup: number, record: LineRecord): void {
+  replicate(key: string, backup: number, record: LineRecord): void {
     this.#keeping.record(key, backup, record);
   }
 
-  hopsFor(key: string): Hops | undefined {
+  traceFor(key: string): Hops | undefined {
     for (const { client, correlation, key: wanted } of this.#traced)
       if (wanted === key) return client.traced(correlation)?.hops;
     return undefined;
   }
 
-  flushed(key: string, version: number): void {
+  onFlushed(key: string, version: number): void {
     this.#keeping.flushed(key, version);
   }
 
-  orphans(group: string, orphans: Wanted['orphans']): void {
+  onOrphans(group: string, orphans: RecallNotice['orphans']): void {
     this.#keeping.answer(group, orphans);
   }
 
@@ -323,7 +323,8 @@ export class NodeCache implements HostHandlers<Request> {
 
   /** While this cache may have lost its session, another one may serve the requests that it has not begun. */
   #turnAway(): void {
-    if (!this.host.isSure()) for (const request of this.host.controller.abandon()) this.failed(request, outOfTouch());
+    if (!this.host.hasLease())
+      for (const request of this.host.controller.abandonRequests()) this.onError(request, outOfTouch());
     if (this.#waiting.size > 0) this.host.alarms.set(this.#doubt, DOUBT_MS);
   }
 
@@ -349,7 +350,7 @@ export class NodeCache implements HostHandlers<Request> {
   #late(request: Request): void {
     let error = new ConcordError('TIMEOUT', 'the write timed out before it was replicated; it may still take effect');
     if (request.writer === 0)
-      error = this.host.isSure()
+      error = this.host.hasLease()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
         : outOfTouch();
     this.#fail(request, error);
@@ -373,18 +374,18 @@ function valueFor(flags: number, value: Buffer | null): Buffer | null {
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
 }
 
-function flaggedAnswerOf({ safe, state }: Line, flags: number): Buffer {
+function flaggedAnswerOf({ safe, state }: CacheLine, flags: number): Buffer {
   return encode([valueFor(flags, safe.value), safe.version, state, 'hit']);
 }
 
 /** The answer to a hit. A small answer is encoded only once for each value and state. */
-function answerOf(line: Line): Buffer {
+function answerOf(line: CacheLine): Buffer {
   const { safe, state } = line;
-  if (line.answerFrom === safe && line.answerState === state && line.answer !== undefined) return line.answer;
+  if (line.responseRecord === safe && line.responseState === state && line.response !== undefined) return line.response;
   const answer = encode([safe.value, safe.version, state, 'hit']);
   if (answer.length > READY_BYTES_MAX) return answer;
-  line.answer = alone(answer);
-  line.answerFrom = safe;
-  line.answerState = state;
-  return line.answer;
+  line.response = unpooled(answer);
+  line.responseRecord = safe;
+  line.responseState = state;
+  return line.response;
 }

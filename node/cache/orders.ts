@@ -1,6 +1,6 @@
 /** Admin words about the cache of this node: `cache`, `lines`, `evict`. */
-import type { PolicyName } from '../../protocol/client/cache/actions.js';
-import type { Controller } from '../../protocol/client/cache/controller.js';
+import type { EvictionPolicyName } from '../../protocol/client/cache/actions.js';
+import type { CacheController } from '../../protocol/client/cache/controller.js';
 import { FieldError, oneOf, text, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { CacheLine, CacheState } from '../../protocol/node-state.js';
@@ -21,7 +21,7 @@ export interface CacheAnswer extends Omit<CacheState, 'changes'> {
   /** Lines that the cache has, and those of them with a value that their shard does not have yet. */
   readonly lines: number;
   readonly dirty: number;
-  readonly policy: PolicyName;
+  readonly policy: EvictionPolicyName;
   readonly capacity: number;
   /** The node that keeps in memory what is written here until it is in the log; '' for none: then each write waits for the log. */
   readonly backup: string;
@@ -29,9 +29,9 @@ export interface CacheAnswer extends Omit<CacheState, 'changes'> {
 
 /** An admin word, read. `run` carries it out; `isDone` tells when everything that it began has ended. */
 export interface Order<R> {
-  readonly run: (controller: Controller<R>, now_ms: number) => void;
-  readonly isDone: (controller: Controller<R>) => boolean;
-  readonly answer: (controller: Controller<R>, backup: string) => unknown;
+  readonly run: (controller: CacheController<R>, now_ms: number) => void;
+  readonly isDone: (controller: CacheController<R>) => boolean;
+  readonly answer: (controller: CacheController<R>, backup: string) => unknown;
 }
 
 export function isCacheWord(word: string): boolean {
@@ -43,7 +43,7 @@ export function orderOf<R>(word: string, argument: Readonly<Record<string, unkno
   if (word === 'evict') return evict(keyText.check(argument['key']));
   if (word === 'lines') return createLinesRequest(argument);
   const { flush, capacity } = argument;
-  const next = argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as PolicyName);
+  const next = argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as EvictionPolicyName);
   const key = flush === undefined || flush === true ? undefined : keyText.check(flush);
   const most = capacity === undefined ? undefined : u53.check(capacity);
   if (most === 0) throw new FieldError('the cache capacity must be at least 1');
@@ -54,7 +54,8 @@ export function orderOf<R>(word: string, argument: Readonly<Record<string, unkno
       if (most !== undefined) controller.resize(most, now_ms);
     },
     isDone: (controller) =>
-      flush === undefined || (key === undefined ? controller.history.states.M === 0 : controller.stateOf(key) !== 'M'),
+      flush === undefined ||
+      (key === undefined ? controller.history.linesByState.M === 0 : controller.stateOf(key) !== 'M'),
     answer: answerOf,
   };
 }
@@ -98,21 +99,39 @@ function byKey([one]: Row, [other]: Row): number {
 }
 
 /** What the state of the node tells about its cache. */
-export function cacheState<R>({ history }: Controller<R>, now_ms: number): CacheState {
-  const { counts, states, lost } = history;
-  const changes: CacheLine[] = history.changes.map(({ at_ms, ...change }) => ({
+export function cacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
+  const { counts, linesByState, invalidatedKeys } = history;
+  const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({
     ...change,
     since_ms: Math.round(now_ms - at_ms),
   }));
-  const { M: modified, E: exclusive, S: shared } = states;
-  return { modified, exclusive, shared, invalid: lost.size, hits: counts.hits, misses: counts.misses, changes };
+  const { M: modified, E: exclusive, S: shared } = linesByState;
+  return {
+    modified,
+    exclusive,
+    shared,
+    invalid: invalidatedKeys.size,
+    hits: counts.hits,
+    misses: counts.misses,
+    changes,
+  };
 }
 
-function answerOf<R>(controller: Controller<R>, backup: string): CacheAnswer {
+function answerOf<R>(controller: CacheController<R>, backup: string): CacheAnswer {
   const { invalidations, write_backs: writebacks, evictions } = controller.history.counts;
   const { changes: _, ...state } = cacheState(controller, 0);
   const { modified, exclusive, shared } = state;
   const lines = modified + exclusive + shared;
-  const { policy: used, capacity } = controller;
-  return { ...state, invalidations, writebacks, evictions, lines, dirty: modified, policy: used, capacity, backup };
+  const { policy: used, lines_max } = controller;
+  return {
+    ...state,
+    invalidations,
+    writebacks,
+    evictions,
+    lines,
+    dirty: modified,
+    policy: used,
+    capacity: lines_max,
+    backup,
+  };
 }

@@ -10,7 +10,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 const ASK_MS = 20;
 
 /** The cache of this node. */
-export type StoppingHost = Pick<CacheHost<unknown>, 'alarms' | 'isSettled' | 'givesUnderWay'>;
+export type StoppingHost = Pick<CacheHost<unknown>, 'alarms' | 'areWritesSafe' | 'trackPendingFlushes'>;
 
 /** What this node keeps in memory for others, and others for it. */
 export interface Memory {
@@ -61,7 +61,7 @@ export class Stops {
   asked(node: string): void {
     const isWritten = this.#others.get(node);
     if (isWritten !== undefined) {
-      const needed = !isWritten() || !this.#host.isSettled || this.#memory.isSaving();
+      const needed = !isWritten() || !this.#host.areWritesSafe || this.#memory.isSaving();
       this.#peers.send(node, { kind: 'needed', needed });
       return;
     }
@@ -70,7 +70,7 @@ export class Stops {
     // Wait until this turn's messages are on their way.
     this.#host.alarms.defer(() => {
       if (!this.#others.has(node)) return;
-      this.#others.set(node, this.#host.givesUnderWay());
+      this.#others.set(node, this.#host.trackPendingFlushes());
       this.asked(node);
     });
   }

@@ -13,7 +13,7 @@ type Settings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
 
 /** The node's own session, in which it sends commands to the leader of `c`. */
 interface OwnSession {
-  order(operation: number, body: Buffer, done: () => void): void;
+  runCommand(operation: number, body: Buffer, done: () => void): void;
 }
 
 export class AddressReporter {
@@ -42,7 +42,7 @@ export class AddressReporter {
     if (own === undefined || own.state === 'removed' || map.changed < members.identity.asOf) return;
     if (own.address === address || members.features.outdated(MOVE.since) !== '') return;
     this.#checkAt = Number.POSITIVE_INFINITY;
-    this.#session.order(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {
+    this.#session.runCommand(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {
       this.#checkAt = now + CHECK_MS;
     });
   }

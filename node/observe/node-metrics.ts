@@ -1,6 +1,6 @@
 /** Everything that a node measures: which number of which of its parts each metric is. */
 
-import { CHANGES, type History } from '../../protocol/client/cache/history.js';
+import { type CacheHistory, STATE_CHANGES } from '../../protocol/client/cache/history.js';
 import type { Histogram } from '../../protocol/histogram.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { majorityOf } from '../../protocol/replication.js';
@@ -200,16 +200,16 @@ function addFiles(metrics: Metrics, files: NodeFiles): void {
   metrics.add('file_chunks_removed_total', {}, () => files.counts.removed);
 }
 
-function addCache(metrics: Metrics, { counts, states, transitions }: History): void {
+function addCache(metrics: Metrics, { counts, linesByState, transitions }: CacheHistory): void {
   metrics.add('cache_hits_total', {}, () => counts.hits);
   metrics.add('cache_misses_total', {}, () => counts.misses);
   metrics.add('cache_writes_total', {}, () => counts.writes);
   metrics.add('cache_invalidations_total', {}, () => counts.invalidations);
   metrics.add('cache_write_backs_total', {}, () => counts.write_backs);
   metrics.add('cache_evictions_total', {}, () => counts.evictions);
-  for (const [from, to, cause] of CHANGES)
+  for (const [from, to, cause] of STATE_CHANGES)
     metrics.add('cache_transitions_total', { from, to, cause }, () => transitions.get(`${from} ${to} ${cause}`) ?? 0);
-  for (const state of ['M', 'E', 'S'] as const) metrics.add('cache_lines', { state }, () => states[state]);
+  for (const state of ['M', 'E', 'S'] as const) metrics.add('cache_lines', { state }, () => linesByState[state]);
 }
 
 function addDisk(metrics: Metrics, { disk, log, keeper }: Parts): void {

@@ -77,7 +77,7 @@ export class Layout {
         const { suspended, machine, raft } = groups.coordination;
         return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.map;
       },
-      report: (done) => cache.host.order(SET_ZONE, encode([self, zone]), done),
+      report: (done) => cache.host.runCommand(SET_ZONE, encode([self, zone]), done),
     });
   }
 

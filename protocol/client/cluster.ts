@@ -5,7 +5,7 @@ import { ConcordError } from '../errors.js';
 import { allGroupNames, type Destination, routeOperation } from '../groups.js';
 import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName } from '../operations.js';
 import { checkAdminMessage } from '../wire.js';
-import { Caches } from './cache/caches.js';
+import { CacheService } from './cache/caches.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import { RemoteFiles } from './files/files.js';
 import type { Files } from './files/types.js';
@@ -29,7 +29,7 @@ export class Client implements Cluster {
   readonly files: Files;
   readonly #connection: ClusterConnection;
   readonly #observers: Observers;
-  readonly #caches: Caches;
+  readonly #caches: CacheService;
   readonly #locks: Locks;
   readonly #queues: Queues;
 
@@ -38,7 +38,7 @@ export class Client implements Cluster {
     this.clientId = settings.clientId;
     this.#connection = new ClusterConnection(settings, env, keepaliveThread);
     this.#observers = new Observers(this.#connection);
-    this.#caches = new Caches(this.#connection);
+    this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new Locks(this.#connection);
     this.#queues = new Queues(this.#connection);

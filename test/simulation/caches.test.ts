@@ -28,7 +28,7 @@ describe('coherent cache', () => {
   };
   /** The value that the cache of that node has of the city, safe or not. */
   const newest = (node: string) => {
-    const line = cluster.node(node).cache.host.controller.hit('city', 0);
+    const line = cluster.node(node).cache.host.controller.tryHit('city', 0);
     return line?.newest.value && decode(line.newest.value);
   };
   const stateAt = (node: string, key: string) => cluster.node(node).cache.host.controller.stateOf(key);
@@ -126,7 +126,7 @@ describe('coherent cache', () => {
     expect(cluster.node('n1').cache.backup, 'the backup replica is unchanged').to.equal(backup);
     cluster.kill(backup);
     cluster.start(backup);
-    await cluster.until(() => cluster.machine(backup).node?.cache.host.isSure() === true, SOON_MS);
+    await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, SOON_MS);
     await cluster.pass(1000);
     expect(
       cluster.node('n1').groups.sessions.alive(id),
@@ -656,7 +656,7 @@ describe('coherent cache', () => {
       cluster.network.block('n1', backup);
       write('second');
       await cluster.pass(5);
-      cluster.node('n1').cache.host.do((controller, now_ms) => controller.flush('city', now_ms));
+      cluster.node('n1').cache.host.withController((controller, now_ms) => controller.flush('city', now_ms));
       await cluster.pass(50);
       expect(told).to.deep.equal(['second']);
       cluster.kill('n1');
@@ -665,7 +665,7 @@ describe('coherent cache', () => {
 
     it('keeps a write that arrives while the previous write is being flushed', async () => {
       for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: 50 });
-      cluster.node('n1').cache.host.do((controller, now_ms) => controller.flush('city', now_ms));
+      cluster.node('n1').cache.host.withController((controller, now_ms) => controller.flush('city', now_ms));
       write('second');
       await cluster.pass(200);
       expect(told).to.deep.equal(['second']);
@@ -738,7 +738,7 @@ describe('coherent cache', () => {
       cluster.network.drop('n1', other);
       cluster.kill(backup);
       cluster.start(backup);
-      await cluster.until(() => cluster.machine(backup).node?.cache.host.isSure() === true, 2000);
+      await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, 2000);
       // n1 has not heard yet that the session of its backup's cache has ended.
       await cluster.until(() => cluster.node('n1').cache.backup === backup, 2000);
       write('second');

@@ -139,7 +139,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     cluster.kill('n1');
     expect(await cluster.result(client.cache().get('city', { node: 'n2' }))).to.equal('Bern');
     cluster.start('n1');
-    await cluster.until(() => cluster.machine('n1').node?.cache.host.isSure() === true, SOON_MS);
+    await cluster.until(() => cluster.machine('n1').node?.cache.host.hasLease() === true, SOON_MS);
     const began = cluster.time.now();
     for (const id of cluster.ids) cluster.stop(id);
     await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), SOON_MS);

@@ -1,9 +1,9 @@
 /** Promises of the cache, whatever arrives when and whoever dies: no stale read, nothing lost that was told, every request ends. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import type { Action, ControllerSettings } from '../../protocol/client/cache/actions.js';
-import { Controller } from '../../protocol/client/cache/controller.js';
-import { CHANGES } from '../../protocol/client/cache/history.js';
+import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
+import { CacheController } from '../../protocol/client/cache/controller.js';
+import { STATE_CHANGES } from '../../protocol/client/cache/history.js';
 import { TRANSITIONS } from '../../protocol/client/cache/transitions.js';
 import type { LineEvent, LineState } from '../../protocol/services/cache.js';
 import { CacheWorld, type CacheWorldOptions } from './cache-world.js';
@@ -11,7 +11,13 @@ import { CacheWorld, type CacheWorldOptions } from './cache-world.js';
 const SEEDS = 100;
 const STEPS = 300;
 
-const SETTINGS: ControllerSettings = { lines_max: 100, bytes_max: 1 << 20, policy: 'lru', owns: true, flush_ms: 1000 };
+const SETTINGS: ControllerSettings = {
+  lines_max: 100,
+  bytes_max: 1 << 20,
+  policy: 'lru',
+  canOwn: true,
+  flush_ms: 1000,
+};
 
 /** Plays all seeds; returns how often lines went from where to where, and why. */
 function playAll(options: CacheWorldOptions): Map<string, number> {
@@ -43,7 +49,7 @@ describe('linearizability of cached keys', () => {
   });
 
   it('holds for caches that never take ownership of a cache line', () => {
-    playAll({ caches: 3, keys: 2, failures: true, settings: { owns: false } });
+    playAll({ caches: 3, keys: 2, failures: true, settings: { canOwn: false } });
   });
 
   it('holds with a capacity of two cache lines, using only transitions from the transition table', () => {
@@ -61,7 +67,7 @@ describe('cache writes acknowledged by a backup replica', () => {
   it('survives the loss of the owner or the backup replica, and exercises every cache line transition', () => {
     const settings = { flush_ms: 50, lines_max: 2 };
     const seen = playAll({ caches: 3, keys: 3, failures: true, backups: true, settings });
-    const ofTheTable = CHANGES.filter(([, , cause]) => cause !== 'expire').map((change) => change.join(' '));
+    const ofTheTable = STATE_CHANGES.filter(([, , cause]) => cause !== 'expire').map((change) => change.join(' '));
     const missing = ofTheTable.filter((name) => !seen.has(name));
     expect(missing).to.deep.equal([]);
   });
@@ -82,58 +88,58 @@ describe('the cache controller with a single cache line', () => {
     backup: 0,
   });
   const change = { value, expire_ms: 0, condition: null };
-  const doings = (actions: readonly Action<string>[]) => actions.map((action) => action.do);
+  const doings = (actions: readonly CacheAction<string>[]) => actions.map((action) => action.kind);
 
   /** A cache that holds `k`, in the state that the table has for it. */
-  function holding(state: LineState): Controller<string> {
-    const controller = new Controller<string>(SETTINGS);
-    controller.sure(0);
+  function holding(state: LineState): CacheController<string> {
+    const controller = new CacheController<string>(SETTINGS);
+    controller.onLeaseValid(0);
     if (state === 'I') return controller;
     controller.read('k', 'first', 0);
-    controller.granted('k', granted(state === 'S' ? 'S' : 'E'), 0);
+    controller.onGrant('k', granted(state === 'S' ? 'S' : 'E'), 0);
     if (state === 'M') controller.write('k', change, 'second', 0);
-    controller.take();
+    controller.drainActions();
     return controller;
   }
 
   it('requests the cache line again if the shard does not respond in time, while readers keep waiting', () => {
-    const controller = new Controller<string>(SETTINGS);
-    controller.sure(0);
+    const controller = new CacheController<string>(SETTINGS);
+    controller.onLeaseValid(0);
     controller.read('k', 'reader', 0);
-    expect(doings(controller.take())).to.deep.equal(['take']);
-    controller.unanswered('k', 5000);
-    expect(doings(controller.take())).to.deep.equal(['take']);
-    controller.granted('k', granted('S'), 5001);
-    expect(doings(controller.take())).to.deep.equal(['tell']);
+    expect(doings(controller.drainActions())).to.deep.equal(['take']);
+    controller.onGrantTimeout('k', 5000);
+    expect(doings(controller.drainActions())).to.deep.equal(['take']);
+    controller.onGrant('k', granted('S'), 5001);
+    expect(doings(controller.drainActions())).to.deep.equal(['tell']);
   });
 
   it('requests the cache line only once for several concurrent readers', () => {
     const controller = holding('I');
     for (const request of ['a', 'b', 'c']) controller.read('k', request, 0);
-    expect(doings(controller.take())).to.deep.equal(['take']);
-    controller.granted('k', granted('S'), 1);
-    expect(doings(controller.take())).to.deep.equal(['tell', 'tell', 'tell']);
-    expect(controller.hit('k', 1)?.safe.version).to.equal(7);
+    expect(doings(controller.drainActions())).to.deep.equal(['take']);
+    controller.onGrant('k', granted('S'), 1);
+    expect(doings(controller.drainActions())).to.deep.equal(['tell', 'tell', 'tell']);
+    expect(controller.tryHit('k', 1)?.safe.version).to.equal(7);
   });
 
   it('does not serve later readers from a grant that was requested for rejected readers', () => {
     const controller = holding('I');
     controller.read('k', 'early', 0);
-    controller.unsure();
-    expect(controller.abandon()).to.deep.equal(['early']);
+    controller.onLeaseUncertain();
+    expect(controller.abandonRequests()).to.deep.equal(['early']);
     controller.read('k', 'late', 0);
-    controller.take();
-    controller.granted('k', granted('S'), 1);
-    expect(doings(controller.take())).to.deep.equal([]);
+    controller.drainActions();
+    controller.onGrant('k', granted('S'), 1);
+    expect(doings(controller.drainActions())).to.deep.equal([]);
   });
 
   it('serves the previous value until the shard has stored the write', () => {
     const controller = holding('M');
-    expect(controller.hit('k', 0)?.safe.version).to.equal(7);
-    controller.flushed('k', 1, 8, 0, 0);
-    expect(controller.hit('k', 0)?.safe.version).to.equal(8);
-    expect(controller.take()).to.deep.include({
-      do: 'tell',
+    expect(controller.tryHit('k', 0)?.safe.version).to.equal(7);
+    controller.onFlushed('k', 1, 8, 0, 0);
+    expect(controller.tryHit('k', 0)?.safe.version).to.equal(8);
+    expect(controller.drainActions()).to.deep.include({
+      kind: 'tell',
       request: 'second',
       record: { value, version: 8, until_ms: Number.POSITIVE_INFINITY },
       state: 'E',
@@ -143,91 +149,91 @@ describe('the cache controller with a single cache line', () => {
   it('relinquishes the cache line after its grant arrives, if the recall arrived first', () => {
     const controller = holding('I');
     controller.write('k', change, 'mine', 0);
-    controller.recalled('k', 1, 'I', 0);
-    controller.granted('k', granted('E'), 0);
-    controller.flushed('k', 1, 8, 0, 0);
-    expect(doings(controller.take())).to.deep.equal(['take', 'give', 'tell', 'give', 'invalidated']);
+    controller.onRecall('k', 1, 'I', 0);
+    controller.onGrant('k', granted('E'), 0);
+    controller.onFlushed('k', 1, 8, 0, 0);
+    expect(doings(controller.drainActions())).to.deep.equal(['take', 'give', 'tell', 'give', 'invalidated']);
     expect(controller.stateOf('k')).to.equal('I');
   });
 
   it('stops serving while the session lease is uncertain, and resumes once it is confirmed', () => {
     const controller = holding('E');
-    controller.unsure();
-    expect(controller.hit('k', 0)).to.equal(undefined);
+    controller.onLeaseUncertain();
+    expect(controller.tryHit('k', 0)).to.equal(undefined);
     controller.read('k', 'waits', 0);
-    expect(controller.take()).to.deep.equal([]);
-    controller.sure(0);
-    expect(doings(controller.take())).to.deep.equal(['tell']);
+    expect(controller.drainActions()).to.deep.equal([]);
+    controller.onLeaseValid(0);
+    expect(doings(controller.drainActions())).to.deep.equal(['tell']);
   });
 
   it('drops an unsent request when its session ends, instead of sending it in the next session', () => {
     const controller = holding('I');
     controller.read('k', 'reader', 0);
-    controller.ended(0);
-    expect(doings(controller.take())).to.deep.equal(['drop']);
+    controller.onSessionEnded(0);
+    expect(doings(controller.drainActions())).to.deep.equal(['drop']);
   });
 
   it('expires a value early by the maximum clock drift', () => {
     const controller = holding('I');
     controller.read('k', 'first', 1000);
-    controller.granted('k', { ...granted('S'), expire_left_ms: 1000 }, 1100);
-    expect(controller.hit('k', 1900)?.key).to.equal('k');
-    expect(controller.hit('k', 1910)).to.equal(undefined);
+    controller.onGrant('k', { ...granted('S'), expire_left_ms: 1000 }, 1100);
+    expect(controller.tryHit('k', 1900)?.key).to.equal('k');
+    expect(controller.tryHit('k', 1910)).to.equal(undefined);
   });
 
   it('requests the cache line again after its value expires, and accepts an exclusive grant', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
-    controller.granted('k', { ...granted('S'), expire_left_ms: 100 }, 0);
-    controller.take();
+    controller.onGrant('k', { ...granted('S'), expire_left_ms: 100 }, 0);
+    controller.drainActions();
     controller.read('k', 'second', 200);
-    expect(doings(controller.take())).to.deep.equal(['take']);
-    controller.granted('k', granted('E', 2), 200);
-    expect(doings(controller.take())).to.deep.equal(['tell']);
+    expect(doings(controller.drainActions())).to.deep.equal(['take']);
+    controller.onGrant('k', granted('E', 2), 200);
+    expect(doings(controller.drainActions())).to.deep.equal(['tell']);
     expect(controller.history.transitions.get('S E expire')).to.equal(1);
   });
 
   it('invalidates and then relinquishes a cache line whose value has expired', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
-    controller.granted('k', { ...granted('S'), expire_left_ms: 100 }, 0);
-    controller.take();
+    controller.onGrant('k', { ...granted('S'), expire_left_ms: 100 }, 0);
+    controller.drainActions();
     controller.tick(controller.deadline());
-    expect(doings(controller.take())).to.deep.equal(['invalidated']);
+    expect(doings(controller.drainActions())).to.deep.equal(['invalidated']);
     controller.tick(controller.deadline());
-    expect(doings(controller.take())).to.deep.equal(['give']);
-    expect([controller.held, controller.deadline()]).to.deep.equal([0, Number.POSITIVE_INFINITY]);
+    expect(doings(controller.drainActions())).to.deep.equal(['give']);
+    expect([controller.heldCount, controller.deadline()]).to.deep.equal([0, Number.POSITIVE_INFINITY]);
   });
 
   it('does not serve a value past its expiry on the shard after a downgrade to shared, even if the grant arrived late', () => {
     const controller = holding('I');
     controller.read('k', 'first', 0);
-    controller.granted('k', { ...granted('E'), expire_left_ms: 1000 }, 500);
-    controller.recalled('k', 1, 'S', 600);
-    expect(controller.hit('k', 900)?.key).to.equal('k');
-    expect(controller.hit('k', 1001)).to.equal(undefined);
+    controller.onGrant('k', { ...granted('E'), expire_left_ms: 1000 }, 500);
+    controller.onRecall('k', 1, 'S', 600);
+    expect(controller.tryHit('k', 900)?.key).to.equal('k');
+    expect(controller.tryHit('k', 1001)).to.equal(undefined);
   });
 
   it('does not serve a value past its expiry on the shard if it was flushed long before a downgrade to shared', () => {
     const controller = holding('E');
     controller.write('k', { ...change, expire_ms: 1000 }, 'writer', 0);
-    controller.flushed('k', 1, 8, 0, 1);
-    controller.recalled('k', 1, 'S', 900);
-    expect(controller.hit('k', 900)?.safe.version).to.equal(8);
-    expect(controller.hit('k', 910)).to.equal(undefined);
+    controller.onFlushed('k', 1, 8, 0, 1);
+    controller.onRecall('k', 1, 'S', 900);
+    expect(controller.tryHit('k', 900)?.safe.version).to.equal(8);
+    expect(controller.tryHit('k', 910)).to.equal(undefined);
   });
 
   it('replicates a pending write as soon as the shard has recorded the new backup replica', () => {
     const controller = holding('E');
-    controller.nameBackup(5, 0);
+    controller.setBackupReplica(5, 0);
     controller.write('k', change, 'flushed', 0);
     controller.write('k', change, 'meanwhile', 0);
-    controller.take();
-    controller.flushed('k', 1, 8, 5, 10);
-    expect(doings(controller.take())).to.deep.equal(['record', 'tell']);
-    controller.kept('k', 5, 9, 20);
-    expect(controller.take()).to.deep.include({
-      do: 'tell',
+    controller.drainActions();
+    controller.onFlushed('k', 1, 8, 5, 10);
+    expect(doings(controller.drainActions())).to.deep.equal(['record', 'tell']);
+    controller.onBackupAck('k', 5, 9, 20);
+    expect(controller.drainActions()).to.deep.include({
+      kind: 'tell',
       request: 'meanwhile',
       record: { value, version: 9, until_ms: Number.POSITIVE_INFINITY },
       state: 'M',
@@ -236,52 +242,52 @@ describe('the cache controller with a single cache line', () => {
 
   it('keeps an evicted cache line in the list to relinquish until the host has sent it', () => {
     const controller = holding('M');
-    controller.nameBackup(5, 0);
-    controller.flushed('k', 1, 7, 5, 0);
-    controller.kept('k', 5, 8, 0);
-    controller.take();
+    controller.setBackupReplica(5, 0);
+    controller.onFlushed('k', 1, 7, 5, 0);
+    controller.onBackupAck('k', 5, 8, 0);
+    controller.drainActions();
     controller.evictAll(0);
-    expect(controller.history.states.M).to.equal(0);
-    expect(controller.gives.map(({ key, record }) => [key, record?.version])).to.deep.equal([['k', 8]]);
-    controller.take();
-    expect(controller.gives).to.deep.equal([]);
+    expect(controller.history.linesByState.M).to.equal(0);
+    expect(controller.pendingGives.map(({ key, record }) => [key, record?.version])).to.deep.equal([['k', 8]]);
+    controller.drainActions();
+    expect(controller.pendingGives).to.deep.equal([]);
   });
 
   it('relinquishes many cache lines in batches of limited size', () => {
     const controller = holding('S');
     for (const key of ['l', 'm', 'n']) {
       controller.read(key, 'reader', 0);
-      controller.granted(key, granted('S'), 0);
+      controller.onGrant(key, granted('S'), 0);
     }
-    controller.take();
+    controller.drainActions();
     controller.evictAll(0, 2);
-    expect(controller.gives.map(({ key }) => key)).to.deep.equal(['k', 'l']);
+    expect(controller.pendingGives.map(({ key }) => key)).to.deep.equal(['k', 'l']);
     controller.evictAll(0, 2);
-    expect([controller.gives.length, controller.held]).to.deep.equal([4, 0]);
+    expect([controller.pendingGives.length, controller.heldCount]).to.deep.equal([4, 0]);
   });
 
   for (const [state, events] of Object.entries(TRANSITIONS) as [LineState, (typeof TRANSITIONS)[LineState]][])
     it(`follows the transition table in state ${state}`, () => {
-      const acts: Record<LineEvent, (controller: Controller<string>) => void> = {
+      const acts: Record<LineEvent, (controller: CacheController<string>) => void> = {
         read: (controller) => {
-          if (controller.hit('k', 0) === undefined) controller.read('k', 'r', 0);
+          if (controller.tryHit('k', 0) === undefined) controller.read('k', 'r', 0);
         },
         write: (controller) => controller.write('k', change, 'w', 0),
-        share: (controller) => controller.recalled('k', 1, 'S', 0),
-        invalidate: (controller) => controller.recalled('k', 1, 'I', 0),
-        flush: (controller) => controller.flushed('k', 1, 8, 0, 0),
+        share: (controller) => controller.onRecall('k', 1, 'S', 0),
+        invalidate: (controller) => controller.onRecall('k', 1, 'I', 0),
+        flush: (controller) => controller.onFlushed('k', 1, 8, 0, 0),
         evict: (controller) => controller.evict('k', 0),
       };
       for (const [event, { does, to }] of Object.entries(events) as [LineEvent, (typeof events)[LineEvent]][]) {
         const controller = holding(state);
         acts[event](controller);
-        const first = controller.take()[0]?.do;
+        const first = controller.drainActions()[0]?.kind;
         if (does === 'take_s' || does === 'take_x') {
           expect(first, event).to.equal('take');
-          controller.granted('k', granted(to[0] === 'S' ? 'S' : 'E', 2), 0);
+          controller.onGrant('k', granted(to[0] === 'S' ? 'S' : 'E', 2), 0);
         }
         // Nothing newer than the row is given away before it is safe.
-        if (does === 'give' && state === 'M') controller.flushed('k', 1, 8, 0, 0);
+        if (does === 'give' && state === 'M') controller.onFlushed('k', 1, 8, 0, 0);
         const after = does === 'take_x' ? TRANSITIONS.E.write.to : to;
         expect(after, event).to.include(controller.stateOf('k') ?? 'I');
       }
@@ -291,12 +297,12 @@ describe('the cache controller with a single cache line', () => {
 describe('cache eviction', () => {
   /** Which of these reads were hits. */
   function hitsOf(keys: readonly string[], settings: Partial<ControllerSettings>): boolean[] {
-    const controller = new Controller<string>({ ...SETTINGS, ...settings });
-    controller.sure(0);
+    const controller = new CacheController<string>({ ...SETTINGS, ...settings });
+    controller.onLeaseValid(0);
     return keys.map((key, i) => {
-      if (controller.hit(key, 0) !== undefined) return true;
+      if (controller.tryHit(key, 0) !== undefined) return true;
       controller.read(key, key, 0);
-      controller.granted(
+      controller.onGrant(
         key,
         { grant: i + 1, state: 'S', value: Buffer.alloc(10), version: 1, expire_left_ms: 0, backup: 0 },
         0,
@@ -321,12 +327,12 @@ describe('cache eviction', () => {
   });
 
   it('enforces the byte limit when cached values grow', () => {
-    const controller = new Controller<string>({ ...SETTINGS, bytes_max: 10_000 });
-    controller.sure(0);
+    const controller = new CacheController<string>({ ...SETTINGS, bytes_max: 10_000 });
+    controller.onLeaseValid(0);
     const keys = Array.from({ length: 10 }, (_, i) => `${i}`);
     for (const [i, key] of keys.entries()) {
       controller.read(key, key, 0);
-      controller.granted(key, { grant: i + 1, state: 'E', value: null, version: 1, expire_left_ms: 0, backup: 0 }, 0);
+      controller.onGrant(key, { grant: i + 1, state: 'E', value: null, version: 1, expire_left_ms: 0, backup: 0 }, 0);
     }
     for (const key of keys)
       controller.write(key, { value: Buffer.alloc(2000), expire_ms: 0, condition: null }, 'writer', 0);

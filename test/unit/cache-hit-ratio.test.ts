@@ -1,6 +1,6 @@
 /** What a cache keeps is what an exact LRU of its size would keep, told from the trace alone. */
 import { expect } from 'chai';
-import { Controller } from '../../protocol/client/cache/controller.js';
+import { CacheController } from '../../protocol/client/cache/controller.js';
 import { seededRandom } from '../simulation/time.js';
 
 const KEYS = 1000;
@@ -33,21 +33,21 @@ function hitsOfLru(trace: readonly string[]): number {
 }
 
 function hitsOfCache(trace: readonly string[]): number {
-  const settings = { lines_max: LINES, bytes_max: 1 << 30, policy: 'lru', owns: true, flush_ms: 1000 } as const;
-  const controller = new Controller<null>(settings);
+  const settings = { lines_max: LINES, bytes_max: 1 << 30, policy: 'lru', canOwn: true, flush_ms: 1000 } as const;
+  const controller = new CacheController<null>(settings);
   const value = Buffer.from([1]);
-  controller.sure(0);
+  controller.onLeaseValid(0);
   let grant = 0;
   let hits = 0;
   for (const key of trace) {
-    if (controller.hit(key, 0) !== undefined) {
+    if (controller.tryHit(key, 0) !== undefined) {
       hits++;
       continue;
     }
     controller.read(key, null, 0);
     const copy = { grant: ++grant, state: 'S', value, version: 1, expire_left_ms: 0, backup: 0 } as const;
-    controller.granted(key, copy, 0);
-    controller.take();
+    controller.onGrant(key, copy, 0);
+    controller.drainActions();
   }
   return hits;
 }

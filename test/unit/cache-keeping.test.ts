@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import { Keeping } from '../../node/cache/keeping.js';
 import { TimerHeap } from '../../protocol/alarms.js';
-import { recordBytes } from '../../protocol/client/cache/wire.js';
+import { encodeBackupRecord } from '../../protocol/client/cache/wire.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { HOST, PEERS } from './keeping-world.js';
 
@@ -36,7 +36,7 @@ describe('backup replication of cache writes', () => {
       ...HOST,
       alarms: new TimerHeap(new SimulatedTime().process('n2')),
       session: { id: SELF, state: 'open' as const },
-      isSure: () => sure,
+      hasLease: () => sure,
       recover: (group: string, owner: number, _kept: unknown, _written: unknown, done: () => void) => {
         answers.push([group, owner]);
         ended = done;
@@ -60,7 +60,7 @@ describe('backup replication of cache writes', () => {
   });
 
   const hear = (flushed: number, version: number) => {
-    const record = recordBytes({ value: Buffer.alloc(100), version, until_ms: Number.POSITIVE_INFINITY }, 0);
+    const record = encodeBackupRecord({ value: Buffer.alloc(100), version, until_ms: Number.POSITIVE_INFINITY }, 0);
     keeping.receive('n1', { kind: 'record', owner: 1, backup: SELF, flushed, key: 'k', record });
   };
 

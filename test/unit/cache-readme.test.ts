@@ -1,6 +1,6 @@
 /** Checks the table of cache line transitions in node/docs/design/cache.md against the source. UPDATE=1 rewrites it. */
 import { expect } from 'chai';
-import { type Deed, TRANSITIONS } from '../../protocol/client/cache/transitions.js';
+import { TRANSITIONS, type TransitionAction } from '../../protocol/client/cache/transitions.js';
 import type { LineEvent, LineState } from '../../protocol/services/cache.js';
 import { pageWith, withPart } from './page.js';
 
@@ -14,7 +14,7 @@ const EVENTS: Readonly<Record<LineEvent, string>> = {
   flush: 'Flush',
   evict: 'Eviction',
 };
-const DEEDS: Readonly<Record<Deed, string>> = {
+const DEEDS: Readonly<Record<TransitionAction, string>> = {
   take_s: 'Request a copy from the shard',
   take_x: 'Request ownership before writing',
   hit: 'Serve from memory',

@@ -1,7 +1,7 @@
 /** What a cache reads of what others send. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { readChange, readGrant, recordOf } from '../../protocol/client/cache/wire.js';
+import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../protocol/client/cache/wire.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { HELD } from '../../protocol/services/cache.js';
 
@@ -16,9 +16,9 @@ describe('decoding of cache values', () => {
   };
 
   for (const [name, read] of Object.entries({
-    'with a grant': () => readGrant(decode(sent([1, HELD.E, [value, 1, 0, []], 0]))),
-    'with a write': () => readChange(sent([value, 0, null])),
-    'as a backup replica': () => recordOf(sent([value, 1, 0]), 0),
+    'with a grant': () => decodeGrant(decode(sent([1, HELD.E, [value, 1, 0, []], 0]))),
+    'with a write': () => decodeCacheWrite(sent([value, 0, null])),
+    'as a backup replica': () => decodeBackupRecord(sent([value, 1, 0]), 0),
   }))
     it(`copies a value received ${name}, so that it does not retain the socket buffer`, () => {
       const kept = read()?.value;

@@ -4,9 +4,9 @@
  */
 import { expect } from 'chai';
 import { Backups, type KeptRecord } from '../../node/cache/backups.js';
-import type { Action, ControllerSettings } from '../../protocol/client/cache/actions.js';
-import { Controller } from '../../protocol/client/cache/controller.js';
-import type { Change, LineRecord } from '../../protocol/client/cache/line.js';
+import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
+import { CacheController } from '../../protocol/client/cache/controller.js';
+import type { CacheWrite, LineRecord } from '../../protocol/client/cache/line.js';
 import { seededRandom } from '../simulation/time.js';
 import { Directory, type Told } from './line-directory.js';
 
@@ -14,18 +14,18 @@ import { Directory, type Told } from './line-directory.js';
 interface Request {
   readonly key: string;
   /** null: it reads. */
-  readonly change: Change | null;
+  readonly change: CacheWrite | null;
   /** The newest version that anybody had been told of when it began. */
   readonly floor: number;
 }
 
-type Command = Extract<Action<Request>, { do: 'take' | 'give' }>;
+type Command = Extract<CacheAction<Request>, { kind: 'take' | 'give' }>;
 
 /** A process with a cache. */
 class Player {
   readonly id: string;
   readonly rate: number;
-  controller: Controller<Request>;
+  controller: CacheController<Request>;
   session: number;
   sure = true;
   /** Nothing comes or goes for a while. */
@@ -36,7 +36,7 @@ class Player {
   waiting = new Set<Request>();
   backups = new Backups(1 << 20);
 
-  constructor(id: string, rate: number, controller: Controller<Request>, session: number) {
+  constructor(id: string, rate: number, controller: CacheController<Request>, session: number) {
     this.id = id;
     this.rate = rate;
     this.controller = controller;
@@ -97,7 +97,7 @@ export class CacheWorld {
       const rate = 0.975 + 0.05 * this.#random();
       this.players.push(new Player(`n${i + 1}`, rate, this.#controller(), ++this.#sessions));
     }
-    for (const player of this.players) player.controller.sure(0);
+    for (const player of this.players) player.controller.onLeaseValid(0);
   }
 
   /** Lets so many things happen, then heals everything and waits until all requests have ended. */
@@ -119,7 +119,9 @@ export class CacheWorld {
     for (const player of this.players) this.#act(player, () => player.controller.evictAll(this.#clock(player)));
     this.#settle();
     for (const { id, controller } of this.players)
-      expect([controller.held, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([0, 0]);
+      expect([controller.heldCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
+        0, 0,
+      ]);
     for (const key of this.#keys)
       expect([...this.directory.row(key).holders.keys()], `holders of ${key}`).to.deep.equal([]);
   }
@@ -135,7 +137,7 @@ export class CacheWorld {
       else if (this.#over.size > 0) this.#sweep();
       else if (
         this.directory.orphans().length === 0 &&
-        this.players.every(({ waiting, controller }) => waiting.size === 0 && controller.history.states.M === 0)
+        this.players.every(({ waiting, controller }) => waiting.size === 0 && controller.history.linesByState.M === 0)
       )
         break;
     }
@@ -143,13 +145,13 @@ export class CacheWorld {
 
   read(player: Player, key: string): void {
     const request = this.#begin(player, key, null);
-    const line = player.controller.hit(key, this.#clock(player));
+    const line = player.controller.tryHit(key, this.#clock(player));
     if (line !== undefined) this.#answered(player, request, line.safe);
     else player.controller.read(key, request, this.#clock(player));
     this.#collect(player);
   }
 
-  write(player: Player, key: string, change: Partial<Change> = {}): void {
+  write(player: Player, key: string, change: Partial<CacheWrite> = {}): void {
     const whole = { value: Buffer.from(`w${++this.#writes}`), expire_ms: 0, condition: null, ...change };
     const request = this.#begin(player, key, whole);
     player.controller.write(key, whole, request, this.#clock(player));
@@ -190,10 +192,10 @@ export class CacheWorld {
   /** What is on its way is known to be coming, and may never come. */
   #foretell({ session, up }: Player): void {
     const command = this.#any(up)?.command;
-    if (command?.do === 'take') this.directory.foretell(session, command.key, command.mode);
+    if (command?.kind === 'take') this.directory.foretell(session, command.key, command.mode);
   }
 
-  #anyChange(key: string): Partial<Change> {
+  #anyChange(key: string): Partial<CacheWrite> {
     const dice = this.#random();
     if (dice < 0.1) return { value: null };
     if (dice < 0.2) return { expire_ms: 1 + Math.floor(100 * this.#random()) };
@@ -211,7 +213,7 @@ export class CacheWorld {
     if (up.length > 0 && (down.length === 0 || this.#random() < 0.5)) {
       const sent = up.shift() as Player['up'][number];
       const { key } = sent.command;
-      if (sent.command.do === 'take' && this.#random() < 0.02)
+      if (sent.command.kind === 'take' && this.#random() < 0.02)
         down.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
       else this.#apply(player.session, sent);
       return;
@@ -224,17 +226,17 @@ export class CacheWorld {
     const now = this.#clock(player);
     this.trace.push(`${player.id} receives ${what.kind} ${what.key} ${JSON.stringify(what)}`);
     this.#act(player, () => {
-      if (what.kind === 'grant') controller.granted(what.key, what.grant, now);
-      else if (what.kind === 'recall') controller.recalled(what.key, what.grant, what.to, now);
-      else if (what.kind === 'flushed') controller.flushed(what.key, what.grant, what.version, what.backup, now);
-      else if (what.kind === 'unanswered') controller.unanswered(what.key, now);
-      else for (const request of controller.refused(what.key)) player.waiting.delete(request);
+      if (what.kind === 'grant') controller.onGrant(what.key, what.grant, now);
+      else if (what.kind === 'recall') controller.onRecall(what.key, what.grant, what.to, now);
+      else if (what.kind === 'flushed') controller.onFlushed(what.key, what.grant, what.version, what.backup, now);
+      else if (what.kind === 'unanswered') controller.onGrantTimeout(what.key, now);
+      else for (const request of controller.onGrantRejected(what.key)) player.waiting.delete(request);
     });
   }
 
   #apply(session: number, { command, left_ms }: Player['up'][number]): void {
-    this.trace.push(`the shard applies ${command.do} ${command.key} of session ${session}`);
-    if (command.do === 'take') this.directory.take(session, command.key, command.mode, command.backup);
+    this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
+    if (command.kind === 'take') this.directory.take(session, command.key, command.mode, command.backup);
     else {
       const { key, grant, keep, backup, record } = command;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: left_ms };
@@ -265,7 +267,7 @@ export class CacheWorld {
   /** An owner looks for somebody who is up, as far as it can tell. */
   #choose(player: Player): void {
     const other = this.#any(this.players.filter((one) => one !== player));
-    this.#act(player, () => player.controller.nameBackup(other?.session ?? 0, this.#clock(player)));
+    this.#act(player, () => player.controller.setBackupReplica(other?.session ?? 0, this.#clock(player)));
   }
 
   /** Something between owners and backups arrives, or a backup answers for an owner that is gone. */
@@ -285,7 +287,7 @@ export class CacheWorld {
     if ('kept' in copy) {
       const player = this.players.find(({ session }) => session === owner);
       if (player !== undefined)
-        this.#act(player, () => player.controller.kept(key, backup, copy.kept, this.#clock(player)));
+        this.#act(player, () => player.controller.onBackupAck(key, backup, copy.kept, this.#clock(player)));
       return;
     }
     const player = this.players.find(({ session }) => session === backup);
@@ -310,7 +312,7 @@ export class CacheWorld {
       this.#restart(player);
       return;
     }
-    player.controller.unsure();
+    player.controller.onLeaseUncertain();
     player.cutOff = this.#random() < 0.7;
     this.trace.push(`${player.id} has no valid lease`);
     if (dice < 0.7) this.#over.add(player.session);
@@ -319,18 +321,18 @@ export class CacheWorld {
   /** It sends those who wait to another cache. */
   #turnAway(player: Player): void {
     this.trace.push(`${player.id} rejects all waiting requests`);
-    for (const request of player.controller.abandon()) player.waiting.delete(request);
+    for (const request of player.controller.abandonRequests()) player.waiting.delete(request);
   }
 
   /** It hears whether its session lives. */
   #renew(player: Player): void {
     if (this.#isOver(player.session)) {
       this.trace.push(`${player.id} learns that its session has ended`);
-      this.#act(player, () => player.controller.ended(this.#clock(player)));
+      this.#act(player, () => player.controller.onSessionEnded(this.#clock(player)));
       this.#restart(player);
     } else {
       player.sure = true;
-      this.#act(player, () => player.controller.sure(this.#clock(player)));
+      this.#act(player, () => player.controller.onLeaseValid(this.#clock(player)));
     }
   }
 
@@ -341,7 +343,7 @@ export class CacheWorld {
     player.up = [];
     player.down = [];
     player.sure = true;
-    this.#act(player, () => player.controller.sure(this.#clock(player)));
+    this.#act(player, () => player.controller.onLeaseValid(this.#clock(player)));
   }
 
   readonly #swept = new Set<number>();
@@ -370,8 +372,8 @@ export class CacheWorld {
 
   /** Does what the controller wants done. */
   #collect(player: Player): void {
-    for (const action of player.controller.take()) {
-      switch (action.do) {
+    for (const action of player.controller.drainActions()) {
+      switch (action.kind) {
         case 'take':
           player.up.push({ command: action, left_ms: 0 });
           break;
@@ -396,7 +398,7 @@ export class CacheWorld {
     }
   }
 
-  #begin(player: Player, key: string, change: Change | null): Request {
+  #begin(player: Player, key: string, change: CacheWrite | null): Request {
     const request = { key, change, floor: this.#floor.get(key) ?? 0 };
     player.waiting.add(request);
     this.trace.push(`${player.id} ${change === null ? 'reads' : 'writes'} ${key} ${change?.value ?? ''}`);
@@ -421,12 +423,12 @@ export class CacheWorld {
     return this.now_ms * rate;
   }
 
-  #controller(): Controller<Request> {
-    return new Controller({
+  #controller(): CacheController<Request> {
+    return new CacheController({
       lines_max: 1000,
       bytes_max: 1 << 20,
       policy: 'lru',
-      owns: true,
+      canOwn: true,
       flush_ms: 1000,
       ...this.#options.settings,
     });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { tickEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
-import { keysIn } from '../../protocol/client/cache/keys.js';
+import { listKeys } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
@@ -48,7 +48,7 @@ describe('client listing of keys by prefix', () => {
         return new Set(keys.filter((key) => there.includes(key)));
       };
       const keys: string[] = [];
-      for await (const key of keysIn(connection as never, prefix, options, has)) keys.push(key);
+      for await (const key of listKeys(connection as never, prefix, options, has)) keys.push(key);
       return keys;
     };
     return {

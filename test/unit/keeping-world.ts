@@ -5,13 +5,13 @@ type Host = ConstructorParameters<typeof Keeping>[0];
 type Peers = ConstructorParameters<typeof Keeping>[1];
 
 export const HOST: Omit<Host, 'alarms' | 'session'> = {
-  isSure: () => true,
-  isSettled: true,
-  givesUnderWay: () => () => true,
+  hasLease: () => true,
+  areWritesSafe: true,
+  trackPendingFlushes: () => () => true,
   watchAll: () => {},
   recover: () => {},
   save: () => {},
-  do: () => {},
+  withController: () => {},
 };
 
 export const PEERS: Omit<Peers, 'self' | 'sessions' | 'up' | 'send'> = {

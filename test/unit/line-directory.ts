@@ -1,5 +1,5 @@
 /** The plainest shard that grants lines: what its log entries do to the rows, one key like the other. */
-import type { Grant, TakeMode } from '../../protocol/client/cache/actions.js';
+import type { LineGrant, TakeMode } from '../../protocol/client/cache/actions.js';
 
 /** A value on its way to or from the shard. */
 export interface Sent {
@@ -30,7 +30,7 @@ interface Row {
 
 /** What it tells a session, in no order that could be relied on. */
 export type Told =
-  | { readonly kind: 'grant'; readonly key: string; readonly grant: Grant }
+  | { readonly kind: 'grant'; readonly key: string; readonly grant: LineGrant }
   | { readonly kind: 'recall'; readonly key: string; readonly grant: number; readonly to: 'S' | 'I' }
   | {
       readonly kind: 'flushed';

@@ -1,6 +1,6 @@
 /** Listings that span shards or nodes name the part that is unavailable. */
 import { expect } from 'chai';
-import { keysIn } from '../../protocol/client/cache/keys.js';
+import { listKeys } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';
@@ -24,7 +24,7 @@ describe('cache.keys', () => {
     const connection = { links: { shards: 3 }, check() {}, askAt };
     const keys: string[] = [];
     const has = () => Promise.reject(new ConcordError('DEADLINE'));
-    for await (const key of keysIn(connection as never, '', options, has)) keys.push(key);
+    for await (const key of listKeys(connection as never, '', options, has)) keys.push(key);
     return keys;
   }
   const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);

@@ -6,35 +6,35 @@ export interface ControllerSettings {
   readonly lines_max: number;
   /** Bytes of keys and values, roughly. */
   readonly bytes_max: number;
-  readonly policy: PolicyName;
+  readonly policy: EvictionPolicyName;
   /** The cache may own lines. false: it only reads. */
-  readonly owns: boolean;
+  readonly canOwn: boolean;
   /** How long a row may be older than the record of the backup, ms. */
   readonly flush_ms: number;
 }
 
 /** Which line has to make room: the one used longest ago, or the one that SIEVE chooses. */
-export type PolicyName = 'lru' | 'sieve';
+export type EvictionPolicyName = 'lru' | 'sieve';
 
 /** What a line is asked for: a copy; the line alone if nobody else has it, else a copy; the line alone. */
 export type TakeMode = 'S' | 'E' | 'X';
 
 /** An action for the host. `R`: the type of its requests, which come back with their results. */
-export type Action<R> =
-  | { readonly do: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
-  | Give
-  | { readonly do: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
-  | { readonly do: 'tell'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
+export type CacheAction<R> =
+  | { readonly kind: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
+  | GiveAction
+  | { readonly kind: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
+  | { readonly kind: 'tell'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
   /** The condition of a write does not hold, as `record` shows. */
-  | { readonly do: 'refuse'; readonly request: R; readonly record: LineRecord }
+  | { readonly kind: 'refuse'; readonly request: R; readonly record: LineRecord }
   /** The session has ended. definite: the request was not done. */
-  | { readonly do: 'drop'; readonly request: R; readonly definite: boolean }
+  | { readonly kind: 'drop'; readonly request: R; readonly definite: boolean }
   /** Clients that have read this key from this cache have to read it again. */
-  | { readonly do: 'invalidated'; readonly key: string };
+  | { readonly kind: 'invalidated'; readonly key: string };
 
 /** Hands a line back. `keep`: nothing is kept (I), a copy (S), or the line itself (E), and then only the newest record is told. */
-export interface Give {
-  readonly do: 'give';
+export interface GiveAction {
+  readonly kind: 'give';
   readonly key: string;
   readonly grant: number;
   readonly keep: 'I' | 'S' | 'E';
@@ -45,7 +45,7 @@ export interface Give {
 }
 
 /** A line as the shard grants it. */
-export interface Grant {
+export interface LineGrant {
   /** Names the grant. 0: there are too many copies already. Requests that wait may get the value, but the line is not held. */
   readonly grant: number;
   readonly state: 'S' | 'E';

@@ -1,17 +1,17 @@
 /** The caches of one client: that of the nodes, and the one that the program itself holds. */
 import type { ClusterConnection, Service } from '../session/connection.js';
-import { Near } from './near.js';
+import { LocalNearCache } from './near.js';
 import { RemoteCache } from './remote.js';
 import type { Cache, NearCache, NearCacheOptions } from './types.js';
 
-export class Caches implements Service {
+export class CacheService implements Service {
   readonly #connection: ClusterConnection;
   readonly #remote: RemoteCache<unknown>;
-  #near: Near<unknown> | undefined;
+  #near: LocalNearCache<unknown> | undefined;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
-    this.#remote = new RemoteCache(connection, () => this.#held().copies);
+    this.#remote = new RemoteCache(connection, () => this.#ensureNear().copyingReads);
     connection.watch(this);
   }
 
@@ -20,7 +20,7 @@ export class Caches implements Service {
   }
 
   near<T>(options?: NearCacheOptions): NearCache<T> {
-    const near = this.#held(options);
+    const near = this.#ensureNear(options);
     if (options !== undefined) near.resize(options);
     return near as NearCache<unknown> as NearCache<T>;
   }
@@ -30,8 +30,8 @@ export class Caches implements Service {
     await this.#near?.close();
   }
 
-  #held(options?: NearCacheOptions): Near<unknown> {
-    this.#near ??= new Near(this.#connection, this.#remote, options);
+  #ensureNear(options?: NearCacheOptions): LocalNearCache<unknown> {
+    this.#near ??= new LocalNearCache(this.#connection, this.#remote, options);
     return this.#near;
   }
 }

@@ -6,56 +6,56 @@ import { READ_FLAGS } from '../../services/cache.js';
 import type { Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
-import { forEach } from './keys.js';
+import { forEachConcurrent } from './keys.js';
 
 /** A node that does not reply within this time is skipped for the rest of the listing. */
-const PROBE_MS = 1000;
+const PROBE_TIMEOUT_MS = 1000;
 
-type Read = (key: string, terms: Terms, flags: number) => Promise<CallResponse>;
+type ReadAtNode = (key: string, options: Terms, flags: number) => Promise<CallResponse>;
 
 export class KeyProbe {
   readonly #connection: ClusterConnection;
-  readonly #read: Read;
+  readonly #read: ReadAtNode;
   /** The number of keys for which each node has answered. The likeliest owner is asked first. */
-  readonly #answered = new Map<string, number>();
-  readonly #failed = new Set<string>();
+  readonly #resolvedCounts = new Map<string, number>();
+  readonly #failedNodes = new Set<string>();
 
-  constructor(connection: ClusterConnection, read: Read) {
+  constructor(connection: ClusterConnection, read: ReadAtNode) {
     this.#connection = connection;
     this.#read = read;
   }
 
   /** Returns those of `keys` that have a value. */
-  async existing(keys: readonly string[], terms: Terms): Promise<ReadonlySet<string>> {
+  async filterExisting(keys: readonly string[], options: Terms): Promise<ReadonlySet<string>> {
     const existing = new Set<string>();
-    const unknown = new Set(keys);
-    const ask = async (key: string, asking: Terms, flags: number) => {
-      const { value: reply } = await this.#read(key, asking, flags);
+    const unresolved = new Set(keys);
+    const probe = async (key: string, probeOptions: Terms, flags: number) => {
+      const { value: reply } = await this.#read(key, probeOptions, flags);
       if (!Array.isArray(reply)) return;
-      unknown.delete(key);
+      unresolved.delete(key);
       const [value] = reply;
       if (value !== null) existing.add(key);
     };
-    const timeout_ms = Math.min(PROBE_MS, terms.timeout_ms);
-    for (const node of this.#candidates()) {
-      const before = unknown.size;
-      const asking = { ...terms, node, timeout_ms, onReceipt: undefined };
+    const timeout_ms = Math.min(PROBE_TIMEOUT_MS, options.timeout_ms);
+    for (const node of this.#candidateNodes()) {
+      const countBefore = unresolved.size;
+      const probeOptions = { ...options, node, timeout_ms, onReceipt: undefined };
       // An error that does not depend on the node, such as CANCELLED, occurs again below.
-      await forEach(unknown, (key) => ask(key, asking, READ_FLAGS.noValue | READ_FLAGS.heldOnly)).catch(() =>
-        this.#failed.add(node),
-      );
-      this.#answered.set(node, (this.#answered.get(node) ?? 0) + before - unknown.size);
+      await forEachConcurrent(unresolved, (key) =>
+        probe(key, probeOptions, READ_FLAGS.noValue | READ_FLAGS.heldOnly),
+      ).catch(() => this.#failedNodes.add(node));
+      this.#resolvedCounts.set(node, (this.#resolvedCounts.get(node) ?? 0) + countBefore - unresolved.size);
     }
     // The line has moved since the shard listed it, or its owner is unreachable.
-    await forEach(unknown, (key) => ask(key, terms, READ_FLAGS.noValue));
+    await forEachConcurrent(unresolved, (key) => probe(key, options, READ_FLAGS.noValue));
     return existing;
   }
 
-  #candidates(): string[] {
-    const answered = (node: string) => this.#answered.get(node) ?? 0;
+  #candidateNodes(): string[] {
+    const resolvedBy = (node: string) => this.#resolvedCounts.get(node) ?? 0;
     return this.#connection.links.members
-      .filter(({ id, connected }) => connected && !this.#failed.has(id))
+      .filter(({ id, connected }) => connected && !this.#failedNodes.has(id))
       .map(({ id }) => id)
-      .sort((a, b) => answered(b) - answered(a));
+      .sort((a, b) => resolvedBy(b) - resolvedBy(a));
   }
 }

@@ -11,18 +11,18 @@ import { valueIn } from '../session/receipts.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { KeysOptions } from './types.js';
 
-type Listed = ResultOf<'line.keys'>;
+type KeyPage = ResultOf<'line.keys'>;
 
-const PAGE = CACHE.limits.lines_per_command_max.value;
+const PAGE_SIZE = CACHE.limits.lines_per_command_max.value;
 
 /** Keys that begin with `prefix`. `has`: whether these keys have values, asked of the caches. */
-export async function* keysIn(
+export async function* listKeys(
   connection: ClusterConnection,
   prefix: string,
-  given: KeysOptions | undefined,
-  has: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
+  rawOptions: KeysOptions | undefined,
+  filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', onUnavailable, ...options } = optionsOf(CACHE_OPTIONS.keys.check(given));
+  const { after = '', onUnavailable, ...options } = optionsOf(CACHE_OPTIONS.keys.check(rawOptions));
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       invalid(
@@ -31,79 +31,82 @@ export async function* keysIn(
   if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
     invalid(`\`onUnavailable\` must be a function, got ${shown(onUnavailable)}`);
   connection.check(options);
-  const incomplete = new Set<string>();
+  const incompleteShards = new Set<string>();
   /** Returns undefined if the shard is unavailable and the caller accepts that. */
-  async function tolerate<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
+  async function skipIfUnavailable<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
     try {
       return await attempt;
     } catch (error) {
       if (onUnavailable === undefined || !isUnavailable(error)) throw error;
-      if (!incomplete.has(group)) onUnavailable(group, error);
-      incomplete.add(group);
+      if (!incompleteShards.has(group)) onUnavailable(group, error);
+      incompleteShards.add(group);
       return undefined;
     }
   }
-  async function* keysOf(group: string): AsyncGenerator<string, void, undefined> {
-    for (let last = after; ; ) {
-      const argument: ArgumentOf<'line.keys'> = [prefix, last, PAGE];
+  async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
+    for (let cursor = after; ; ) {
+      const argument: ArgumentOf<'line.keys'> = [prefix, cursor, PAGE_SIZE];
       const page =
-        (await tolerate(
+        (await skipIfUnavailable(
           group,
-          connection.askAt({ group, name: '' }, 'line.keys', argument, options, valueIn<Listed>),
+          connection.askAt({ group, name: '' }, 'line.keys', argument, options, valueIn<KeyPage>),
         )) ?? [];
-      const end = page.at(-1);
-      if (end === undefined) return;
-      const unsure = page.flatMap(([key, isThere]) => (isThere === null ? [key] : []));
+      const lastRow = page.at(-1);
+      if (lastRow === undefined) return;
+      const ownedKeys = page.flatMap(([key, exists]) => (exists === null ? [key] : []));
       // Only the owner of a key knows whether it has a value. If the owner is down, each page would time out again.
-      const there = unsure.length === 0 || incomplete.has(group) ? undefined : await tolerate(group, has(unsure));
-      for (const [key, isThere] of page) if (isThere === true || there?.has(key)) yield key;
-      [last] = end;
+      const existing =
+        ownedKeys.length === 0 || incompleteShards.has(group)
+          ? undefined
+          : await skipIfUnavailable(group, filterExisting(ownedKeys));
+      for (const [key, exists] of page) if (exists === true || existing?.has(key)) yield key;
+      [cursor] = lastRow;
     }
   }
-  yield* merged(
+  yield* mergeSorted(
     allGroupNames(connection.links.shards)
       .filter((group) => group !== COORDINATION_GROUP)
-      .map(keysOf),
+      .map(listShardKeys),
   );
 }
 
 /** What several ordered lists hold, as one ordered list. */
-async function* merged(
+async function* mergeSorted(
   lists: readonly AsyncGenerator<string, void, undefined>[],
 ): AsyncGenerator<string, void, undefined> {
   const heads = await Promise.all(lists.map(async (list) => ({ list, next: await list.next() })));
   for (;;) {
-    let first: (typeof heads)[number] | undefined;
+    let smallest: (typeof heads)[number] | undefined;
     for (const head of heads)
-      if (head.next.done !== true && (first === undefined || head.next.value < (first.next.value as string)))
-        first = head;
-    if (first === undefined) return;
-    yield first.next.value as string;
-    first.next = await first.list.next();
+      if (head.next.done !== true && (smallest === undefined || head.next.value < (smallest.next.value as string)))
+        smallest = head;
+    if (smallest === undefined) return;
+    yield smallest.next.value as string;
+    smallest.next = await smallest.list.next();
   }
 }
 
 /** Calls in flight for one list of keys. */
-const CONCURRENCY = 256;
+const KEY_CONCURRENCY = 256;
 
 /**
  * Calls `act` for each item with bounded concurrency, so that each call's timeout starts when it is sent. Rejects with
  * the first failure: calls in flight continue, and no others start.
  */
-export async function forEach<I>(
+export async function forEachConcurrent<I>(
   items: Iterable<I>,
-  act: (item: I) => Promise<unknown>,
-  concurrency = CONCURRENCY,
+  action: (item: I) => Promise<unknown>,
+  concurrency = KEY_CONCURRENCY,
 ): Promise<void> {
   const all = [...items];
   let next = 0;
-  const work = async () => {
+  const runWorker = async () => {
     try {
-      while (next < all.length) await act(all[next++] as I);
+      while (next < all.length) await action(all[next++] as I);
     } catch (error) {
       next = all.length;
       throw error;
     }
   };
-  await Promise.all(Array.from({ length: Math.min(concurrency, all.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(concurrency, all.length) }, runWorker));
 }

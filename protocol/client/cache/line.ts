@@ -17,79 +17,79 @@ export interface LineRecord {
 }
 
 /** A write that was done here and is not safe yet; or a refusal because of such a write. `request` undefined: nobody waits for it. */
-export interface Unsafe<R> {
+export interface UnconfirmedWrite<R> {
   readonly record: LineRecord;
   readonly request: R | undefined;
-  readonly refused: boolean;
+  readonly isConflict: boolean;
 }
 
-const ABSENT: LineRecord = { value: null, version: 0, until_ms: Number.POSITIVE_INFINITY };
+const ABSENT_RECORD: LineRecord = { value: null, version: 0, until_ms: Number.POSITIVE_INFINITY };
 
 /** A line. Only the controller and the policy change its fields. */
-export class Line<R = unknown> {
+export class CacheLine<R = unknown> {
   readonly key: string;
   state: LineState = 'I';
   /** Names the grant in messages from and to the shard. */
   grant = 0;
   /** The record that reads get: the newest that would survive the loss of this process. */
-  safe = ABSENT;
-  newest = ABSENT;
+  safe = ABSENT_RECORD;
+  newest = ABSENT_RECORD;
   /** The newest versions that the row and the backup are known to have. */
-  flushed = 0;
-  kept = 0;
+  flushedVersion = 0;
+  backupVersion = 0;
   /** The session of the cache that the row names as backup: only its confirmations count. 0 for none. */
   backup = 0;
   /** Until this time, monotonic ms, a copy of the value in the row may be told when this cache does not own the line any more. Infinity after a write here. */
   copyUntil_ms = Number.POSITIVE_INFINITY;
   /** The version that is on its way to the row; 0 for none. */
-  flushing = 0;
+  flushingVersion = 0;
   /** Since when the row is out of date, monotonic ms. */
-  behind_ms = 0;
+  dirtySince_ms = 0;
   /** What the shard was asked for and has not granted yet; when; and how many reads waited then. */
-  asked: '' | 'S' | 'X' = '';
-  asked_ms = 0;
-  askedFor = 0;
+  takeMode: '' | 'S' | 'X' = '';
+  takeSent_ms = 0;
+  readsBeforeTake = 0;
   /** How many writes were waiting when the shard was asked. */
-  askedWrites = 0;
+  writesBeforeTake = 0;
   /** The greatest grant that was recalled. */
-  recalled = 0;
-  recalledFor: 'S' | 'I' = 'S';
+  recalledGrant = 0;
+  recalledTo: 'S' | 'I' = 'S';
   /** The line has to make room, and goes as soon as its writes are safe. */
-  leaving = false;
+  isEvicting = false;
   reads: R[] = [];
-  writes: { readonly change: Change; readonly request: R }[] = [];
-  unsafe: Unsafe<R>[] = [];
+  writes: { readonly change: CacheWrite; readonly request: R }[] = [];
+  unconfirmed: UnconfirmedWrite<R>[] = [];
   /** The value as programs read it, and the record from which it was decoded: that happens at most once for each record. */
   decoded: unknown;
   decodedFrom: LineRecord | undefined;
   /** The encoded answer to a hit, and the record from which it was made. */
-  answer: Buffer | undefined;
-  answerFrom: LineRecord | undefined;
-  answerState: LineState | undefined;
+  response: Buffer | undefined;
+  responseRecord: LineRecord | undefined;
+  responseState: LineState | undefined;
 
   /** For the policy: the neighbours in its list, and whether the line was used lately. */
-  listed = false;
-  used = false;
-  newer: Line<R> | undefined;
-  older: Line<R> | undefined;
+  isListed = false;
+  isVisited = false;
+  newer: CacheLine<R> | undefined;
+  older: CacheLine<R> | undefined;
 
   constructor(key: string) {
     this.key = key;
   }
 
-  get owned(): boolean {
+  get isOwned(): boolean {
     return this.state === 'E' || this.state === 'M';
   }
 }
 
 /** The condition of a write: the key has this version (0: there is no such key), or this value. */
-export type Condition = readonly ['version', number] | readonly ['value', Buffer | null];
+export type WriteCondition = readonly ['version', number] | readonly ['value', Buffer | null];
 
 /** A write. */
-export interface Change {
+export interface CacheWrite {
   /** null deletes. */
   readonly value: Buffer | null;
   /** 0: never. null: the key keeps its expiry. */
   readonly expire_ms: number | null;
-  readonly condition: Condition | null;
+  readonly condition: WriteCondition | null;
 }

@@ -11,25 +11,25 @@ import { givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
 import type { CallOptions } from '../session/types.js';
 import { CacheHost, type HostHandlers } from './host.js';
-import { forEach } from './keys.js';
-import type { Line, LineRecord } from './line.js';
+import { forEachConcurrent } from './keys.js';
+import type { CacheLine, LineRecord } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
-import { keysOf, type NearReads, type RemoteCache } from './remote.js';
+import { checkKeys, type NearReads, type RemoteCache } from './remote.js';
 import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
-import { decodeStored } from './wire.js';
+import { decodeCacheValue } from './wire.js';
 
-const LINES = 10_000;
-const BYTES = 64 << 20;
+const DEFAULT_LINES = 10_000;
+const DEFAULT_BYTES = 64 << 20;
 /** Greatest number of listeners to changes. */
 const LISTENERS_MAX = 1024;
 
 /** Reads in flight for one `getMany`. The other keys wait, so that their timeouts do not run yet. */
-const READS_MAX = 512;
+const READS_IN_FLIGHT_MAX = 512;
 /** Replaces a line's decoded value if readers cannot share it. */
 const UNSHARED = Symbol('unshared');
 
 /** A read that waits for a line. */
-class Waiting implements HeapTimer {
+class PendingRead implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace = false;
@@ -38,32 +38,32 @@ class Waiting implements HeapTimer {
   resolve: (value: unknown) => void = () => {};
   reject: (error: ConcordError) => void = () => {};
 
-  constructor(key: string, late: () => void) {
+  constructor(key: string, onTimeout: () => void) {
     this.key = key;
-    this.fire = late;
+    this.fire = onTimeout;
   }
 }
 
 /** The near cache of a client. */
-export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
+export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead> {
   readonly #connection: ClusterConnection;
-  readonly #host: CacheHost<Waiting>;
+  readonly #host: CacheHost<PendingRead>;
   readonly #remote: RemoteCache<T>;
-  readonly #waiting = new Set<Waiting>();
+  readonly #pendingReads = new Set<PendingRead>();
   readonly #listeners = new Set<(key: string) => void>();
   /** Reads for `cache()`: each returns a value of its own, and not the shared one. */
-  readonly copies: NearReads<T> = {
+  readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
-      decodeOf(this.#host.hit(key)?.safe ?? (await this.#load(key, options))) as V | undefined,
-    entry: (key, options) => this.#entry(key, options, decodeOf),
-    getMany: (keys, options) => this.#getMany(keys, (key) => this.copies.get(key, options)),
+      decodeRecord(this.#host.tryHit(key)?.safe ?? (await this.#load(key, options))) as V | undefined,
+    entry: (key, options) => this.#entry(key, options, decodeRecord),
+    getMany: (keys, options) => this.#getMany(keys, (key) => this.copyingReads.get(key, options)),
     onInvalidate: (listener) => this.onInvalidate(listener),
   };
 
   /** `remote` is shared with `cache()`, so that updates through both are batched together. */
   constructor(connection: ClusterConnection, remote: RemoteCache<T>, options: NearCacheOptions | undefined) {
     const { env, links, settings } = connection;
-    const { lines = LINES, bytes = BYTES } = sizesOf(options);
+    const { lines = DEFAULT_LINES, bytes = DEFAULT_BYTES } = parseSizeLimits(options);
     this.#connection = connection;
     this.#remote = remote;
     this.#host = new CacheHost(
@@ -76,7 +76,7 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
         lines_max: lines,
         bytes_max: bytes,
         policy: 'lru',
-        owns: false,
+        canOwn: false,
         flush_ms: 0,
       },
       env,
@@ -85,20 +85,20 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   }
 
   peek<V extends T = T>(key: string): V | undefined {
-    const line = this.#host.hit(key);
-    return line === undefined ? undefined : (decodedOf(line) as V | undefined);
+    const line = this.#host.tryHit(key);
+    return line === undefined ? undefined : (sharedValueOf(line) as V | undefined);
   }
 
   get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
-    const line = this.#host.hit(key);
-    if (line !== undefined && options === undefined) return Promise.resolve(decodedOf(line) as V | undefined);
+    const line = this.#host.tryHit(key);
+    if (line !== undefined && options === undefined) return Promise.resolve(sharedValueOf(line) as V | undefined);
     if (options?.node || options?.fence !== undefined) return this.#remote.get<V>(key, options);
     return this.#loadValue<V>(key, options);
   }
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (options?.node || options?.fence !== undefined) return this.#remote.entry<V>(key, options);
-    return this.#entry<V>(key, options, (record) => freeze(decodeOf(record)));
+    return this.#entry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
@@ -125,20 +125,20 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     keys: Iterable<string>,
     get: (key: string) => Promise<V | undefined>,
   ): Promise<Map<string, V>> {
-    const asked = [...new Set(keysOf(keys))];
-    const here = new Map<string, V | undefined>();
+    const uniqueKeys = [...new Set(checkKeys(keys))];
+    const loaded = new Map<string, V | undefined>();
     const changed = new Set<string>();
     const listener = (key: string) => {
-      if (here.has(key)) changed.add(key);
+      if (loaded.has(key)) changed.add(key);
     };
     this.#listeners.add(listener);
-    const load = async (key: string) => here.set(key, await get(key));
-    await forEach(asked, load, READS_MAX).finally(() => this.#listeners.delete(listener));
+    const load = async (key: string) => loaded.set(key, await get(key));
+    await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => this.#listeners.delete(listener));
     // Some keys have changed while others were being read. Tell of these changes once the caller has the values.
-    for (const key of changed) this.invalidated(key);
+    for (const key of changed) this.onLineDropped(key);
     const values = new Map<string, V>();
-    for (const key of asked) {
-      const value = here.get(key);
+    for (const key of uniqueKeys) {
+      const value = loaded.get(key);
       if (value !== undefined) values.set(key, value);
     }
     return values;
@@ -161,15 +161,15 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
-    const own = (key: string) => listener(key);
-    this.#listeners.add(own);
-    return () => this.#listeners.delete(own);
+    const wrapper = (key: string) => listener(key);
+    this.#listeners.add(wrapper);
+    return () => this.#listeners.delete(wrapper);
   }
 
   /** Sizes that the options do not name stay as they are. */
   resize(options: NearCacheOptions | undefined): void {
-    const { lines, bytes } = sizesOf(options);
-    this.#host.do((controller, now_ms) => controller.resize(lines ?? controller.capacity, now_ms, bytes));
+    const { lines, bytes } = parseSizeLimits(options);
+    this.#host.withController((controller, now_ms) => controller.resize(lines ?? controller.lines_max, now_ms, bytes));
   }
 
   close(): Promise<void> {
@@ -177,21 +177,21 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
     return new Promise((resolve) => this.#host.close(resolve));
   }
 
-  told(waiting: Waiting, record: LineRecord, _state?: LineState): void {
-    if (this.#leave(waiting)) waiting.resolve(record);
+  onResult(pending: PendingRead, record: LineRecord, _state?: LineState): void {
+    if (this.#removePending(pending)) pending.resolve(record);
   }
 
   /** Only writes are refused, and this cache writes nothing. */
-  refused(): void {}
+  onConflict(): void {}
 
-  failed(waiting: Waiting, error: ConcordError): void {
-    if (!this.#waiting.has(waiting)) return;
+  onError(pending: PendingRead, error: ConcordError): void {
+    if (!this.#pendingReads.has(pending)) return;
     // The read goes on in the next session.
-    if (error.code === 'RETRY') this.#host.read(waiting.key, waiting);
-    else if (this.#leave(waiting)) waiting.reject(error);
+    if (error.code === 'RETRY') this.#host.read(pending.key, pending);
+    else if (this.#removePending(pending)) pending.reject(error);
   }
 
-  invalidated(key: string): void {
+  onLineDropped(key: string): void {
     // Later, so that a promise which was just resolved with the value comes first: otherwise its program would keep the old value for good.
     for (const listener of this.#listeners)
       this.#host.alarms.defer(() => {
@@ -202,44 +202,44 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   async #entry<V>(
     key: string,
     options: CallOptions | undefined,
-    read: (record: LineRecord) => unknown,
+    decode: (record: LineRecord) => unknown,
   ): Promise<CacheEntry<V> | undefined> {
-    const line = this.#host.hit(key);
+    const line = this.#host.tryHit(key);
     const record = line?.safe ?? (await this.#load(key, options));
     if (record.value === null) return undefined;
     const source = line === undefined ? 'miss' : 'hit';
-    return { value: read(record) as V, version: record.version, state: 'S', source, node: '' };
+    return { value: decode(record) as V, version: record.version, state: 'S', source, node: '' };
   }
 
   /** A read that was no hit. The `await` makes the stack of an error show the caller. */
   async #loadValue<V>(key: string, options: CallOptions | undefined): Promise<V | undefined> {
-    return freeze(decodeOf(await this.#load(key, options))) as V | undefined;
+    return deepFreeze(decodeRecord(await this.#load(key, options))) as V | undefined;
   }
 
   async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
     nameOf('the key', key);
     const { timeout_ms, signal } = this.#connection.check(CACHE_OPTIONS.get.check(options));
     if (signal?.aborted === true) throw cancelled('the call was cancelled before it was sent');
-    const giveUp = (error: ConcordError) => {
-      if (this.#leave(waiting)) waiting.reject(error);
+    const fail = (error: ConcordError) => {
+      if (this.#removePending(pending)) pending.reject(error);
     };
-    const waiting = new Waiting(key, () => {
-      const late = {
+    const pending = new PendingRead(key, () => {
+      const timeout = {
         code: 'DEADLINE',
         message: `the near cache could not load key ${key} within ${timeout_ms} ms`,
         details: {},
       } as const;
-      const { code, message, details } = this.#host.obstacleTo(key) ?? late;
-      giveUp(new ConcordError(code, message, { details }));
+      const { code, message, details } = this.#host.obstacleTo(key) ?? timeout;
+      fail(new ConcordError(code, message, { details }));
     });
     const loaded = new Promise<unknown>((resolve) => {
-      waiting.resolve = resolve;
-      waiting.reject = rejecter(resolve);
+      pending.resolve = resolve;
+      pending.reject = rejecter(resolve);
     });
-    this.#waiting.add(waiting);
-    this.#host.alarms.set(waiting, timeout_ms);
-    const unlisten = onAbort(signal, () => giveUp(givenUp('CANCELLED', true)));
-    this.#host.read(key, waiting);
+    this.#pendingReads.add(pending);
+    this.#host.alarms.set(pending, timeout_ms);
+    const unlisten = onAbort(signal, () => fail(givenUp('CANCELLED', true)));
+    this.#host.read(key, pending);
     try {
       return (await loaded) as LineRecord;
     } finally {
@@ -248,14 +248,14 @@ export class Near<T> implements NearCache<T>, HostHandlers<Waiting> {
   }
 
   /** The caller waits no more. Returns false when it did not wait before. */
-  #leave(waiting: Waiting): boolean {
-    this.#host.alarms.clear(waiting);
-    return this.#waiting.delete(waiting);
+  #removePending(pending: PendingRead): boolean {
+    this.#host.alarms.clear(pending);
+    return this.#pendingReads.delete(pending);
   }
 }
 
 /** @throws ConcordError INVALID */
-function sizesOf(options: NearCacheOptions | undefined) {
+function parseSizeLimits(options: NearCacheOptions | undefined) {
   const { lines, bytes } = optionsOf(CACHE_OPTIONS.nearCache.check(options));
   const sizes = { lines, bytes };
   for (const [name, size] of Object.entries(sizes))
@@ -265,17 +265,17 @@ function sizesOf(options: NearCacheOptions | undefined) {
 }
 
 /** The value of a line. It is decoded once, and all readers share it. */
-function decodedOf(line: Line): unknown {
+function sharedValueOf(line: CacheLine): unknown {
   if (line.decodedFrom !== line.safe) {
-    const value = freeze(decodeOf(line.safe));
+    const value = deepFreeze(decodeRecord(line.safe));
     line.decoded = hasMutableParts(value) ? UNSHARED : value;
     line.decodedFrom = line.safe;
   }
-  return line.decoded === UNSHARED ? freeze(decodeOf(line.safe)) : line.decoded;
+  return line.decoded === UNSHARED ? deepFreeze(decodeRecord(line.safe)) : line.decoded;
 }
 
-function decodeOf({ value }: LineRecord): unknown {
-  return decodeStored(value);
+function decodeRecord({ value }: LineRecord): unknown {
+  return decodeCacheValue(value);
 }
 
 /** Freezing does not protect a Date or a Map: a reader could still change it for all other readers. */
@@ -285,8 +285,8 @@ function hasMutableParts(value: unknown): boolean {
 }
 
 /** Freezes a value, so that no reader can change it for others. Bytes cannot be frozen. */
-function freeze(value: unknown): unknown {
+function deepFreeze(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value;
-  for (const inside of Object.values(value)) freeze(inside);
+  for (const child of Object.values(value)) deepFreeze(child);
   return Object.freeze(value);
 }

@@ -11,12 +11,12 @@ import type { OptionNames } from '../session/option-names.js';
 import { same, valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { KeyProbe } from './key-probe.js';
-import { forEach, keysIn } from './keys.js';
-import type { Condition } from './line.js';
+import { forEachConcurrent, listKeys } from './keys.js';
+import type { WriteCondition } from './line.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
-import { type Stored, Updates, type UpdateTarget } from './updates.js';
-import { bytesOf, decodeStored, withDecodedValue } from './wire.js';
+import { type StoredValue, UpdateBatcher, type UpdateTarget } from './updates.js';
+import { decodeCacheValue, encodeCacheValue, withDecodedValue } from './wire.js';
 
 /** The reads of the near cache. They are used while the program listens to changes. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
@@ -24,48 +24,48 @@ export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onI
 export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #near: () => NearReads<T>;
-  readonly #updates: Updates;
+  readonly #updates: UpdateBatcher;
   /** Names this client to the caches that it writes to; 0 before it has written. */
-  #writer = 0;
-  #writes = 0;
+  #writerId = 0;
+  #lastSequence = 0;
   /** Numbers of the writes that are not answered yet, in order. */
-  readonly #waiting = new Set<number>();
+  readonly #pendingWrites = new Set<number>();
   /** How many listeners want to hear of changes. */
-  #listening = 0;
+  #listenerCount = 0;
 
   /** `near`: returns the reads of the near cache. */
   constructor(connection: ClusterConnection, near: () => NearReads<T>) {
     this.#connection = connection;
     this.#near = near;
-    this.#updates = new Updates(connection, (key, durability) => this.#updateTarget(key, durability));
+    this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
   }
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
-    if (this.#isHeld(options)) return this.#near().get<V>(key, options);
+    if (this.#usesNearCache(options)) return this.#near().get<V>(key, options);
     return (await this.entry<V>(key, options))?.value;
   }
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
-    if (this.#isHeld(options)) return this.#near().entry<V>(key, options);
+    if (this.#usesNearCache(options)) return this.#near().entry<V>(key, options);
     nameOf('the key', key);
-    return entryOf<V>(await this.#read(key, this.#connection.check(CACHE_OPTIONS.get.check(options))));
+    return decodeEntry<V>(await this.#read(key, this.#connection.check(CACHE_OPTIONS.get.check(options))));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
-    return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.set, options);
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.set, options);
   }
 
   cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
-    const condition = (): Condition => ['value', expected === undefined ? null : bytesOf(expected)];
-    return this.#write(key, () => bytesOf(value), CACHE_OPTIONS.cas, options, condition);
+    const condition = (): WriteCondition => ['value', expected === undefined ? null : encodeCacheValue(expected)];
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.cas, options, condition);
   }
 
   async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
     needFunction('the second argument of update()', change);
     nameOf('the key', key);
-    const terms = this.#connection.check(CACHE_OPTIONS.update.check(options));
-    const { durability, expire_ms } = settingsOf(options);
-    return (await this.#updates.run(key, durability, { change, expire_ms, terms })) as V;
+    const resolved = this.#connection.check(CACHE_OPTIONS.update.check(options));
+    const { durability, expire_ms } = parseWriteOptions(options);
+    return (await this.#updates.run(key, durability, { change, expire_ms, options: resolved })) as V;
   }
 
   delete(key: string, options?: WriteOptions): Promise<WriteResult> {
@@ -73,9 +73,9 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   async getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
-    if (this.#isHeld(options)) return this.#near().getMany<V>(keys, options);
+    if (this.#usesNearCache(options)) return this.#near().getMany<V>(keys, options);
     const values = new Map<string, V>();
-    await forEach(new Set(keysOf(keys)), async (key) => {
+    await forEachConcurrent(new Set(checkKeys(keys)), async (key) => {
       const value = await this.get<V>(key, options);
       if (value !== undefined) values.set(key, value);
     });
@@ -83,31 +83,31 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   async setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
-    if (!isList(entries))
+    if (!isIterableObject(entries))
       invalid(
         `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${shown(entries)}`,
       );
-    await forEach(new Map(entries), ([key, value]) => this.set(key, value, options));
+    await forEachConcurrent(new Map(entries), ([key, value]) => this.set(key, value, options));
   }
 
   async deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
-    await forEach(new Set(keysOf(keys)), (key) => this.delete(key, options));
+    await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options));
   }
 
   keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
-    const probe = new KeyProbe(this.#connection, (key, terms, flags) => this.#readAtNode(key, terms, flags));
+    const probe = new KeyProbe(this.#connection, (key, resolved, flags) => this.#readAtNode(key, resolved, flags));
     // The shard has checked the fence when it listed the keys.
-    const has = (keys: readonly string[]) => probe.existing(keys, this.#connection.check(options));
-    return keysIn(this.#connection, prefix, options, has);
+    const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.check(options));
+    return listKeys(this.#connection, prefix, options, filterExisting);
   }
 
   onInvalidate(listener: (key: string) => void): () => void {
     const stop = this.#near().onInvalidate(listener);
-    let isOver = false;
-    this.#listening++;
+    let isRemoved = false;
+    this.#listenerCount++;
     return () => {
-      if (!isOver) this.#listening--;
-      isOver = true;
+      if (!isRemoved) this.#listenerCount--;
+      isRemoved = true;
       stop();
     };
   }
@@ -118,8 +118,8 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   /** While the program listens to changes, it has to hold the lines that it reads. */
-  #isHeld(options: CallOptions | undefined): boolean {
-    return this.#listening > 0 && !options?.node && options?.fence === undefined;
+  #usesNearCache(options: CallOptions | undefined): boolean {
+    return this.#listenerCount > 0 && !options?.node && options?.fence === undefined;
   }
 
   /** `condition`: replaces `ifVersion`. */
@@ -128,28 +128,28 @@ export class RemoteCache<T> implements Cache<T> {
     value: () => Buffer | null,
     names: OptionNames,
     options: WriteOptions | undefined,
-    condition?: () => Condition,
+    condition?: () => WriteCondition,
   ): Promise<WriteResult> {
     nameOf('the key', key);
-    const terms = this.#connection.check(names.check(options));
-    const { durability, expire_ms = 0 } = settingsOf(options);
+    const resolved = this.#connection.check(names.check(options));
+    const { durability, expire_ms = 0 } = parseWriteOptions(options);
     const change: ArgumentOf<'line.write'> = [value(), expire_ms, condition?.() ?? conditionOf(options?.ifVersion)];
     try {
-      return writtenOf(await this.#send(key, 'line.write', change, durability, terms));
+      return decodeWriteResult(await this.#send(key, 'line.write', change, durability, resolved));
     } catch (error) {
       throw withDecodedValue(error);
     }
   }
 
-  #read(key: string, terms: Terms): Promise<CallResponse> {
+  #read(key: string, resolved: Terms): Promise<CallResponse> {
     // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
-    if (terms.fence === '') return this.#readAtNode(key, terms, 0);
-    return this.#connection.runAt(this.#place(key), 'line.read', [], optionsFor(terms), same);
+    if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
+    return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), same);
   }
 
-  #readAtNode(key: string, terms: Terms, flags: number): Promise<CallResponse> {
+  #readAtNode(key: string, resolved: Terms, flags: number): Promise<CallResponse> {
     return this.#connection.ask(
-      terms,
+      resolved,
       { effect: false, answers: 'reply', group: '' },
       (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
       same,
@@ -161,46 +161,46 @@ export class RemoteCache<T> implements Cache<T> {
     name: N,
     change: ArgumentOf<N>,
     durability: Durability,
-    terms: Terms,
+    resolved: Terms,
   ): Promise<CallResponse> {
-    if (durability === 'quorum' || terms.fence !== '')
-      return this.#connection.runAt(this.#place(key), name, change, optionsFor(terms), same);
-    return this.#inMemory(key, bodyOf(name, 'command', change), terms);
+    if (durability === 'quorum' || resolved.fence !== '')
+      return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), same);
+    return this.#writeInMemory(key, bodyOf(name, 'command', change), resolved);
   }
 
-  #updateTarget(key: string, durability: Durability): UpdateTarget {
+  #createUpdateTarget(key: string, durability: Durability): UpdateTarget {
     const connection = this.#connection;
     return {
-      read: async (terms) => {
+      read: async (resolved) => {
         connection.check(undefined);
-        return storedOf(await this.#read(key, terms));
+        return decodeRead(await this.#read(key, resolved));
       },
-      write: async (value, version, expire_ms, terms) => {
+      write: async (value, version, expire_ms, resolved) => {
         connection.check(undefined);
-        const write = (life_ms: number, left: Terms) =>
-          this.#send(key, 'line.write', [value, life_ms, ['version', version]], durability, left);
+        const write = (ttl_ms: number, remaining: Terms) =>
+          this.#send(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
         // A key that does not exist has no expiry to keep.
-        if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, terms);
-        const deadline_ms = connection.alarms.now() + terms.timeout_ms;
+        if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, resolved);
+        const deadline_ms = connection.alarms.now() + resolved.timeout_ms;
         try {
-          return await this.#send(key, 'line.update', [value, version], durability, terms);
+          return await this.#send(key, 'line.update', [value, version], durability, resolved);
         } catch (error) {
           // Release 0.2.0 has no `line.update`, and its node cache rejects the argument as INVALID.
           if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
         }
-        const left = () => ({ ...terms, timeout_ms: Math.max(1, deadline_ms - connection.alarms.now()) });
-        return write(await this.#timeLeft(key, left), left());
+        const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.alarms.now()) });
+        return write(await this.#timeLeft(key, remaining), remaining());
       },
     };
   }
 
   /** The time until the key expires, ms; 0 for never. */
-  async #timeLeft(key: string, terms: () => Terms): Promise<number> {
-    const options = () => optionsFor({ ...terms(), onReceipt: undefined });
+  async #timeLeft(key: string, resolved: () => Terms): Promise<number> {
+    const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
     // A read through the log makes the owner write back, so that the row has the current expiry.
-    await this.#connection.runAt(this.#place(key), 'line.read', [], options(), same);
+    await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), same);
     const line = await this.#connection.askAt(
-      this.#place(key),
+      this.#shardFor(key),
       'line.find',
       [],
       options(),
@@ -211,71 +211,76 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   /** Has the cache of a node do the write. Without an answer it is sent again, to the same process only: that does it once. */
-  #inMemory(key: string, change: Buffer, terms: Terms): Promise<CallResponse> {
+  #writeInMemory(key: string, change: Buffer, resolved: Terms): Promise<CallResponse> {
     const { random } = this.#connection;
-    this.#writer ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
-    const number = ++this.#writes;
-    this.#waiting.add(number);
+    this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
+    const number = ++this.#lastSequence;
+    this.#pendingWrites.add(number);
     const kind = { effect: true, once: true, answers: 'reply', group: '' } as const;
     const message: Question['message'] = (correlation, deadline_ms) => ({
       kind: 'cache_write',
       correlation,
       deadline_ms,
       cache: 0,
-      session: this.#writer,
+      session: this.#writerId,
       number,
-      confirmed: this.#confirmed(),
+      confirmed: this.#confirmedSequence(),
       key,
       change,
     });
-    return this.#connection.ask(terms, kind, message, same).finally(() => this.#waiting.delete(number));
+    return this.#connection.ask(resolved, kind, message, same).finally(() => this.#pendingWrites.delete(number));
   }
 
   /** No write up to this number is sent again. */
-  #confirmed(): number {
-    const [oldest = this.#writes + 1] = this.#waiting;
+  #confirmedSequence(): number {
+    const [oldest = this.#lastSequence + 1] = this.#pendingWrites;
     return oldest - 1;
   }
 
-  #place(key: string) {
+  #shardFor(key: string) {
     return routeOperation('line.write', key, this.#connection.links.shards);
   }
 }
 
 /** Checks a list of keys. A text is iterable too, but its letters are not meant. @throws ConcordError INVALID */
-export function keysOf(keys: Iterable<string>): Iterable<string> {
-  return isList(keys) ? keys : invalid(`\`keys\` must be an array or other iterable of strings, got ${shown(keys)}`);
+export function checkKeys(keys: Iterable<string>): Iterable<string> {
+  return isIterableObject(keys)
+    ? keys
+    : invalid(`\`keys\` must be an array or other iterable of strings, got ${shown(keys)}`);
 }
 
-function isList(given: unknown): boolean {
-  return typeof given === 'object' && given !== null && Symbol.iterator in given;
+function isIterableObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && Symbol.iterator in value;
 }
 
 /** The options that all writes have. @throws ConcordError INVALID */
-function settingsOf(options: WriteOptions | undefined): { durability: Durability; expire_ms: number | undefined } {
-  const { durability = 'memory', expire_ms: given } = optionsOf(options);
+function parseWriteOptions(options: WriteOptions | undefined): {
+  durability: Durability;
+  expire_ms: number | undefined;
+} {
+  const { durability = 'memory', expire_ms: rawExpiry } = optionsOf(options);
   if (durability !== 'memory' && durability !== 'quorum')
     invalid(`\`durability\` must be "memory" or "quorum", got ${shown(durability)}`);
-  const expire_ms = given ?? undefined;
+  const expire_ms = rawExpiry ?? undefined;
   if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
     invalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${shown(expire_ms)}`);
   return { durability, expire_ms };
 }
 
 /** The options that result in these terms. */
-function optionsFor({ timeout_ms, signal, node, fence, onReceipt, hops }: Terms): CallOptions {
+function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, hops }: Terms): CallOptions {
   return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: hops as unknown } as CallOptions;
 }
 
-function storedOf({ value: answer, node }: CallResponse): Stored {
-  const [value, version] = Array.isArray(answer) ? (answer as unknown[]) : [];
+function decodeRead({ value: reply, node }: CallResponse): StoredValue {
+  const [value, version] = Array.isArray(reply) ? (reply as unknown[]) : [];
   if (value === null) return { value, version: 0 };
   if (Buffer.isBuffer(value) && typeof version === 'number') return { value, version };
   throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
 }
 
-function entryOf<V>(response: CallResponse): CacheEntry<V> | undefined {
-  const { value, version } = storedOf(response);
+function decodeEntry<V>(response: CallResponse): CacheEntry<V> | undefined {
+  const { value, version } = decodeRead(response);
   if (value === null) return undefined;
   const [, , state = 'I', source = 'miss'] = response.value as [
     Buffer,
@@ -283,11 +288,11 @@ function entryOf<V>(response: CallResponse): CacheEntry<V> | undefined {
     CacheEntry<V>['state']?,
     CacheEntry<V>['source']?,
   ];
-  return { value: decodeStored(value) as V, version, state, source, node: response.node };
+  return { value: decodeCacheValue(value) as V, version, state, source, node: response.node };
 }
 
 /** The answer to a write. A shard tells only the version. */
-function writtenOf({ value, node }: CallResponse): WriteResult {
+function decodeWriteResult({ value, node }: CallResponse): WriteResult {
   const [version, state] = Array.isArray(value) ? (value as [unknown, WriteResult['state'] | undefined]) : [];
   if (typeof version === 'number')
     return { version, state: state ?? 'I', durability: state === undefined ? 'quorum' : 'memory' };

@@ -1,28 +1,28 @@
 /** The room of a cache: how many lines it holds, how many bytes they take, and which line has to go when there are too many. */
-import type { PolicyName } from './actions.js';
-import type { Line } from './line.js';
-import { Lru, type Policy, Sieve } from './policy.js';
+import type { EvictionPolicyName } from './actions.js';
+import type { CacheLine } from './line.js';
+import { type EvictionPolicy, LruPolicy, SievePolicy } from './policy.js';
 
 /** Bytes that a line takes besides its key and value, roughly. */
-const LINE_BYTES = 300;
+const LINE_OVERHEAD_BYTES = 300;
 
-export class Room<R> {
+export class CacheCapacity<R> {
   lines_max: number;
   bytes_max: number;
   /** Chooses the line that has to go. */
-  #name: PolicyName;
-  #policy: Policy<R>;
+  #policyName: EvictionPolicyName;
+  #policy: EvictionPolicy<R>;
   #bytes = 0;
 
-  constructor(lines_max: number, bytes_max: number, policy: PolicyName) {
+  constructor(lines_max: number, bytes_max: number, policy: EvictionPolicyName) {
     this.lines_max = lines_max;
     this.bytes_max = bytes_max;
-    this.#name = policy;
-    this.#policy = policyOf(policy);
+    this.#policyName = policy;
+    this.#policy = createPolicy(policy);
   }
 
-  get policy(): PolicyName {
-    return this.#name;
+  get policy(): EvictionPolicyName {
+    return this.#policyName;
   }
 
   /** Bytes of all keys and values, roughly. */
@@ -31,51 +31,51 @@ export class Room<R> {
   }
 
   /** Changes the policy. The lines keep their order. */
-  set policy(name: PolicyName) {
-    this.#name = name;
-    const former = this.#policy;
-    this.#policy = policyOf(name);
-    for (let line = former.victim(); line !== undefined; line = former.victim()) {
-      former.remove(line);
+  set policy(name: EvictionPolicyName) {
+    this.#policyName = name;
+    const previous = this.#policy;
+    this.#policy = createPolicy(name);
+    for (let line = previous.victim(); line !== undefined; line = previous.victim()) {
+      previous.remove(line);
       this.#policy.add(line);
     }
   }
 
-  add(line: Line<R>): void {
+  add(line: CacheLine<R>): void {
     this.#policy.add(line);
     this.#bytes += sizeOf(line);
   }
 
   /** A line takes no room any more. */
-  remove(line: Line<R>): void {
-    if (!line.listed) return;
+  remove(line: CacheLine<R>): void {
+    if (!line.isListed) return;
     this.#policy.remove(line);
     this.#bytes -= sizeOf(line);
   }
 
   /** A line was used. */
-  touch(line: Line<R>): void {
-    if (line.listed) this.#policy.touch(line);
+  touch(line: CacheLine<R>): void {
+    if (line.isListed) this.#policy.touch(line);
   }
 
   /** A line is about to get another value. */
-  change(line: Line<R>, value: Buffer | null): void {
-    if (line.listed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
+  accountForValue(line: CacheLine<R>, value: Buffer | null): void {
+    if (line.isListed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
   }
 
   /** The line that has to go; undefined while there is room for all. */
-  excess(): Line<R> | undefined {
-    const isOver = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
-    return isOver ? this.#policy.victim() : undefined;
+  nextToEvict(): CacheLine<R> | undefined {
+    const isOverLimit = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
+    return isOverLimit ? this.#policy.victim() : undefined;
   }
 }
 
-function policyOf<R>(name: PolicyName): Policy<R> {
-  return name === 'sieve' ? new Sieve() : new Lru();
+function createPolicy<R>(name: EvictionPolicyName): EvictionPolicy<R> {
+  return name === 'sieve' ? new SievePolicy() : new LruPolicy();
 }
 
-function sizeOf({ key, newest }: Line): number {
-  return LINE_BYTES + key.length + bytesOf(newest.value);
+function sizeOf({ key, newest }: CacheLine): number {
+  return LINE_OVERHEAD_BYTES + key.length + bytesOf(newest.value);
 }
 
 function bytesOf(value: Buffer | null): number {

@@ -8,14 +8,14 @@ import { LIMITS } from '../../limits.js';
 /** The other half is for outcomes that have arrived: the shard counts them as pending until they are confirmed. */
 const IN_FLIGHT_MAX = LIMITS.window_max / 2;
 /** The pause after WAIT_LIMIT. It is long enough for the lane to confirm the outcomes that have arrived. */
-const PAUSE_MS = 25;
+const BACKOFF_MS = 25;
 
 export class TakeWindow {
   readonly #alarms: TimerHeap;
-  readonly #pause = new CallbackTimer(() => this.#sendQueued());
+  readonly #backoffTimer = new CallbackTimer(() => this.#sendQueued());
   /** Two stacks make a FIFO queue with constant time per take. `#next` has the oldest take last. */
-  #added: (() => void)[] = [];
-  #next: (() => void)[] = [];
+  #incoming: (() => void)[] = [];
+  #outgoing: (() => void)[] = [];
   #inFlight = 0;
 
   constructor(alarms: TimerHeap) {
@@ -24,33 +24,33 @@ export class TakeWindow {
 
   /** Calls `send` once there is room. The caller must then call `answered` or `forget` once. */
   add(send: () => void): void {
-    this.#added.push(send);
+    this.#incoming.push(send);
     this.#sendQueued();
   }
 
   /** `isShardFull`: the shard rejected the take with WAIT_LIMIT. */
-  answered(isShardFull: boolean): void {
+  onResponse(isShardFull: boolean): void {
     this.#inFlight--;
-    if (isShardFull && this.#pause.slot === UNSET_SLOT) this.#alarms.set(this.#pause, PAUSE_MS);
+    if (isShardFull && this.#backoffTimer.slot === UNSET_SLOT) this.#alarms.set(this.#backoffTimer, BACKOFF_MS);
     this.#sendQueued();
   }
 
   /** Frees the place of a take that ended with its session, and sends no other take. */
-  forget(): void {
+  releaseSlot(): void {
     this.#inFlight--;
   }
 
   /** Drops the takes that have not been sent. */
   stop(): void {
-    this.#added = [];
-    this.#next = [];
-    this.#alarms.clear(this.#pause);
+    this.#incoming = [];
+    this.#outgoing = [];
+    this.#alarms.clear(this.#backoffTimer);
   }
 
   #sendQueued(): void {
-    while (this.#inFlight < IN_FLIGHT_MAX && this.#pause.slot === UNSET_SLOT) {
-      if (this.#next.length === 0) this.#next = this.#added.splice(0).reverse();
-      const send = this.#next.pop();
+    while (this.#inFlight < IN_FLIGHT_MAX && this.#backoffTimer.slot === UNSET_SLOT) {
+      if (this.#outgoing.length === 0) this.#outgoing = this.#incoming.splice(0).reverse();
+      const send = this.#outgoing.pop();
       if (send === undefined) return;
       this.#inFlight++;
       send();

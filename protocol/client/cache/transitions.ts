@@ -5,17 +5,17 @@ import type { LineEvent, LineState } from '../../services/cache.js';
  * take_s, take_x: ask the shard for a copy, or for the only one. hit: answer from memory. change: do it in memory. remember: the grant that is
  * recalled may still be on its way. give: hand it back, with the value if the row lacks it. write_back: tell the row the value.
  */
-export type Deed = 'take_s' | 'take_x' | 'hit' | 'change' | 'remember' | 'give' | 'write_back' | 'nothing';
+export type TransitionAction = 'take_s' | 'take_x' | 'hit' | 'change' | 'remember' | 'give' | 'write_back' | 'nothing';
 
 /** What is done, and the states that the line can be in afterwards. */
-export interface Transition {
-  readonly does: Deed;
+export interface LineTransition {
+  readonly does: TransitionAction;
   readonly to: readonly LineState[];
 }
 
-const step = (does: Deed, ...to: readonly LineState[]): Transition => ({ does, to });
+const step = (action: TransitionAction, ...to: readonly LineState[]): LineTransition => ({ does: action, to });
 
-export const TRANSITIONS: Readonly<Record<LineState, Readonly<Record<LineEvent, Transition>>>> = {
+export const TRANSITIONS: Readonly<Record<LineState, Readonly<Record<LineEvent, LineTransition>>>> = {
   I: {
     read: step('take_s', 'S', 'E'),
     write: step('take_x', 'E'),

@@ -11,7 +11,7 @@ import { about, givenUp } from '../session/ending.js';
 import { rejecter } from '../session/failing.js';
 import type { CallResponse } from '../session/types.js';
 import type { Durability } from './types.js';
-import { bytesOf, decodeStored, withDecodedValue } from './wire.js';
+import { decodeCacheValue, encodeCacheValue, withDecodedValue } from './wire.js';
 
 /** Limits of one batch. They bound how long its functions block the event loop, and what a conflict wastes. */
 const BATCH_CALLS_MAX = 1000;
@@ -20,29 +20,29 @@ const BATCH_BYTES_MAX = 4 << 20;
 const BACKOFF_FACTOR_MAX = 4;
 const BACKOFF_MS_MAX = 250;
 /** How soon a call that has timed out checks again whether its request has ended. */
-const RECHECK_MS = 10;
+const RECHECK_DELAY_MS = 10;
 
 /** A key's stored bytes and version: null and 0 if the key does not exist. */
-export interface Stored {
+export interface StoredValue {
   readonly value: Buffer | null;
   readonly version: number;
 }
 
 /** Reads and writes one key, with the durability of the calls. */
 export interface UpdateTarget {
-  read(terms: Terms): Promise<Stored>;
+  read(options: Terms): Promise<StoredValue>;
   /** Keeps the key's expiry if `expire_ms` is undefined. @throws ConcordError CONFLICT, with the stored bytes */
-  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, terms: Terms): Promise<unknown>;
+  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, options: Terms): Promise<unknown>;
 }
 
 export interface UpdateRequest {
   readonly change: (value: never) => unknown;
   readonly expire_ms: number | undefined;
-  readonly terms: Terms;
+  readonly options: Terms;
 }
 
 /** What updates need of the client's connection. */
-interface Clocked {
+interface UpdateEnv {
   readonly alarms: TimerHeap;
   readonly random: Random;
 }
@@ -60,7 +60,7 @@ interface UpdateCall extends UpdateRequest {
 }
 
 /** The result of running the functions of a batch. */
-interface Applied {
+interface BatchResult {
   /** The bytes to write; undefined if no function returned a value. */
   value: Buffer | undefined;
   expire_ms: number | undefined;
@@ -69,18 +69,18 @@ interface Applied {
   readonly errors: Map<UpdateCall, unknown>;
 }
 
-export class Updates {
-  readonly #connection: Clocked;
+export class UpdateBatcher {
+  readonly #connection: UpdateEnv;
   readonly #targetOf: (key: string, durability: Durability) => UpdateTarget;
   readonly #queues = new Map<string, UpdateQueue>();
 
-  constructor(connection: Clocked, targetOf: (key: string, durability: Durability) => UpdateTarget) {
+  constructor(connection: UpdateEnv, targetOf: (key: string, durability: Durability) => UpdateTarget) {
     this.#connection = connection;
     this.#targetOf = targetOf;
   }
 
   run(key: string, durability: Durability, request: UpdateRequest): Promise<unknown> {
-    const { node, fence, signal } = request.terms;
+    const { node, fence, signal } = request.options;
     if (signal?.aborted === true) return Promise.reject(givenUp('CANCELLED', true));
     // Calls that take different routes have separate queues, so that an unreachable node delays only its own callers.
     const route = JSON.stringify([key, durability, node, fence]);
@@ -101,20 +101,20 @@ export class Updates {
 
 /** The unsettled calls for one key and route, oldest first. */
 class UpdateQueue {
-  readonly #connection: Clocked;
+  readonly #connection: UpdateEnv;
   readonly #key: string;
   readonly #target: UpdateTarget;
   readonly #calls = new Set<UpdateCall>();
   /** The calls of the current attempt, its deadline, and the controller that cancels its request. */
   #batch = new Set<UpdateCall>();
   #deadline_ms = 0;
-  #request: AbortController | undefined;
+  #requestAbort: AbortController | undefined;
   /** Consecutive attempts that were rejected. */
   #retries = 0;
   #endBackoff: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(connection: Clocked, key: string, target: UpdateTarget) {
+  constructor(connection: UpdateEnv, key: string, target: UpdateTarget) {
     this.#connection = connection;
     this.#key = key;
     this.#target = target;
@@ -122,14 +122,14 @@ class UpdateQueue {
 
   add(request: UpdateRequest): Promise<unknown> {
     const { alarms } = this.#connection;
-    const { timeout_ms, signal } = request.terms;
+    const { timeout_ms, signal } = request.options;
     return new Promise((resolve) => {
-      const settling = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
+      const withCleanup = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
         if (!this.#calls.delete(call)) return;
         alarms.clear(timeout);
         unlisten();
         // The next batch must not wait for a request that has no caller left.
-        if (this.#batch.delete(call) && this.#batch.size === 0) this.#request?.abort();
+        if (this.#batch.delete(call) && this.#batch.size === 0) this.#requestAbort?.abort();
         settle(outcome);
       };
       const call: UpdateCall = {
@@ -137,13 +137,13 @@ class UpdateQueue {
         deadline_ms: alarms.now() + timeout_ms,
         isWriting: false,
         retryCause: undefined,
-        resolve: settling(resolve),
-        reject: settling(rejecter(resolve)),
+        resolve: withCleanup(resolve),
+        reject: withCleanup(rejecter(resolve)),
       };
       const timeout = new CallbackTimer(() => {
         // A request with the same deadline is about to fail, and its error names the cause.
         const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
-        if (endsWithRequest) alarms.set(timeout, RECHECK_MS);
+        if (endsWithRequest) alarms.set(timeout, RECHECK_DELAY_MS);
         else call.reject(this.#timeoutError(call));
       }, false);
       const unlisten = onAbort(signal, () => call.reject(givenUp('CANCELLED', !call.isWriting)));
@@ -165,12 +165,12 @@ class UpdateQueue {
         const conflicting = this.#batch.size === 0 ? undefined : await this.#attempt(undefined);
         if (conflicting !== undefined && this.#retries > 1) await this.#attempt(conflicting);
       } catch (error) {
-        this.#request = undefined;
+        this.#requestAbort = undefined;
         // Updates of many other keys can fill the session's limit of pending commands for a moment.
-        if (error instanceof ConcordError && error.code === 'WAIT_LIMIT') this.#retry(error);
+        if (error instanceof ConcordError && error.code === 'WAIT_LIMIT') this.#markForRetry(error);
         else for (const call of [...this.#batch]) call.reject(error);
       }
-      this.#request = undefined;
+      this.#requestAbort = undefined;
       this.#batch = new Set();
       if (this.#retries > 0 && this.#calls.size > 0) await this.#backOff(alarms.now() - started_ms);
     }
@@ -194,37 +194,37 @@ class UpdateQueue {
       }
       first ??= call;
       // A request belongs to at most one trace.
-      if (this.#batch.size === size || call.terms.hops !== first.terms.hops) break;
+      if (this.#batch.size === size || call.options.hops !== first.options.hops) break;
       this.#batch.add(call);
       this.#deadline_ms = Math.max(this.#deadline_ms, call.deadline_ms);
     }
   }
 
   /** Applies the batch to `known`, or to a fresh read. Returns the stored value if the write had a conflict. */
-  async #attempt(known: Stored | undefined): Promise<Stored | undefined> {
+  async #attempt(known: StoredValue | undefined): Promise<StoredValue | undefined> {
     if (this.#batch.size === 0) return undefined;
-    const stored = known ?? (await this.#target.read(this.#terms()));
+    const stored = known ?? (await this.#target.read(this.#requestOptions()));
     const { value, expire_ms, results, errors } = this.#apply(stored.value);
     // The other calls have no part in this write, so its failure must not reject them.
     for (const call of this.#batch) if (!results.has(call)) this.#batch.delete(call);
     if (value === undefined || this.#batch.size === 0) return undefined;
     try {
-      await this.#target.write(value, stored.version, expire_ms, this.#terms());
+      await this.#target.write(value, stored.version, expire_ms, this.#requestOptions());
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
-      this.#retry(error);
+      this.#markForRetry(error);
       const { value: bytes, version } = error.details;
       return { value: Buffer.isBuffer(bytes) ? bytes : null, version: Number(version) };
     }
     this.#retries = 0;
-    this.#request = undefined;
+    this.#requestAbort = undefined;
     for (const [call, result] of results) call.resolve(result);
     for (const [call, error] of errors) call.reject(error);
     return undefined;
   }
 
   /** The attempt had no effect, so the calls of the batch stay in the queue. */
-  #retry(cause: ConcordError): void {
+  #markForRetry(cause: ConcordError): void {
     this.#retries++;
     for (const call of this.#batch) {
       call.isWriting = false;
@@ -232,8 +232,8 @@ class UpdateQueue {
     }
   }
 
-  #apply(stored: Buffer | null): Applied {
-    const applied: Applied = { value: undefined, expire_ms: undefined, results: new Map(), errors: new Map() };
+  #apply(stored: Buffer | null): BatchResult {
+    const applied: BatchResult = { value: undefined, expire_ms: undefined, results: new Map(), errors: new Map() };
     let bytes = 0;
     for (const call of this.#batch) {
       if (bytes > BATCH_BYTES_MAX) break;
@@ -243,10 +243,10 @@ class UpdateQueue {
       }
       try {
         // Each function gets its own copy, so that it cannot modify the result of an earlier call.
-        const result = call.change(decodeStored(applied.value ?? stored) as never);
+        const result = call.change(decodeCacheValue(applied.value ?? stored) as never);
         // `bytesOf` rejects a promise. A rejection of that promise must not also crash the process.
         if (result instanceof Promise) result.catch(() => {});
-        const value = bytesOf(result);
+        const value = encodeCacheValue(result);
         // The function can abort its own signal.
         if (!this.#calls.has(call)) continue;
         bytes += value.length;
@@ -263,24 +263,24 @@ class UpdateQueue {
   }
 
   /** The terms of the next request. It lasts as long as any call of the batch waits for it. */
-  #terms(): Terms {
+  #requestOptions(): Terms {
     const calls = [...this.#batch];
-    const { terms } = calls[0] as UpdateCall;
-    const listeners = calls.filter((call) => call.terms.onReceipt !== undefined);
+    const { options } = calls[0] as UpdateCall;
+    const listeners = calls.filter((call) => call.options.onReceipt !== undefined);
     const onReceipt = (receipt: CallResponse) => {
       for (const call of listeners) {
         try {
-          if (this.#calls.has(call)) call.terms.onReceipt?.(receipt);
+          if (this.#calls.has(call)) call.options.onReceipt?.(receipt);
         } catch (error) {
           call.reject(error);
         }
       }
     };
     // An AbortController is expensive, and a single call without a signal cannot end before its request.
-    this.#request = calls.length > 1 || terms.signal !== undefined ? new AbortController() : undefined;
+    this.#requestAbort = calls.length > 1 || options.signal !== undefined ? new AbortController() : undefined;
     this.#deadline_ms = Math.max(...calls.map(({ deadline_ms }) => deadline_ms));
     const timeout_ms = Math.max(1, this.#deadline_ms - this.#connection.alarms.now());
-    return { ...terms, timeout_ms, signal: this.#request?.signal, onReceipt };
+    return { ...options, timeout_ms, signal: this.#requestAbort?.signal, onReceipt };
   }
 
   #backOff(attempt_ms: number): Promise<void> | undefined {
@@ -293,9 +293,9 @@ class UpdateQueue {
     });
   }
 
-  #timeoutError({ terms, isWriting, retryCause }: UpdateCall): unknown {
-    const late = about(`key ${this.#key}`, `the update did not finish within ${terms.timeout_ms} ms`);
-    if (isWriting) return new ConcordError('TIMEOUT', `${late}; it may have taken effect`);
-    return withDecodedValue(retryCause) ?? new ConcordError('DEADLINE', `${late}; it did not take effect`);
+  #timeoutError({ options, isWriting, retryCause }: UpdateCall): unknown {
+    const message = about(`key ${this.#key}`, `the update did not finish within ${options.timeout_ms} ms`);
+    if (isWriting) return new ConcordError('TIMEOUT', `${message}; it may have taken effect`);
+    return withDecodedValue(retryCause) ?? new ConcordError('DEADLINE', `${message}; it did not take effect`);
   }
 }

@@ -5,60 +5,60 @@ import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
 import { Ask, type Questions } from '../session/ask.js';
 import { readReply } from '../session/treatment.js';
-import { LINE, readWanted, type Wanted } from './wire.js';
+import { decodeRecallNotice, LINE_OPERATIONS, type RecallNotice } from './wire.js';
 
 /** Time for one attempt to ask, ms. */
-const ASK_MS = 2000;
+const SUBSCRIBE_TIMEOUT_MS = 2000;
 
-export class Watch {
+export class RecallWatch {
   readonly #group: string;
-  readonly #questions: Questions;
-  readonly #heard: (wanted: Wanted) => void;
-  readonly #again = new CallbackTimer(() => this.look());
+  readonly #queries: Questions;
+  readonly #onRecalls: (recalls: RecallNotice) => void;
+  readonly #retryTimer = new CallbackTimer(() => this.ensureSubscribed());
   #session = 0;
   /** The link to the leader that tells, and its epoch; undefined while no leader surely tells. */
   #link: Link | undefined;
   #epoch = 0;
-  #asking = false;
+  #isSubscribing = false;
 
-  constructor(group: string, questions: Questions, heard: (wanted: Wanted) => void) {
+  constructor(group: string, queries: Questions, onRecalls: (recalls: RecallNotice) => void) {
     this.#group = group;
-    this.#questions = questions;
-    this.#heard = heard;
+    this.#queries = queries;
+    this.#onRecalls = onRecalls;
   }
 
   /** Watches for this session from now on. */
-  begin(session: number): void {
+  start(session: number): void {
     this.#session = session;
     this.#link = undefined;
-    this.look();
+    this.ensureSubscribed();
   }
 
   /** The connection is lost, and maybe the last recalls on it. */
-  lost(link: Link): void {
+  onLinkDown(link: Link): void {
     if (link === this.#link) this.#link = undefined;
   }
 
   /** Asks the present leader, unless it tells already. */
-  look(): void {
-    const { links, alarms } = this.#questions;
-    if (this.#asking || this.#session === 0) return;
+  ensureSubscribed(): void {
+    const { links, alarms } = this.#queries;
+    if (this.#isSubscribing || this.#session === 0) return;
     if (
       this.#link !== undefined &&
       links.leader(this.#group) === this.#link &&
       links.epoch(this.#group) === this.#epoch
     )
       return;
-    alarms.clear(this.#again);
-    this.#asking = true;
+    alarms.clear(this.#retryTimer);
+    this.#isSubscribing = true;
     const session = this.#session;
     const epoch = links.epoch(this.#group);
     const failed = () => {
-      this.#asking = false;
-      alarms.set(this.#again, ASK_MS / 10);
+      this.#isSubscribing = false;
+      alarms.set(this.#retryTimer, SUBSCRIBE_TIMEOUT_MS / 10);
     };
     new Ask(
-      this.#questions,
+      this.#queries,
       {
         node: '',
         group: this.#group,
@@ -72,28 +72,28 @@ export class Watch {
           group: this.#group,
           name: '',
           fence: '',
-          operation: LINE.watch,
+          operation: LINE_OPERATIONS.watch,
           body: encode([session]),
         }),
-        answered: (answer, link) => {
-          const value = answer.kind === 'reply' ? readReply(answer, link.node) : undefined;
+        answered: (response, link) => {
+          const value = response.kind === 'reply' ? readReply(response, link.node) : undefined;
           if (value === undefined || value instanceof ConcordError) return failed();
-          this.#asking = false;
+          this.#isSubscribing = false;
           this.#link = link;
           this.#epoch = epoch;
-          if (session === this.#session) this.#heard(readWanted(value));
+          if (session === this.#session) this.#onRecalls(decodeRecallNotice(value));
           // Another session has begun meanwhile.
           else this.#link = undefined;
-          this.look();
+          this.ensureSubscribed();
         },
         failed,
       },
-      ASK_MS,
+      SUBSCRIBE_TIMEOUT_MS,
     );
   }
 
   stop(): void {
     this.#session = 0;
-    this.#questions.alarms.clear(this.#again);
+    this.#queries.alarms.clear(this.#retryTimer);
   }
 }

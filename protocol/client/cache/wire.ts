@@ -5,13 +5,13 @@ import { ConcordError } from '../../errors.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../../fields.js';
 import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../services/cache.js';
 import { encodeValue } from '../../user-value.js';
-import type { Give, Grant, TakeMode } from './actions.js';
-import type { Change, LineRecord } from './line.js';
+import type { GiveAction, LineGrant, TakeMode } from './actions.js';
+import type { CacheWrite, LineRecord } from './line.js';
 
 const { operations } = CACHE;
 
 /** Numbers of the operations on lines. */
-export const LINE = {
+export const LINE_OPERATIONS = {
   take: operations['line.take'].number,
   give: operations['line.give'].number,
   watch: operations['line.watch'].number,
@@ -20,25 +20,25 @@ export const LINE = {
   reclaim: operations['line.reclaim'].number,
 } as const;
 
-export function takeBody(mode: TakeMode, backup: number): Buffer {
+export function encodeTake(mode: TakeMode, backup: number): Buffer {
   return encode([TAKE[mode], backup]);
 }
 
 /** The lines that one command gives back. For a value that expires it tells the time that is left now. */
-export function giveBody(gives: readonly Give[], now_ms: number): Buffer {
+export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer {
   return encode(
     gives.map(({ key, grant, keep, backup, record }) => [
       key,
       grant,
       HELD[keep],
       backup,
-      record && shardRecord(record, now_ms),
+      record && toWireRecord(record, now_ms),
     ]),
   );
 }
 
 /** A `record` of the protocol. An expired value is sent as deleted, because a remaining time of 0 means "never". */
-function shardRecord(record: LineRecord, now_ms: number): unknown[] {
+function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
   const { value, version, until_ms, latest_ms } = record;
   if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
   return [value, version, timeLeft(record, now_ms), latest_ms === undefined ? [] : [SAME_EXPIRY]];
@@ -53,86 +53,89 @@ function timeLeft(record: LineRecord, now_ms: number): number {
 }
 
 /** @throws ConcordError INTERNAL when it is no grant */
-export function readGrant(answer: unknown): Grant {
-  const [grant, state, record, backup] = checked('line.take', answer);
+export function decodeGrant(response: unknown): LineGrant {
+  const [grant, state, record, backup] = checkResponse('line.take', response);
   const [value, version, expire_left_ms] = record;
-  return { grant, state: state === HELD.E ? 'E' : 'S', value: alone(value), version, expire_left_ms, backup };
+  return { grant, state: state === HELD.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
 }
 
 /** Which of the lines were given. @throws ConcordError INTERNAL */
-export function readGiven(answer: unknown): readonly boolean[] {
-  return checked('line.give', answer);
+export function decodeGiveResponse(response: unknown): readonly boolean[] {
+  return checkResponse('line.give', response);
 }
 
 /** A record for a backup: [value, version, time left in ms or 0]. */
-export function recordBytes(record: LineRecord, now_ms: number): Buffer {
+export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
   return encode([record.value, record.version, timeLeft(record, now_ms)]);
 }
 
-const KEPT = tuple(orNull(bytes(CACHE.limits.value_bytes_max.value)), u53, u53);
+const BACKUP_RECORD = tuple(orNull(bytes(CACHE.limits.value_bytes_max.value)), u53, u53);
 
 /** The record that another node has sent; undefined when it cannot be read. */
-export function recordOf(sent: Buffer, now_ms: number): LineRecord | undefined {
+export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
   try {
-    const [value, version, left_ms] = KEPT.check(decode(sent));
-    return { value: alone(value), version, until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms };
+    const [value, version, left_ms] = BACKUP_RECORD.check(decode(encoded));
+    return { value: unpooled(value), version, until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms };
   } catch {
     return undefined;
   }
 }
 
-type Records = readonly (readonly [key: string, record: LineRecord])[];
+type KeyedRecords = readonly (readonly [key: string, record: LineRecord])[];
 
 /** The records that a backup has of an owner whose session has ended. */
-export function recoverBody(owner: number, isLast: boolean, records: Records, now_ms: number): Buffer {
-  return encode([owner, isLast, rowsOf(records, now_ms)]);
+export function encodeRecover(owner: number, isLast: boolean, records: KeyedRecords, now_ms: number): Buffer {
+  return encode([owner, isLast, toWireRows(records, now_ms)]);
 }
 
 /** The records that a backup has of an owner that may live. */
-export function saveBody(owner: number, records: Records, now_ms: number): Buffer {
-  return encode([owner, rowsOf(records, now_ms)]);
+export function encodeSave(owner: number, records: KeyedRecords, now_ms: number): Buffer {
+  return encode([owner, toWireRows(records, now_ms)]);
 }
 
-function rowsOf(records: Records, now_ms: number): unknown[] {
-  return records.map(([key, record]) => [key, shardRecord(record, now_ms)]);
+function toWireRows(records: KeyedRecords, now_ms: number): unknown[] {
+  return records.map(([key, record]) => [key, toWireRecord(record, now_ms)]);
 }
 
 /** Recalls and orphans, as `line.watch` and `recalls` tell them. */
-export interface Wanted {
+export interface RecallNotice {
   readonly recalls: readonly (readonly [key: string, grant: number, keep: number])[];
   readonly orphans: readonly (readonly [owner: number, key: string])[];
 }
 
 /** @throws ConcordError INTERNAL */
-export function readWanted(answer: unknown): Wanted {
-  const [recalls, orphans] = checked('line.watch', answer);
+export function decodeRecallNotice(response: unknown): RecallNotice {
+  const [recalls, orphans] = checkResponse('line.watch', response);
   return { recalls, orphans };
 }
 
 /** A write, as the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
-export function readChange(sent: Buffer): Change {
-  const argument = decode(sent);
+export function decodeCacheWrite(encoded: Buffer): CacheWrite {
+  const argument = decode(encoded);
   if (Array.isArray(argument) && argument.length === 2) {
     const [value, version] = operations['line.update'].argument.check(argument);
-    return { value: alone(value), expire_ms: null, condition: ['version', version] };
+    return { value: unpooled(value), expire_ms: null, condition: ['version', version] };
   }
   const [value, expire_ms, condition] = operations['line.write'].argument.check(argument);
-  return { value: alone(value), expire_ms, condition };
+  return { value: unpooled(value), expire_ms, condition };
 }
 
 /** The same bytes in memory of their own. Short Buffers share memory, and one that is kept for long would keep all of it. */
-export function alone<B extends Buffer | null>(bytes: B): B | Buffer {
+export function unpooled<B extends Buffer | null>(bytes: B): B | Buffer {
   if (bytes === null || bytes.buffer.byteLength === bytes.length) return bytes;
   const copy = Buffer.allocUnsafeSlow(bytes.length);
   bytes.copy(copy);
   return copy;
 }
 
-type Answered = 'line.take' | 'line.give' | 'line.watch';
+type CheckedOperation = 'line.take' | 'line.give' | 'line.watch';
 
-function checked<N extends Answered>(name: N, answer: unknown): FieldValue<(typeof operations)[N]['result']> {
+function checkResponse<N extends CheckedOperation>(
+  name: N,
+  response: unknown,
+): FieldValue<(typeof operations)[N]['result']> {
   try {
-    return operations[name].result.check(answer) as FieldValue<(typeof operations)[N]['result']>;
+    return operations[name].result.check(response) as FieldValue<(typeof operations)[N]['result']>;
   } catch (error) {
     throw new ConcordError('INTERNAL', `cannot decode the response to ${name}: ${(error as Error).message}`);
   }
@@ -141,14 +144,14 @@ function checked<N extends Answered>(name: N, answer: unknown): FieldValue<(type
 const VALUE_BYTES_MAX = CACHE.limits.value_bytes_max.value;
 
 /** @throws ConcordError INVALID, TOO_BIG */
-export function bytesOf(value: unknown): Buffer {
+export function encodeCacheValue(value: unknown): Buffer {
   const bytes = encodeValue(value);
   if (bytes.length <= VALUE_BYTES_MAX) return bytes;
   throw new ConcordError('TOO_BIG', `the cache value has ${bytes.length} bytes; the maximum is ${VALUE_BYTES_MAX}`);
 }
 
 /** Decodes stored bytes. Returns undefined for null, which means that the key does not exist. */
-export function decodeStored(bytes: Buffer | null): unknown {
+export function decodeCacheValue(bytes: Buffer | null): unknown {
   return bytes === null ? undefined : decodeBody(bytes);
 }
 
