@@ -2,7 +2,7 @@
  * Appends to a file: works out which chunks the new version has, and its hashes. As long as this node remembers the state of the old hashes, only the appended
  * bytes are read, hashed, stored and sent to other nodes.
  */
-import { GrowingHash } from '../../protocol/client/files/sha256.js';
+import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LruCache } from '../../protocol/maps.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
@@ -46,7 +46,7 @@ export class Appending {
   readonly #fetching: Fetching;
   readonly #growing: Growing;
   /** By root, the hash state over all bytes of a file of several chunks. */
-  readonly #wholes = new LruCache<GrowingHash>(WHOLES_MAX);
+  readonly #wholes = new LruCache<ResumableSha256>(WHOLES_MAX);
 
   constructor(fetching: Fetching, growing: Growing) {
     this.#fetching = fetching;
@@ -101,14 +101,14 @@ export class Appending {
   /** The hash over all bytes of the version that is appended to. */
   #hash(
     { root, size, hashState, end, last }: Before,
-    done: (error: ConcordError | null, hash: GrowingHash | null) => void,
+    done: (error: ConcordError | null, hash: ResumableSha256 | null) => void,
   ): void {
     const known = this.#wholes.get(root);
     const isLong = hasIndex(size);
     if (known !== undefined) done(null, known.copy());
     else if (isLong && hashState === '') done(null, null);
     else {
-      const hash = isLong ? new GrowingHash(hashBytes(hashState), size - end) : new GrowingHash();
+      const hash = isLong ? new ResumableSha256(hashBytes(hashState), size - end) : new ResumableSha256();
       const rest = isLong ? last : root;
       if (rest === '') done(null, hash);
       else
@@ -124,7 +124,7 @@ export class Appending {
     before: Before,
     size: number,
     last: readonly Bytes[],
-    hash: GrowingHash,
+    hash: ResumableSha256,
     [first, second]: readonly [Buffer, Buffer],
   ): Appended {
     // The stored hash state covers the full chunks only.

@@ -6,7 +6,7 @@ import { CHUNK_BYTES } from '../../node/files/chunks.js';
 import { Growing } from '../../node/files/growing.js';
 import type { Bytes } from '../../node/files/pack.js';
 import { hashText, type Version } from '../../node/services/files/rows.js';
-import { GrowingHash } from '../../protocol/client/files/sha256.js';
+import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import { cut, noise, sha256 } from '../simulation/file-client.js';
 
@@ -42,7 +42,7 @@ function appendingTo(chunks: Chunks): Appending {
 /** A file as its row has it, put in one go, or by one who appends. */
 function versionOf(data: Buffer, hasState: boolean): Version {
   const isLong = data.length > CHUNK_BYTES;
-  const state = new GrowingHash();
+  const state = new ResumableSha256();
   state.add(data.subarray(0, data.length - (data.length % CHUNK_BYTES)));
   return {
     ...{ number: 1, date: 0, nodes: '', size: data.length, root: hashText(cut(data).root) },

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
-import { GrowingHash } from '../../protocol/client/files/sha256.js';
+import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 
 const BLOCK = 64;
 
@@ -15,10 +15,10 @@ describe('resumable SHA-256', () => {
         fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 5 }),
         (blocks, rest) => {
           const bytes = Buffer.concat([...blocks.map((n, i) => Buffer.alloc(n * BLOCK, i + 1)), ...rest]);
-          let hash = new GrowingHash();
+          let hash = new ResumableSha256();
           let length = 0;
           for (const [i, n] of blocks.entries()) {
-            hash = new GrowingHash(hash.state, length);
+            hash = new ResumableSha256(hash.state, length);
             hash.add(Buffer.alloc(n * BLOCK, i + 1));
             length += n * BLOCK;
           }

@@ -3,18 +3,18 @@ import { once } from 'node:events';
 import { Agent, createServer, request, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
-import { begun, open } from '../../protocol/client/files/chunks.js';
+import { openSource, readFirstChunk } from '../../protocol/client/files/chunks.js';
 
 describe('HTTP request body as a file source', () => {
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
   let server: Server;
   /** What the server does with an upload: its status. */
-  let take: (source: Awaited<ReturnType<typeof open>>) => Promise<number>;
+  let take: (source: Awaited<ReturnType<typeof openSource>>) => Promise<number>;
   let connections = 0;
 
   before(async () => {
     server = createServer(async (upload, response) => {
-      const source = await open(upload);
+      const source = await openSource(upload);
       response.statusCode = await take(source).catch(() => 500);
       source.close();
       response.end('told');
@@ -40,14 +40,14 @@ describe('HTTP request body as a file source', () => {
   }
 
   it('lets the server respond after reading all, part or none of the body', async () => {
-    const all = async ({ pieces }: Awaited<ReturnType<typeof open>>) => {
+    const all = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
       let length = 0;
       for await (const piece of pieces) length += (piece as Buffer).length;
       return length === 3_000_000 ? 201 : 500;
     };
-    const some = async ({ pieces }: Awaited<ReturnType<typeof open>>) => {
-      const { first, others } = await begun(pieces);
-      await others[Symbol.asyncIterator]().return?.();
+    const some = async ({ pieces }: Awaited<ReturnType<typeof openSource>>) => {
+      const { first, remaining } = await readFirstChunk(pieces);
+      await remaining[Symbol.asyncIterator]().return?.();
       return first.length > 0 ? 413 : 500;
     };
     const statuses: unknown[] = [];

@@ -2,160 +2,161 @@
 import { ConcordError } from '../../errors.js';
 import { Backoff } from '../links/backoff.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { begun, CHUNK_BYTES } from './chunks.js';
-import { Line } from './line.js';
-import { type FoundFile, type Naming, type Order, SPREADS_MAX } from './naming.js';
-import { type ChunkNodes, type ChunkTerms, pause } from './nodes.js';
-import { GrowingHash } from './sha256.js';
-import { fetch, fetchAll, hashesOf } from './stream.js';
+import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
+import { ConcurrencyLimiter } from './line.js';
+import { type FileCatalog, type FileRow, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './naming.js';
+import { abortableSleep, type ChunkClient, type ChunkOptions } from './nodes.js';
+import { ResumableSha256 } from './sha256.js';
+import { fetchChunk, fetchChunkHashes, fetchChunks } from './stream.js';
 import type { StoredFile } from './types.js';
-import { growingHash, Upload, type WholeHash } from './upload.js';
+import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
 
 /** Pauses between attempts to append to a file that others write too, ms. */
-const PAUSE_FIRST_MS = 5;
-const PAUSE_LAST_MS = 500;
+const BACKOFF_MIN_MS = 5;
+const BACKOFF_MAX_MS = 500;
 
 /** The file before the new bytes: whole chunks that stay, and the bytes behind them. */
-interface Beginning {
+interface AppendBase {
   readonly hashes: readonly Buffer[];
-  readonly rest: Buffer;
-  readonly whole: WholeHash;
+  readonly tail: Buffer;
+  readonly hasher: FileHasher;
 }
 
 /** New bytes that are on the nodes, but not in the file: another client was faster. They stand in these chunks, behind the first `skipped` bytes. */
-interface Overtaken {
+interface ConflictedAppend {
   readonly hashes: readonly Buffer[];
-  readonly skipped: number;
+  readonly offset: number;
   readonly error: ConcordError;
 }
 
-export class Appending {
+export class FileAppender {
   readonly #connection: ClusterConnection;
-  readonly #nodes: () => ChunkNodes;
-  readonly #naming: Naming;
+  readonly #nodes: () => ChunkClient;
+  readonly #catalog: FileCatalog;
   /** By path: calls of this client that append to the same file take turns. */
-  readonly #lines = new Map<string, Line>();
+  readonly #limiters = new Map<string, ConcurrencyLimiter>();
 
-  constructor(connection: ClusterConnection, nodes: () => ChunkNodes, naming: Naming) {
+  constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {
     this.#connection = connection;
     this.#nodes = nodes;
-    this.#naming = naming;
+    this.#catalog = catalog;
   }
 
-  async append(order: Order, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
-    const { first, others } = await begun(pieces, order.terms.signal);
+  async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
+    const { first, remaining } = await readFirstChunk(pieces, write.resolved.signal);
     const isShort = first.length > 0 && first.length < CHUNK_BYTES;
-    const stored = isShort ? await this.#inTurn(order, () => this.#short(order, first)) : null;
-    return stored ?? (await this.#long(order, behind(first, others)));
+    const stored = isShort ? await this.#runExclusive(write, () => this.#appendOnNodes(write, first)) : null;
+    return stored ?? (await this.#appendByUpload(write, prepend(first, remaining)));
   }
 
-  async #inTurn<T>({ path, terms }: Order, work: () => Promise<T>): Promise<T> {
-    const line = this.#lines.get(path) ?? new Line(1);
-    this.#lines.set(path, line);
+  async #runExclusive<T>({ path, resolved }: FileWrite, work: () => Promise<T>): Promise<T> {
+    const limiter = this.#limiters.get(path) ?? new ConcurrencyLimiter(1);
+    this.#limiters.set(path, limiter);
     try {
-      return await line.take(work, terms.signal);
+      return await limiter.run(work, resolved.signal);
     } finally {
-      if (line.empty) this.#lines.delete(path);
+      if (limiter.isIdle) this.#limiters.delete(path);
     }
   }
 
   /** Has the nodes append: only the new bytes travel. Returns null when the nodes cannot do it. */
-  async #short(order: Order, data: Buffer): Promise<StoredFile | null> {
-    const { path, copies, terms, total, options } = order;
-    const again = this.#pauses(terms);
-    let spreads = 0;
-    for (let least = 0; ; await again()) {
-      const grown = await this.#nodes().append(path, data, least, copies, terms);
-      if (grown === null) return null;
-      const [version, root, size, sha256, state, ...spread] = grown;
-      if (least === 0) options.onProgress?.({ bytes: data.length, total });
+  async #appendOnNodes(write: FileWrite, data: Buffer): Promise<StoredFile | null> {
+    const { path, copies, resolved, total, options } = write;
+    const backOff = this.#createBackoff(resolved);
+    let restages = 0;
+    for (let minVersion = 0; ; await backOff()) {
+      const appended = await this.#nodes().append(path, data, minVersion, copies, resolved);
+      if (appended === null) return null;
+      const [version, root, size, sha256, state, ...fileCopies] = appended;
+      if (minVersion === 0) options.onProgress?.({ bytes: data.length, total });
       try {
-        return await this.#naming.put(order, { root, size, sha256, state }, spread, version);
+        return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);
       } catch (error) {
         // Another client was faster, by way of another node. Append behind its bytes.
         const isConflict = error instanceof ConcordError && error.code === 'CONFLICT';
-        const isStale = error instanceof ConcordError && error.code === 'RESTAGE' && ++spreads < SPREADS_MAX;
+        const isStale =
+          error instanceof ConcordError && error.code === 'RESTAGE' && ++restages < REPLICATE_ATTEMPTS_MAX;
         if (!isConflict && !isStale) throw error;
-        least = Math.max(least, Number(error.details['version'] ?? 0));
+        minVersion = Math.max(minVersion, Number(error.details['version'] ?? 0));
       }
     }
   }
 
   /** Sends the last chunk again, with the new bytes. */
-  async #long(order: Order, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
-    const { options, total } = order;
-    const first = await this.#send(order, pieces, (bytes) => options.onProgress?.({ bytes, total }));
+  async #appendByUpload(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
+    const { options, total } = write;
+    const first = await this.#uploadAndCommit(write, pieces, (bytes) => options.onProgress?.({ bytes, total }));
     if ('path' in first) return first;
     // All new bytes are on the nodes by now, so this does not hold up other calls for long.
-    return this.#inTurn(order, () => this.#goOn(order, first));
+    return this.#runExclusive(write, () => this.#retryAfterConflict(write, first));
   }
 
   /** Another client was faster. The new bytes are on the nodes: they are read from there, and go behind the present end of the file. */
-  async #goOn(order: Order, first: Overtaken): Promise<StoredFile> {
+  async #retryAfterConflict(write: FileWrite, conflict: ConflictedAppend): Promise<StoredFile> {
     const { alarms } = this.#connection;
-    const { terms } = order;
-    const again = this.#pauses(terms);
-    const until_ms = alarms.now() + terms.timeout_ms;
-    for (let last = first; ; await again()) {
-      const next = await this.#send(order, this.#bytes(last, terms), () => {});
+    const { resolved } = write;
+    const backOff = this.#createBackoff(resolved);
+    const deadline_ms = alarms.now() + resolved.timeout_ms;
+    for (let last = conflict; ; await backOff()) {
+      const next = await this.#uploadAndCommit(write, this.#readBack(last, resolved), () => {});
       if ('path' in next) return next;
-      if (alarms.now() > until_ms) throw next.error;
+      if (alarms.now() > deadline_ms) throw next.error;
       last = next;
     }
   }
 
-  async #send(
-    order: Order,
+  async #uploadAndCommit(
+    write: FileWrite,
     pieces: AsyncIterable<unknown>,
-    tell: (bytes: number) => void,
-  ): Promise<StoredFile | Overtaken> {
-    const { path, terms, options } = order;
-    const row = await this.#naming.find(path, 0, options);
+    onProgress: (bytes: number) => void,
+  ): Promise<StoredFile | ConflictedAppend> {
+    const { path, resolved, options } = write;
+    const row = await this.#catalog.find(path, 0, options);
     const [version = 0] = row ?? [];
-    const { hashes, rest, whole } = await this.#beginning(row, terms);
+    const { hashes, tail, hasher } = await this.#readBase(row, resolved);
     // The first bytes that are sent are those of the old end of the file.
-    const sent = (bytes: number) => tell(Math.max(0, bytes - rest.length));
-    const staged = await new Upload(this.#nodes(), terms, whole, hashes, sent).send(behind(rest, pieces));
+    const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
+    const staged = await new FileUpload(this.#nodes(), resolved, hasher, hashes, onSent).send(prepend(tail, pieces));
     try {
-      return await this.#naming.commit(order, staged, version);
+      return await this.#catalog.commit(write, staged, version);
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
-      return { hashes: staged.hashes.slice(hashes.length), skipped: rest.length, error };
+      return { hashes: staged.hashes.slice(hashes.length), offset: tail.length, error };
     }
   }
 
-  #pauses({ signal }: ChunkTerms): () => Promise<void> {
+  #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
     const { alarms, random } = this.#connection;
-    const pauses = new Backoff(random, PAUSE_FIRST_MS, PAUSE_LAST_MS);
-    return () => pause(alarms, pauses.next(), signal);
+    const backoff = new Backoff(random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    return () => abortableSleep(alarms, backoff.next(), signal);
   }
 
-  async #beginning(row: FoundFile | undefined, terms: ChunkTerms): Promise<Beginning> {
+  async #readBase(row: FileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
     const nodes = this.#nodes();
-    const all = row === undefined ? [] : await hashesOf(nodes, row, terms);
+    const all = row === undefined ? [] : await fetchChunkHashes(nodes, row, resolved);
     const [, , size = 0, , state = null] = row ?? [];
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
     const [last] = all.slice(hashes.length);
-    const rest = last === undefined ? Buffer.alloc(0) : (await fetch(nodes, last, terms)).bytes;
+    const tail = last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, resolved)).bytes;
 
     if (state !== null)
-      return { hashes, rest, whole: growingHash(new GrowingHash(state, hashes.length * CHUNK_BYTES)) };
-    const whole = growingHash();
-    for await (const { bytes } of fetchAll(nodes, hashes, terms)) whole.add(bytes);
-    return { hashes, rest, whole };
+      return { hashes, tail, hasher: createResumableHasher(new ResumableSha256(state, hashes.length * CHUNK_BYTES)) };
+    const hasher = createResumableHasher();
+    for await (const { bytes } of fetchChunks(nodes, hashes, resolved)) hasher.add(bytes);
+    return { hashes, tail, hasher };
   }
 
   /** The new bytes, read back from the nodes. */
-  async *#bytes({ hashes, skipped }: Overtaken, terms: ChunkTerms): AsyncGenerator<Buffer> {
-    let left = skipped;
-    for await (const { bytes } of fetchAll(this.#nodes(), hashes, terms)) {
-      yield bytes.subarray(left);
-      left = 0;
+  async *#readBack({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
+    let skipBytes = offset;
+    for await (const { bytes } of fetchChunks(this.#nodes(), hashes, resolved)) {
+      yield bytes.subarray(skipBytes);
+      skipBytes = 0;
     }
   }
 }
 
-async function* behind(first: Buffer, more: AsyncIterable<unknown>): AsyncGenerator<unknown> {
+async function* prepend(first: Buffer, rest: AsyncIterable<unknown>): AsyncGenerator<unknown> {
   yield first;
-  yield* more;
+  yield* rest;
 }

@@ -12,24 +12,24 @@ import { cancelled, onAbort } from '../session/abort.js';
 import { invalid, shown } from '../session/arguments.js';
 import type { FileSource } from './types.js';
 
-const openNumber = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
+const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
 export const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
 
-export function hashOf(bytes: Buffer): Buffer {
+export function hashChunk(bytes: Buffer): Buffer {
   return createHash('sha256').update(bytes).digest();
 }
 
 /** The hash that names a file: that of its only chunk, or that of its index. The index holds the hashes of all chunks, and is stored as a chunk too. */
-export function rootOf(hashes: readonly Buffer[]): { readonly root: Buffer; readonly index: Buffer | null } {
-  const [only = hashOf(Buffer.alloc(0))] = hashes;
+export function computeRoot(hashes: readonly Buffer[]): { readonly root: Buffer; readonly index: Buffer | null } {
+  const [only = hashChunk(Buffer.alloc(0))] = hashes;
   if (hashes.length < 2) return { root: only, index: null };
   const index = Buffer.concat(hashes);
-  return { root: hashOf(index), index };
+  return { root: hashChunk(index), index };
 }
 
 /** The hashes in the index of a file of `size` bytes. @throws ConcordError INTERNAL when the index has another length */
-export function hashesIn(index: Buffer, size: number): Buffer[] {
+export function parseIndex(index: Buffer, size: number): Buffer[] {
   if (index.length !== Math.ceil(size / CHUNK_BYTES) * HASH_BYTES)
     throw new ConcordError(
       'INTERNAL',
@@ -41,7 +41,7 @@ export function hashesIn(index: Buffer, size: number): Buffer[] {
 }
 
 /** A source that is open for reading. */
-export interface Opened {
+export interface UploadSource {
   readonly pieces: AsyncIterable<unknown>;
   /** How many bytes there are; null when nobody knows. */
   readonly total: number | null;
@@ -50,53 +50,53 @@ export interface Opened {
 }
 
 /** Opens the source of a file. @throws ConcordError INVALID, LOCAL_FILE */
-export async function open(source: FileSource): Promise<Opened> {
+export async function openSource(source: FileSource): Promise<UploadSource> {
   // Copy the bytes as they are now: the program may change its buffer.
-  if (types.isUint8Array(source)) return { pieces: once(Buffer.from(source)), total: source.length, close() {} };
-  if (source instanceof ReadableStream) return openWeb(source);
+  if (types.isUint8Array(source)) return { pieces: yieldOnce(Buffer.from(source)), total: source.length, close() {} };
+  if (source instanceof ReadableStream) return openWebStream(source);
   if (typeof source === 'object' && source !== null) {
-    if (isRequest(source)) return openRequest(source);
+    if (isHttpRequest(source)) return openHttpRequest(source);
     if (Symbol.asyncIterator in source) {
-      if (source instanceof Readable) hush(source);
-      return { pieces: source, total: null, close: () => destroy(source) };
+      if (source instanceof Readable) suppressErrorEvent(source);
+      return { pieces: source, total: null, close: () => destroyIfStream(source) };
     }
     if (typeof source.file === 'string') return openFile(source.file);
   }
-  const meant =
+  const hint =
     typeof source === 'string' ? '; pass { file: path } for a local file, or Buffer.from(text) for a string' : '';
-  return invalid(`the file source must be a Buffer, a stream or { file: path }, got ${shown(source)}${meant}`);
+  return invalid(`the file source must be a Buffer, a stream or { file: path }, got ${shown(source)}${hint}`);
 }
 
-async function* once(piece: unknown): AsyncGenerator<unknown, void, undefined> {
+async function* yieldOnce(piece: unknown): AsyncGenerator<unknown, void, undefined> {
   yield piece;
 }
 
 /** A stream that fails before anybody reads it would end the program. Its reader gets the error later. */
-function hush(stream: Readable): void {
+function suppressErrorEvent(stream: Readable): void {
   stream.on('error', () => {});
 }
 
 /** Ends a stream that was not read to its end. */
-function destroy(source: object): void {
+function destroyIfStream(source: object): void {
   if (source instanceof Readable) source.destroy();
 }
 
 /** True for what an HTTP server has received. */
-function isRequest(source: object): source is Readable {
+function isHttpRequest(source: object): source is Readable {
   return (
     source instanceof Readable && 'httpVersion' in source && 'method' in source && typeof source.method === 'string'
   );
 }
 
 /** Its connection carries the response too: what is not read of it is passed over, and the stream is not destroyed. */
-function openRequest(request: Readable): Opened {
-  hush(request);
+function openHttpRequest(request: Readable): UploadSource {
+  suppressErrorEvent(request);
   const pieces = { [Symbol.asyncIterator]: () => request.iterator({ destroyOnReturn: false }) };
   return { pieces, total: null, close: () => void request.resume() };
 }
 
 /** Opens a web stream by a reader: its iterator cannot be stopped while it waits for the next piece. */
-function openWeb(source: ReadableStream<unknown>): Opened {
+function openWebStream(source: ReadableStream<unknown>): UploadSource {
   const reader = source.getReader();
   const next = () => reader.read() as Promise<IteratorResult<unknown>>;
   // A stream that has failed cannot be cancelled.
@@ -104,33 +104,33 @@ function openWeb(source: ReadableStream<unknown>): Opened {
   return { pieces: { [Symbol.asyncIterator]: () => ({ next }) }, total: null, close };
 }
 
-async function openFile(file: string): Promise<Opened> {
+async function openFile(file: string): Promise<UploadSource> {
   try {
-    const about = await stat(file);
-    if (about.isDirectory()) throw new Error('it is a directory');
-    if (!about.isFIFO()) return await openPlain(file);
+    const stats = await stat(file);
+    if (stats.isDirectory()) throw new Error('it is a directory');
+    if (!stats.isFIFO()) return await openNonPipe(file);
     const stream = await openPipe(file);
-    hush(stream);
-    return { pieces: readable(file, stream), total: null, close: () => stream.destroy() };
+    suppressErrorEvent(stream);
+    return { pieces: wrapReadErrors(file, stream), total: null, close: () => stream.destroy() };
   } catch (error) {
-    throw unreadable(file, error);
+    throw unreadableError(file, error);
   }
 }
 
-async function openPlain(file: string): Promise<Opened> {
+async function openNonPipe(file: string): Promise<UploadSource> {
   const handle = await openHandle(file);
   const release = () => void handle.close().catch(() => {});
   try {
-    const about = await handle.stat({ bigint: true });
+    const stats = await handle.stat({ bigint: true });
     const stream = handle.createReadStream({ highWaterMark: CHUNK_BYTES, autoClose: false });
-    hush(stream);
+    suppressErrorEvent(stream);
     const close = () => {
       stream.destroy();
       release();
     };
-    const pieces = readable(file, stream);
-    return about.isFile()
-      ? { pieces: unchanged(file, handle, about, pieces), total: Number(about.size), close }
+    const pieces = wrapReadErrors(file, stream);
+    return stats.isFile()
+      ? { pieces: verifyUnchanged(file, handle, stats, pieces), total: Number(stats.size), close }
       : { pieces, total: null, close };
   } catch (error) {
     release();
@@ -139,21 +139,21 @@ async function openPlain(file: string): Promise<Opened> {
 }
 
 /** The same pieces. @throws ConcordError LOCAL_FILE if the file has changed meanwhile: the pieces would mix two states of it */
-async function* unchanged(
+async function* verifyUnchanged(
   file: string,
   handle: FileHandle,
   { size, mtimeNs }: BigIntStats,
   pieces: AsyncIterable<Buffer>,
 ): AsyncGenerator<Buffer, void, undefined> {
-  let read = 0n;
+  let bytesRead = 0n;
   for await (const piece of pieces) {
-    read += BigInt(piece.length);
+    bytesRead += BigInt(piece.length);
     yield piece;
   }
   const after = await handle.stat({ bigint: true });
   // Files that the kernel makes up have no length.
-  const isWhole = read === size || size === 0n;
-  if (isWhole && after.size === size && after.mtimeNs === mtimeNs) return;
+  const isComplete = bytesRead === size || size === 0n;
+  if (isComplete && after.size === size && after.mtimeNs === mtimeNs) return;
   throw new ConcordError('LOCAL_FILE', `local file ${file} changed during the upload, so nothing was stored`);
 }
 
@@ -162,24 +162,24 @@ async function* unchanged(
  * then the program could not end.
  */
 async function openPipe(file: string): Promise<Readable> {
-  const fd = await openNumber(file, constants.O_RDONLY | constants.O_NONBLOCK);
+  const fd = await openFd(file, constants.O_RDONLY | constants.O_NONBLOCK);
   return new Socket({ fd, readable: true, writable: false });
 }
 
-async function* readable(file: string, stream: Readable): AsyncGenerator<Buffer, void, undefined> {
+async function* wrapReadErrors(file: string, stream: Readable): AsyncGenerator<Buffer, void, undefined> {
   try {
     yield* stream;
   } catch (error) {
-    throw unreadable(file, error);
+    throw unreadableError(file, error);
   }
 }
 
-function unreadable(file: string, error: unknown): ConcordError {
+function unreadableError(file: string, error: unknown): ConcordError {
   return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${describeSystemError(error)}`);
 }
 
 /** The same pieces, until `signal` is aborted. Then this fails at once, however long the next piece takes. */
-export async function* until(
+export async function* untilAborted(
   signal: AbortSignal,
   pieces: AsyncIterable<unknown>,
 ): AsyncGenerator<unknown, void, undefined> {
@@ -206,42 +206,42 @@ export async function* until(
  * The same bytes in pieces of one chunk each. Only the last may be shorter, and none is empty. Each has memory of its own: a source may fill the same buffer
  * again and again.
  */
-export async function* cut(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
+export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
   let parts: Buffer[] = [];
   let length = 0;
-  const chunk = () => {
-    const whole = parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts, length);
+  const takeChunk = () => {
+    const joined = parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts, length);
     parts = [];
     length = 0;
-    return whole;
+    return joined;
   };
   for await (const piece of pieces) {
-    for (let rest = bytesOf(piece); rest.length > 0; ) {
+    for (let rest = toBuffer(piece); rest.length > 0; ) {
       const part = rest.subarray(0, CHUNK_BYTES - length);
       rest = rest.subarray(part.length);
       length += part.length;
       parts.push(Buffer.from(part));
-      if (length === CHUNK_BYTES) yield chunk();
+      if (length === CHUNK_BYTES) yield takeChunk();
     }
   }
-  if (length > 0) yield chunk();
+  if (length > 0) yield takeChunk();
 }
 
 /** The first chunk of these pieces, empty when there is none, and the chunks behind it. @throws ConcordError CANCELLED */
-export async function begun(
+export async function readFirstChunk(
   pieces: AsyncIterable<unknown>,
   signal: AbortSignal = new AbortController().signal,
-): Promise<{ readonly first: Buffer; readonly others: AsyncIterable<Buffer> }> {
-  const chunks = cut(until(signal, pieces));
+): Promise<{ readonly first: Buffer; readonly remaining: AsyncIterable<Buffer> }> {
+  const chunks = splitIntoChunks(untilAborted(signal, pieces));
   const next = await chunks.next().catch((error: unknown) => {
     if (!signal.aborted) throw error;
   });
   if (signal.aborted) throw cancelled('the upload was cancelled before the file was stored');
-  return { first: next?.value ?? Buffer.alloc(0), others: chunks };
+  return { first: next?.value ?? Buffer.alloc(0), remaining: chunks };
 }
 
 /** @throws ConcordError INVALID */
-function bytesOf(piece: unknown): Buffer {
+function toBuffer(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);

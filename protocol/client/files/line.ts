@@ -1,47 +1,47 @@
 /** A line for work: only `most` pieces of work run at a time, the others wait for their turns in order. */
 import { cancelled, onAbort } from '../session/abort.js';
 
-export class Line {
-  readonly #most: number;
-  #busy = 0;
-  readonly #waiting = new Set<() => void>();
+export class ConcurrencyLimiter {
+  readonly #limit: number;
+  #running = 0;
+  readonly #waiters = new Set<() => void>();
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(limit: number) {
+    this.#limit = limit;
   }
 
   /** No work runs, and none waits. */
-  get empty(): boolean {
-    return this.#busy === 0;
+  get isIdle(): boolean {
+    return this.#running === 0;
   }
 
   /** Runs `work` when it is its turn. @throws ConcordError CANCELLED when `signal` is aborted before, and what `work` throws */
-  async take<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    if (this.#busy < this.#most) this.#busy++;
-    else await this.#turn(signal);
+  async run<T>(task: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    if (this.#running < this.#limit) this.#running++;
+    else await this.#waitForSlot(signal);
     try {
-      return await work();
+      return await task();
     } finally {
-      const [next] = this.#waiting;
-      if (next === undefined) this.#busy--;
+      const [next] = this.#waiters;
+      if (next === undefined) this.#running--;
       else next();
     }
   }
 
-  #turn(signal: AbortSignal | undefined): Promise<void> {
+  #waitForSlot(signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
-      const begin = () => {
-        this.#waiting.delete(begin);
+      const start = () => {
+        this.#waiters.delete(start);
         unlisten();
         resolve();
       };
-      const giveUp = () => {
-        if (this.#waiting.delete(begin))
+      const cancel = () => {
+        if (this.#waiters.delete(start))
           reject(cancelled('the file operation was cancelled while it was queued in the client'));
       };
-      const unlisten = onAbort(signal, giveUp);
-      this.#waiting.add(begin);
-      if (signal?.aborted === true) giveUp();
+      const unlisten = onAbort(signal, cancel);
+      this.#waiters.add(start);
+      if (signal?.aborted === true) cancel();
     });
   }
 }

@@ -7,42 +7,42 @@ import { type DESCRIPTION, FILES } from '../../services/files.js';
 import { conditionOf, type Terms } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import type { ChunkNodes, Spread } from './nodes.js';
+import type { ChunkClient, FileCopies } from './nodes.js';
 import type { StoredFile, TransferOptions } from './types.js';
-import type { Staged } from './upload.js';
+import type { StagedFile } from './upload.js';
 
 const { operations } = FILES;
 
 /** How often the chunks of a file are spread over the nodes, when `c` refuses them as too old or on too few nodes. */
-export const SPREADS_MAX = 5;
+export const REPLICATE_ATTEMPTS_MAX = 5;
 
-export type FoundFile = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
-export type Description = FieldValue<typeof DESCRIPTION>;
+export type FileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type FileDescription = FieldValue<typeof DESCRIPTION>;
 
 /** A call that writes a file. */
-export interface Order {
+export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
-  readonly terms: Terms;
+  readonly resolved: Terms;
   /** How many bytes the source has; null when nobody knows. */
   readonly total: number | null;
   /** undefined: nothing is said. */
-  readonly description?: Description | undefined;
+  readonly description?: FileDescription | undefined;
 }
 
-export class Naming {
+export class FileCatalog {
   readonly #connection: ClusterConnection;
-  readonly #nodes: () => ChunkNodes;
+  readonly #nodes: () => ChunkClient;
   /** The cluster has answered a question about files before: so its release has files. */
-  isKnown = false;
+  isSupported = false;
 
-  constructor(connection: ClusterConnection, nodes: () => ChunkNodes) {
+  constructor(connection: ClusterConnection, nodes: () => ChunkClient) {
     this.#connection = connection;
     this.#nodes = nodes;
   }
 
-  async find(path: string, version: number, options: CallOptions): Promise<FoundFile | undefined> {
+  async find(path: string, version: number, options: CallOptions): Promise<FileRow | undefined> {
     const row = await this.#connection.askAt(
       COORDINATION_DESTINATION,
       'file.find',
@@ -50,16 +50,16 @@ export class Naming {
       options,
       ({ value }) => operations['file.find'].result.check(value),
     );
-    this.isKnown = true;
+    this.isSupported = true;
     return row ?? undefined;
   }
 
   /** The same, with what was said of the file. Nodes of an earlier release know nothing of that. */
-  async look(
+  async findWithDescription(
     path: string,
     version: number,
     options: CallOptions,
-  ): Promise<readonly [FoundFile, Description] | undefined> {
+  ): Promise<readonly [FileRow, FileDescription] | undefined> {
     const { result } = operations['file.look'];
     try {
       const found = await this.#connection.askAt(
@@ -69,7 +69,7 @@ export class Naming {
         options,
         ({ value }) => result.check(value),
       );
-      this.isKnown = true;
+      this.isSupported = true;
       return found ?? undefined;
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
@@ -79,44 +79,49 @@ export class Naming {
   }
 
   /** Has enough nodes keep the bytes, and then makes them a version. @throws ConcordError CONFLICT */
-  async commit(order: Order, staged: Omit<Staged, 'hashes'>, ifVersion: number | undefined): Promise<StoredFile> {
-    for (let spreads = 1; ; spreads++) {
-      const { copies, terms } = order;
-      const spread = await this.#nodes().spread(staged.root, staged.size, copies, { ...terms, node: '' });
+  async commit(
+    write: FileWrite,
+    staged: Omit<StagedFile, 'hashes'>,
+    ifVersion: number | undefined,
+  ): Promise<StoredFile> {
+    for (let attempt = 1; ; attempt++) {
+      const { copies, resolved } = write;
+      const fileCopies = await this.#nodes().replicate(staged.root, staged.size, copies, { ...resolved, node: '' });
       try {
-        return await this.put(order, staged, spread, ifVersion);
+        return await this.put(write, staged, fileCopies, ifVersion);
       } catch (error) {
-        if (!(error instanceof ConcordError) || error.code !== 'RESTAGE' || spreads === SPREADS_MAX) throw error;
+        if (!(error instanceof ConcordError) || error.code !== 'RESTAGE' || attempt === REPLICATE_ATTEMPTS_MAX)
+          throw error;
       }
     }
   }
 
   /** @throws ConcordError CONFLICT, RESTAGE */
   async put(
-    { path, options, description }: Order,
-    { root, size, sha256, state }: Omit<Staged, 'hashes'>,
-    [nodes, staged_at]: Spread,
+    { path, options, description }: FileWrite,
+    { root, size, sha256, state }: Omit<StagedFile, 'hashes'>,
+    [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = conditionOf(ifVersion);
     const file: ArgumentOf<'file.put'> = [path, root, size, sha256, state, staged_at, [...nodes], condition];
-    const take = ({ value }: CallResponse) => versionIn(value);
+    const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await (description === undefined
-      ? this.#connection.run('file.put', file, options, take)
-      : this.#connection.run('file.describe', [file, description], options, take));
+      ? this.#connection.run('file.put', file, options, decode)
+      : this.#connection.run('file.describe', [file, description], options, decode));
     const hash = (sha256 ?? root).toString('hex');
-    return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.without(nodes) };
+    return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
   }
 
   /** The members that are not among `nodes`. */
-  without(nodes: readonly string[]): string[] {
+  membersExcept(nodes: readonly string[]): string[] {
     const ids = this.#connection.links.members.map(({ id }) => id);
     return ids.filter((id) => !nodes.includes(id)).sort();
   }
 }
 
 /** The version in the answer to a change of a file. */
-export function versionIn(value: unknown): number {
+export function decodeFileVersion(value: unknown): number {
   const [version] = operations['file.put'].result.check(value);
   return version;
 }

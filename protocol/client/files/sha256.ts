@@ -7,13 +7,13 @@
  */
 
 const BLOCK_BYTES = 64;
-const WORDS = 8;
+const STATE_WORDS = 8;
 /** Length of a saved state: its words, most significant bytes first. */
-const STATE_BYTES = 4 * WORDS;
+const STATE_BYTES = 4 * STATE_WORDS;
 
 /** From FIPS 180-4: the state before the first block, and a constant for each round. */
-const FIRST = Buffer.from('6a09e667bb67ae853c6ef372a54ff53a510e527f9b05688c1f83d9ab5be0cd19', 'hex');
-const ROUNDS = Int32Array.from(
+const INITIAL_STATE = Buffer.from('6a09e667bb67ae853c6ef372a54ff53a510e527f9b05688c1f83d9ab5be0cd19', 'hex');
+const ROUND_CONSTANTS = Int32Array.from(
   [
     '428a2f9871374491b5c0fbcfe9b5dba53956c25b59f111f1923f82a4ab1c5ed5d807aa9812835b01243185be550c7dc3',
     '72be5d7480deb1fe9bdc06a7c19bf174e49b69c1efbe47860fc19dc6240ca1cc2de92c6f4a7484aa5cb0a9dc76f988da',
@@ -27,16 +27,16 @@ const ROUNDS = Int32Array.from(
   (word) => Number.parseInt(word, 16) | 0,
 );
 
-export class GrowingHash {
-  readonly #state = new Int32Array(WORDS);
-  readonly #schedule = new Int32Array(ROUNDS.length);
+export class ResumableSha256 {
+  readonly #state = new Int32Array(STATE_WORDS);
+  readonly #schedule = new Int32Array(ROUND_CONSTANTS.length);
   /** How many bytes the state stands for, and the bytes behind them: less than a block. */
   #length: number;
-  #rest: Buffer = Buffer.alloc(0);
+  #tail: Buffer = Buffer.alloc(0);
 
   /** `state`: a saved one, which stands for `bytes` bytes. */
-  constructor(state: Buffer = FIRST, length = 0) {
-    for (let i = 0; i < WORDS; i++) this.#state[i] = state.readInt32BE(4 * i);
+  constructor(state: Buffer = INITIAL_STATE, length = 0) {
+    for (let i = 0; i < STATE_WORDS; i++) this.#state[i] = state.readInt32BE(4 * i);
     this.#length = length;
   }
 
@@ -48,39 +48,39 @@ export class GrowingHash {
   }
 
   /** A copy of this hash. */
-  copy(): GrowingHash {
-    const copy = new GrowingHash(this.state, this.#length);
-    copy.#rest = this.#rest;
+  copy(): ResumableSha256 {
+    const copy = new ResumableSha256(this.state, this.#length);
+    copy.#tail = this.#tail;
     return copy;
   }
 
   add(bytes: Buffer): void {
-    const all = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes]);
-    let at = 0;
-    for (; at + BLOCK_BYTES <= all.length; at += BLOCK_BYTES) this.#block(all, at);
-    this.#length += at;
-    this.#rest = Buffer.from(all.subarray(at));
+    const input = this.#tail.length === 0 ? bytes : Buffer.concat([this.#tail, bytes]);
+    let offset = 0;
+    for (; offset + BLOCK_BYTES <= input.length; offset += BLOCK_BYTES) this.#compressBlock(input, offset);
+    this.#length += offset;
+    this.#tail = Buffer.from(input.subarray(offset));
   }
 
   /** The hash over all bytes so far. More may be added. */
   digest(): Buffer {
-    const end = new GrowingHash(this.state, this.#length);
-    const rest = this.#rest;
-    const length = this.#length + rest.length;
+    const final = new ResumableSha256(this.state, this.#length);
+    const tail = this.#tail;
+    const length = this.#length + tail.length;
     // One bit that is set, zeros up to a whole block, and the length in bits.
-    const padded = Buffer.alloc(Math.ceil((rest.length + 9) / BLOCK_BYTES) * BLOCK_BYTES);
-    rest.copy(padded);
-    padded[rest.length] = 0x80;
+    const padded = Buffer.alloc(Math.ceil((tail.length + 9) / BLOCK_BYTES) * BLOCK_BYTES);
+    tail.copy(padded);
+    padded[tail.length] = 0x80;
     padded.writeBigUInt64BE(8n * BigInt(length), padded.length - 8);
-    end.add(padded);
-    return end.state;
+    final.add(padded);
+    return final.state;
   }
 
-  #block(bytes: Buffer, at: number): void {
+  #compressBlock(bytes: Buffer, offset: number): void {
     const w = this.#schedule;
     const state = this.#state;
     for (let i = 0; i < 16; i++) {
-      const from = at + 4 * i;
+      const from = offset + 4 * i;
       w[i] =
         ((bytes[from] as number) << 24) |
         ((bytes[from + 1] as number) << 16) |
@@ -104,7 +104,7 @@ export class GrowingHash {
     let h = state[7] as number;
     for (let i = 0; i < w.length; i++) {
       const s1 = ((e >>> 6) | (e << 26)) ^ ((e >>> 11) | (e << 21)) ^ ((e >>> 25) | (e << 7));
-      const t1 = (h + s1 + ((e & f) ^ (~e & g)) + (ROUNDS[i] as number) + (w[i] as number)) | 0;
+      const t1 = (h + s1 + ((e & f) ^ (~e & g)) + (ROUND_CONSTANTS[i] as number) + (w[i] as number)) | 0;
       const s0 = ((a >>> 2) | (a << 30)) ^ ((a >>> 13) | (a << 19)) ^ ((a >>> 22) | (a << 10));
       const t2 = (s0 + ((a & b) ^ (a & c) ^ (b & c))) | 0;
       h = g;

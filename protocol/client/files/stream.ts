@@ -2,75 +2,75 @@
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
 import { cancelled, onAbort } from '../session/abort.js';
-import { CHUNK_BYTES, hashesIn, hashOf } from './chunks.js';
-import type { FoundFile } from './naming.js';
-import type { ChunkNodes, ChunkTerms } from './nodes.js';
+import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
+import type { FileRow } from './naming.js';
+import type { ChunkClient, ChunkOptions } from './nodes.js';
 import type { FileInfo, FileStream } from './types.js';
 
 /** A chunk, and the node that gave it. */
-export interface Given {
+export interface FetchedChunk {
   readonly bytes: Buffer;
   readonly node: string;
 }
 
-export async function fetch(nodes: ChunkNodes, hash: Buffer, terms: ChunkTerms): Promise<Given> {
-  const { value, node } = await nodes.read(hash, terms);
-  if (Buffer.isBuffer(value) && hashOf(value).equals(hash)) return { bytes: value, node };
+export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: ChunkOptions): Promise<FetchedChunk> {
+  const { value, node } = await nodes.read(hash, options);
+  if (Buffer.isBuffer(value) && hashChunk(value).equals(hash)) return { bytes: value, node };
   throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
 }
 
 /** The hashes of the chunks of a file. */
-export async function hashesOf(
-  nodes: ChunkNodes,
-  [, root, size]: FoundFile,
-  terms: ChunkTerms,
+export async function fetchChunkHashes(
+  nodes: ChunkClient,
+  [, root, size]: FileRow,
+  options: ChunkOptions,
 ): Promise<readonly Buffer[]> {
   if (size === 0) return [];
   if (size <= CHUNK_BYTES) return [root];
-  return hashesIn((await fetch(nodes, root, terms)).bytes, size);
+  return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);
 }
 
 /** Reads all of these chunks, and returns them in order. */
-export async function* fetchAll(
-  nodes: ChunkNodes,
+export async function* fetchChunks(
+  nodes: ChunkClient,
   hashes: readonly Buffer[],
-  terms: ChunkTerms,
-): AsyncGenerator<Given, void, undefined> {
-  const under: Promise<Given>[] = [];
-  for (let next = 0; next < hashes.length || under.length > 0; ) {
-    for (; under.length < nodes.ahead && next < hashes.length; next++) {
-      const given = fetch(nodes, hashes[next] as Buffer, terms);
+  options: ChunkOptions,
+): AsyncGenerator<FetchedChunk, void, undefined> {
+  const inFlight: Promise<FetchedChunk>[] = [];
+  for (let next = 0; next < hashes.length || inFlight.length > 0; ) {
+    for (; inFlight.length < nodes.readAhead && next < hashes.length; next++) {
+      const chunk = fetchChunk(nodes, hashes[next] as Buffer, options);
       // The `await` below throws the error. After the first failure nobody awaits the other chunks.
-      given.catch(() => {});
-      under.push(given);
+      chunk.catch(() => {});
+      inFlight.push(chunk);
     }
-    yield (await under.shift()) as Given;
+    yield (await inFlight.shift()) as FetchedChunk;
   }
 }
 
 /** The file that a stream reads. */
-export interface Found {
+export interface Download {
   readonly file: FileInfo;
-  readonly chunks: AsyncIterator<Given>;
+  readonly chunks: AsyncIterator<FetchedChunk>;
 }
 
 export class ChunkStream extends Readable implements FileStream {
   readonly file: Promise<FileInfo>;
-  readonly #found: Promise<Found>;
-  readonly #stop = new AbortController();
+  readonly #download: Promise<Download>;
+  readonly #abortController = new AbortController();
   readonly #unlisten: () => void;
   #node = '';
 
   /** `find` gets a signal that is aborted when the stream ends. */
-  constructor(find: (signal: AbortSignal) => Promise<Found>, signal: AbortSignal | undefined) {
+  constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
     super();
-    const giveUp = () => this.destroy(cancelled('the download was cancelled before the end of the file'));
-    this.#unlisten = onAbort(signal, giveUp);
-    this.#found = find(this.#stop.signal);
-    this.file = this.#found.then(({ file }) => file);
+    const cancel = () => this.destroy(cancelled('the download was cancelled before the end of the file'));
+    this.#unlisten = onAbort(signal, cancel);
+    this.#download = start(this.#abortController.signal);
+    this.file = this.#download.then(({ file }) => file);
     // The stream fails with the same error, so nobody has to wait for this promise.
     this.file.catch(() => {});
-    if (signal?.aborted === true) giveUp();
+    if (signal?.aborted === true) cancel();
   }
 
   get node(): string {
@@ -78,7 +78,7 @@ export class ChunkStream extends Readable implements FileStream {
   }
 
   override _read(): void {
-    this.#next().then(
+    this.#nextChunk().then(
       (bytes) => this.push(bytes),
       (error: Error) => this.destroy(error),
     );
@@ -86,12 +86,12 @@ export class ChunkStream extends Readable implements FileStream {
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
     this.#unlisten();
-    this.#stop.abort();
+    this.#abortController.abort();
     done(error);
   }
 
-  async #next(): Promise<Buffer | null> {
-    const { chunks } = await this.#found;
+  async #nextChunk(): Promise<Buffer | null> {
+    const { chunks } = await this.#download;
     const { value, done } = await chunks.next();
     if (done === true) return null;
     this.#node = value.node;

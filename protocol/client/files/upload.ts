@@ -3,18 +3,18 @@ import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILES } from '../../services/files.js';
 import { cancelled, onAbort } from '../session/abort.js';
-import { CHUNK_BYTES, cut, hashOf, rootOf, until } from './chunks.js';
-import type { ChunkNodes, ChunkTerms } from './nodes.js';
-import { GrowingHash } from './sha256.js';
+import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
+import type { ChunkClient, ChunkOptions } from './nodes.js';
+import { ResumableSha256 } from './sha256.js';
 
 /** Chunks that are sent at a time. */
-const TOGETHER_MAX = 8;
+const CHUNKS_IN_FLIGHT_MAX = 8;
 /** A shorter chunk is sent at once: to ask first whether two nodes have it would take longer. */
-const ASKED_BYTES_MIN = 16_384;
+const PROBE_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILES.limits.file_bytes_max.value;
 
 /** After these refusals another node may take the chunk. */
-const ELSEWHERE: ReadonlySet<ErrorCode> = new Set([
+const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'STOPPING',
   'NO_SPACE',
@@ -24,19 +24,19 @@ const ELSEWHERE: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /** The hash over all chunks of a file. */
-export interface WholeHash {
+export interface FileHasher {
   add(chunk: Buffer): void;
   end(): { readonly sha256: Buffer; readonly state: Buffer | null };
 }
 
 /** The hash over a file that is written in one go. */
-export function plainHash(): WholeHash {
+export function createFileHasher(): FileHasher {
   const hash = createHash('sha256');
   return { add: (chunk) => void hash.update(chunk), end: () => ({ sha256: hash.digest(), state: null }) };
 }
 
 /** The hash over a file that grows. Its state after the last whole chunk is saved: the next append goes on from there. */
-export function growingHash(hash = new GrowingHash()): WholeHash {
+export function createResumableHasher(hash = new ResumableSha256()): FileHasher {
   let { state } = hash;
   return {
     add(chunk) {
@@ -48,7 +48,7 @@ export function growingHash(hash = new GrowingHash()): WholeHash {
 }
 
 /** A file whose bytes are on the nodes, and whose name is not yet. */
-export interface Staged {
+export interface StagedFile {
   readonly root: Buffer;
   readonly hashes: readonly Buffer[];
   readonly size: number;
@@ -57,74 +57,80 @@ export interface Staged {
   readonly state: Buffer | null;
 }
 
-export class Upload {
-  readonly #nodes: ChunkNodes;
-  readonly #terms: ChunkTerms;
-  readonly #whole: WholeHash;
+export class FileUpload {
+  readonly #nodes: ChunkClient;
+  readonly #options: ChunkOptions;
+  readonly #hasher: FileHasher;
   readonly #hashes: Buffer[];
-  readonly #progress: (bytes: number) => void;
-  readonly #stop = new AbortController();
+  readonly #onProgress: (bytes: number) => void;
+  readonly #abortController = new AbortController();
   /** Nodes that refuse to take chunks, and why. */
-  readonly #refusals = new Map<string, ConcordError>();
-  #sent = 0;
+  readonly #rejectionsByNode = new Map<string, ConcordError>();
+  #bytesSent = 0;
 
   /** `before`: the first chunks of the file. The nodes have them already, and `whole` has counted them in. */
   constructor(
-    nodes: ChunkNodes,
-    terms: ChunkTerms,
-    whole: WholeHash,
-    before: readonly Buffer[],
-    progress: (bytes: number) => void,
+    nodes: ChunkClient,
+    options: ChunkOptions,
+    hasher: FileHasher,
+    existingHashes: readonly Buffer[],
+    onProgress: (bytes: number) => void,
   ) {
     this.#nodes = nodes;
-    this.#terms = terms;
-    this.#whole = whole;
-    this.#hashes = [...before];
-    this.#progress = progress;
+    this.#options = options;
+    this.#hasher = hasher;
+    this.#hashes = [...existingHashes];
+    this.#onProgress = onProgress;
   }
 
   /** Sends all pieces. @throws ConcordError, or the error of the source */
-  async send(pieces: AsyncIterable<unknown>): Promise<Staged> {
-    const { signal } = this.#terms;
-    const under = new Set<Promise<void>>();
+  async send(pieces: AsyncIterable<unknown>): Promise<StagedFile> {
+    const { signal } = this.#options;
+    const inFlight = new Set<Promise<void>>();
     const failures: unknown[] = [];
     const fail = (error: unknown) => {
       failures.push(error);
-      this.#stop.abort();
+      this.#abortController.abort();
     };
-    const send = async (hash: Buffer, chunk: Buffer, sent: () => void) => {
-      while (under.size >= TOGETHER_MAX) await Promise.race(under);
-      const one: Promise<void> = this.#keep(hash, chunk)
-        .then(sent)
+    const send = async (hash: Buffer, chunk: Buffer, onSent: () => void) => {
+      while (inFlight.size >= CHUNKS_IN_FLIGHT_MAX) await Promise.race(inFlight);
+      const promise: Promise<void> = this.#storeWithRetry(hash, chunk)
+        .then(onSent)
         .catch(fail)
-        .finally(() => under.delete(one));
-      under.add(one);
+        .finally(() => inFlight.delete(promise));
+      inFlight.add(promise);
     };
-    const giveUp = () => fail(cancelled('the upload was cancelled before the file was stored'));
-    const unlisten = onAbort(signal, giveUp);
-    if (signal?.aborted === true) giveUp();
-    const release = this.#nodes.hold(this.#hashes, this.#stop.signal);
+    const cancel = () => fail(cancelled('the upload was cancelled before the file was stored'));
+    const unlisten = onAbort(signal, cancel);
+    if (signal?.aborted === true) cancel();
+    const release = this.#nodes.retain(this.#hashes, this.#abortController.signal);
     let size = this.#hashes.length * CHUNK_BYTES;
     try {
-      for await (const chunk of cut(until(this.#stop.signal, pieces))) {
+      for await (const chunk of splitIntoChunks(untilAborted(this.#abortController.signal, pieces))) {
         size += chunk.length;
-        if (size > FILE_BYTES_MAX) throw tooBig('more than that');
-        const hash = hashOf(chunk);
+        if (size > FILE_BYTES_MAX) throw fileTooBigError('more than that');
+        const hash = hashChunk(chunk);
         this.#hashes.push(hash);
-        this.#whole.add(chunk);
+        this.#hasher.add(chunk);
         await send(hash, chunk, () => {
-          this.#sent += chunk.length;
-          this.#progress(this.#sent);
+          this.#bytesSent += chunk.length;
+          this.#onProgress(this.#bytesSent);
         });
       }
-      const { root, index } = rootOf(this.#hashes);
+      const { root, index } = computeRoot(this.#hashes);
       // The index is no part of the file, so it does not count as progress.
       if (index !== null) await send(root, index, () => {});
-      await Promise.all(under);
-      const isShort = index === null;
-      const { sha256, state } = this.#whole.end();
+      await Promise.all(inFlight);
+      const isSingleChunk = index === null;
+      const { sha256, state } = this.#hasher.end();
       if (failures.length === 0)
-        return { root, hashes: this.#hashes, size, sha256: isShort ? null : sha256, state: isShort ? null : state };
+        return {
+          root,
+          hashes: this.#hashes,
+          size,
+          sha256: isSingleChunk ? null : sha256,
+          state: isSingleChunk ? null : state,
+        };
     } catch (error) {
       fail(error);
     } finally {
@@ -132,42 +138,42 @@ export class Upload {
       release();
     }
     // The first failure has caused the others.
-    throw harmless(failures[0]);
+    throw toDefiniteError(failures[0]);
   }
 
-  async #keep(hash: Buffer, data: Buffer): Promise<void> {
-    const terms = { ...this.#terms, signal: this.#stop.signal };
-    await this.#nodes.persist(terms, () => this.#place(hash, data, terms));
+  async #storeWithRetry(hash: Buffer, data: Buffer): Promise<void> {
+    const options = { ...this.#options, signal: this.#abortController.signal };
+    await this.#nodes.withRetry(options, () => this.#storeChunk(hash, data, options));
   }
 
   /** Has any two nodes keep a chunk. */
-  async #place(hash: Buffer, data: Buffer, terms: ChunkTerms): Promise<void> {
+  async #storeChunk(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#nodes;
-    for (let isSure = data.length < ASKED_BYTES_MIN; ; isSure = false) {
-      if (!isSure && (await nodes.twoHave(hash, terms.signal))) return;
-      const node = nodes.pick(terms.node, this.#refusals);
+    for (let skipProbe = data.length < PROBE_BYTES_MIN; ; skipProbe = false) {
+      if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;
+      const node = nodes.pickNode(options.node, this.#rejectionsByNode);
       if (node === undefined) {
-        const [refusal] = this.#refusals.values();
+        const [rejection] = this.#rejectionsByNode.values();
         // The next attempt may ask each of them again.
-        this.#refusals.clear();
-        if (refusal !== undefined) throw refusal;
-        await nodes.some(terms);
+        this.#rejectionsByNode.clear();
+        if (rejection !== undefined) throw rejection;
+        await nodes.waitForAnyNode(options);
         continue;
       }
       try {
-        await nodes.write(node, hash, data, terms);
+        await nodes.write(node, hash, data, options);
         return;
       } catch (error) {
-        if (!(error instanceof ConcordError) || !ELSEWHERE.has(error.code)) throw error;
+        if (!(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
         // A lost connection may come back. A node that has refused would refuse again.
-        if (error.code !== 'UNREACHABLE') this.#refusals.set(node, error);
+        if (error.code !== 'UNREACHABLE') this.#rejectionsByNode.set(node, error);
       }
     }
   }
 }
 
 /** The error, made definite: chunks alone are no file, so nothing was put. */
-function harmless(error: unknown): unknown {
+function toDefiniteError(error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
   const { code, message, details } = error;
   if (code === 'CLOSED')
@@ -176,9 +182,9 @@ function harmless(error: unknown): unknown {
 }
 
 /** `has`: the size of the file, for the message. */
-export function tooBig(has: string): ConcordError {
+export function fileTooBigError(actualSize: string): ConcordError {
   return new ConcordError(
     'TOO_BIG',
-    `the maximum file size is ${FILE_BYTES_MAX / 2 ** 30} GiB, and this file has ${has}`,
+    `the maximum file size is ${FILE_BYTES_MAX / 2 ** 30} GiB, and this file has ${actualSize}`,
   );
 }
