@@ -4,7 +4,7 @@
  */
 import type { TimerHeap } from '../../protocol/alarms.js';
 import type { Link } from '../../protocol/client/links/link.js';
-import type { Links, LinksWatcher } from '../../protocol/client/links/links.js';
+import type { LinkPool, LinksWatcher } from '../../protocol/client/links/links.js';
 import { Ask, Questions } from '../../protocol/client/session/ask.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -44,7 +44,7 @@ export interface OthersHost {
 
 export class Others implements LinksWatcher {
   readonly alarms: TimerHeap;
-  readonly links: Links;
+  readonly links: LinkPool;
   readonly #questions: Questions;
   readonly #host: OthersHost;
   readonly #outgoing = new Map<string, Outgoing>();
@@ -131,15 +131,15 @@ export class Others implements LinksWatcher {
     }
   }
 
-  linksChanged(): void {
+  onLinksChanged(): void {
     this.#host.changed();
   }
 
-  linkDown({ node }: Link, wasUp: boolean): void {
+  onLinkDown({ node }: Link, wasUp: boolean): void {
     if (wasUp) this.#host.lost(node);
   }
 
-  memberGone(node: string): void {
+  onMemberRemoved(node: string): void {
     this.#outgoing.delete(node);
   }
 }

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { describe, it } from 'mocha';
 import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../protocol/alarms.js';
 import { Backoff } from '../../protocol/client/links/backoff.js';
-import { Leaders } from '../../protocol/client/links/leaders.js';
+import { LeaderTable } from '../../protocol/client/links/leaders.js';
 import { FakeWorld } from './fake-world.js';
 
 /** Counts the timers that are set from now on. */
@@ -110,46 +110,46 @@ describe('the client timer queue', () => {
 
 describe('client leader tracking', () => {
   it('follows the highest term, regardless of which node reports it', () => {
-    const leaders = new Leaders();
-    expect(leaders.learn('s0', 5, 'n1', 'n1')).to.equal(true);
-    expect(leaders.learn('s0', 4, 'n2', 'n2')).to.equal(false);
-    expect(leaders.of('s0')).to.equal('n1');
-    expect(leaders.learn('s0', 6, 'n3', 'n2')).to.equal(true);
-    expect(leaders.of('s0')).to.equal('n3');
-    expect(leaders.of('c')).to.equal('');
+    const leaders = new LeaderTable();
+    expect(leaders.recordLeader('s0', 5, 'n1', 'n1')).to.equal(true);
+    expect(leaders.recordLeader('s0', 4, 'n2', 'n2')).to.equal(false);
+    expect(leaders.leaderOf('s0')).to.equal('n1');
+    expect(leaders.recordLeader('s0', 6, 'n3', 'n2')).to.equal(true);
+    expect(leaders.leaderOf('s0')).to.equal('n3');
+    expect(leaders.leaderOf('c')).to.equal('');
   });
 
   it('accepts a report that there is no leader only from the leader itself', () => {
-    const leaders = new Leaders();
-    leaders.learn('s0', 5, 'n1', 'n1');
-    expect(leaders.learn('s0', 6, '', 'n2')).to.equal(false);
-    expect(leaders.of('s0')).to.equal('n1');
-    expect(leaders.learn('s0', 6, '', 'n1')).to.equal(true);
-    expect(leaders.of('s0')).to.equal('');
+    const leaders = new LeaderTable();
+    leaders.recordLeader('s0', 5, 'n1', 'n1');
+    expect(leaders.recordLeader('s0', 6, '', 'n2')).to.equal(false);
+    expect(leaders.leaderOf('s0')).to.equal('n1');
+    expect(leaders.recordLeader('s0', 6, '', 'n1')).to.equal(true);
+    expect(leaders.leaderOf('s0')).to.equal('');
   });
 
   it('follows a redirect hint only from the node that it considers the leader', () => {
-    const leaders = new Leaders();
-    leaders.learn('s0', 5, 'n1', 'n1');
-    leaders.refused('s0', 'n2', 'n3');
-    expect(leaders.of('s0')).to.equal('n1');
-    leaders.refused('s0', 'n1', 'n3');
-    expect(leaders.of('s0')).to.equal('n3');
-    leaders.refused('s0', 'n3', 'n3');
-    expect(leaders.of('s0')).to.equal('');
+    const leaders = new LeaderTable();
+    leaders.recordLeader('s0', 5, 'n1', 'n1');
+    leaders.recordRedirect('s0', 'n2', 'n3');
+    expect(leaders.leaderOf('s0')).to.equal('n1');
+    leaders.recordRedirect('s0', 'n1', 'n3');
+    expect(leaders.leaderOf('s0')).to.equal('n3');
+    leaders.recordRedirect('s0', 'n3', 'n3');
+    expect(leaders.leaderOf('s0')).to.equal('');
   });
 
   it('starts a new epoch for a new leader or a new term, but not when a report confirms a redirect hint', () => {
-    const leaders = new Leaders();
-    leaders.learn('s0', 5, 'n1', 'n1');
+    const leaders = new LeaderTable();
+    leaders.recordLeader('s0', 5, 'n1', 'n1');
     const first = leaders.epoch('s0');
-    expect(leaders.learn('s0', 6, 'n1', 'n2')).to.equal(true);
+    expect(leaders.recordLeader('s0', 6, 'n1', 'n2')).to.equal(true);
     expect(leaders.epoch('s0')).to.equal(first + 1);
-    leaders.refused('s0', 'n1', 'n2');
+    leaders.recordRedirect('s0', 'n1', 'n2');
     expect(leaders.epoch('s0')).to.equal(first + 2);
-    expect(leaders.learn('s0', 7, 'n2', 'n3')).to.equal(true);
+    expect(leaders.recordLeader('s0', 7, 'n2', 'n3')).to.equal(true);
     expect(leaders.epoch('s0')).to.equal(first + 2);
-    expect(leaders.learn('s0', 7, 'n2', 'n1')).to.equal(false);
+    expect(leaders.recordLeader('s0', 7, 'n2', 'n1')).to.equal(false);
   });
 });
 

@@ -2,11 +2,11 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { InOrder } from '../../node/replicas/in-order.js';
-import { Requests } from '../../protocol/client/links/requests.js';
+import { RequestTable } from '../../protocol/client/links/requests.js';
 
 describe('pending requests by correlation ID', () => {
   it('returns a request only once for its assigned ID', () => {
-    const requests = new Requests<string>();
+    const requests = new RequestTable<string>();
     const ids = ['a', 'b', 'c'].map((one) => requests.add(one));
     expect(new Set(ids).size).to.equal(3);
     expect(requests.take(ids[1] ?? 0)).to.equal('b');
@@ -20,7 +20,7 @@ describe('pending requests by correlation ID', () => {
     const steps = fc.array(fc.oneof(fc.constant('add' as const), fc.nat()), { maxLength: 600 });
     fc.assert(
       fc.property(steps, (todo) => {
-        const requests = new Requests<number>();
+        const requests = new RequestTable<number>();
         const model = new Map<number, number>();
         todo.forEach((step, i) => {
           if (step === 'add') {
@@ -41,7 +41,7 @@ describe('pending requests by correlation ID', () => {
   });
 
   it('grows to hold 1,000 requests', () => {
-    const requests = new Requests<number>();
+    const requests = new RequestTable<number>();
     const ids = Array.from({ length: 1000 }, (_, i) => requests.add(i));
     expect(ids.filter((_, i) => i % 3 === 0).map((id) => requests.take(id))).to.deep.equal(
       Array.from({ length: 334 }, (_, i) => 3 * i),
@@ -51,7 +51,7 @@ describe('pending requests by correlation ID', () => {
   });
 
   it('keeps an old request while 100,000 others are added and removed', () => {
-    const requests = new Requests<string>();
+    const requests = new RequestTable<string>();
     const old = requests.add('old');
     for (let i = 0; i < 100_000; i++) {
       const id = requests.add('new');
@@ -62,7 +62,7 @@ describe('pending requests by correlation ID', () => {
   });
 
   it('does not match a stale ID to a newer request', () => {
-    const requests = new Requests<string>();
+    const requests = new RequestTable<string>();
     const gone = requests.add('gone');
     requests.take(gone);
     for (let i = 0; i < 1000; i++) {

@@ -12,8 +12,8 @@ import { getOrInsert } from '../../maps.js';
 import { CACHE_TTL_MS, type LineState } from '../../services/cache.js';
 import { OF_CACHE } from '../../services/sessions.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../shards.js';
-import type { Link, News } from '../links/link.js';
-import type { Links, Obstacle } from '../links/links.js';
+import type { Link, PushMessage } from '../links/link.js';
+import type { LinkPool, SendBlocker } from '../links/links.js';
 import type { Task } from '../session/call.js';
 import { ClusterConnection, type Service } from '../session/connection.js';
 import { givenUp } from '../session/ending.js';
@@ -100,7 +100,7 @@ const NEAR_CACHE_CLOSE_POLICY: ClosePolicy = {
 
 export class CacheHost<R> implements Service {
   readonly alarms: TimerHeap;
-  readonly links: Links;
+  readonly links: LinkPool;
   readonly controller: CacheController<R>;
   readonly #connection: ClusterConnection;
   readonly #nodes: () => readonly string[];
@@ -171,8 +171,8 @@ export class CacheHost<R> implements Service {
   }
 
   /** Why nobody can be asked for `key` at the moment, or undefined. */
-  obstacleTo(key: string): Obstacle | undefined {
-    return this.links.obstacleTo(this.links.shards === 0 ? COORDINATION_GROUP : this.#groupOf(key));
+  obstacleTo(key: string): SendBlocker | undefined {
+    return this.links.sendBlockerFor(this.links.shards === 0 ? COORDINATION_GROUP : this.#groupOf(key));
   }
 
   /** The cluster cannot have ended the session. */
@@ -363,24 +363,24 @@ export class CacheHost<R> implements Service {
 
   // ---- the links
 
-  linkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
+  onLinkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
     for (const watch of this.#watches.values()) watch.onLinkDown(link);
     // The user or the secret was removed, so no recall can arrive, and the lease would allow hits for 2 s more.
     if (!this.#isNode && reason.error?.code === 'LOGIN_FAILED')
       this.withController((controller, now_ms) => controller.evictAll(now_ms));
   }
 
-  linkNews(_link: Link, news: News): void {
+  onPush(_link: Link, news: PushMessage): void {
     if (news.kind === 'recalls') {
       if (news.session === this.#session.info.id) this.#onRecalls(news.group, news);
     } else if (news.kind === 'leaders') this.#scheduleActions();
   }
 
-  linksChanged(): void {
+  onLinksChanged(): void {
     for (const watch of this.#watches.values()) watch.ensureSubscribed();
   }
 
-  leaderChanged(group: string): void {
+  onLeaderChanged(group: string): void {
     this.#watches.get(group)?.ensureSubscribed();
   }
 
@@ -575,7 +575,7 @@ export class CacheHost<R> implements Service {
       done();
     };
     const canLeaveToExpire = this.#isNode && !this.holdsLines && !this.controller.isAwaitingGrant;
-    if (canLeaveToExpire || !this.#session.isOpen || this.links.leader(COORDINATION_GROUP) === undefined) {
+    if (canLeaveToExpire || !this.#session.isOpen || this.links.leaderLink(COORDINATION_GROUP) === undefined) {
       finish();
       return;
     }

@@ -70,7 +70,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
       {
         clientId: ownName(CACHE_CLIENT.near, settings.clientId),
         // The full name of the cluster keeps out another cluster of the same name.
-        cluster: links.hello('').cluster,
+        cluster: links.buildHello('').cluster,
         // The given addresses may be the only way to the cluster, or they may be gone by now.
         nodes: () => [...settings.nodes, ...links.members.map(({ address }) => address)],
         lines_max: lines,

@@ -45,7 +45,7 @@ export class RecallWatch {
     if (this.#isSubscribing || this.#session === 0) return;
     if (
       this.#link !== undefined &&
-      links.leader(this.#group) === this.#link &&
+      links.leaderLink(this.#group) === this.#link &&
       links.epoch(this.#group) === this.#epoch
     )
       return;

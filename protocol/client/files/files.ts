@@ -186,7 +186,11 @@ export class RemoteFiles implements Files, Service {
       this.#connection.check(undefined);
       const clientId = ownName(FILE_CLIENT, settings.clientId);
       // The full name of the cluster keeps out another cluster of the same name.
-      this.#cachedChunkClient = new ChunkClient(env, { clientId, cluster: links.hello('').cluster }, settings.nodes);
+      this.#cachedChunkClient = new ChunkClient(
+        env,
+        { clientId, cluster: links.buildHello('').cluster },
+        settings.nodes,
+      );
     }
     return this.#cachedChunkClient;
   }

@@ -69,7 +69,7 @@ export class ChunkClient {
   /** A connected node that is not among `others`, if possible the node `wanted`; undefined when there is none. */
   pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
     const connected = this.#queries.links.all
-      .filter((link) => link.up && !excluded.has(link.node))
+      .filter((link) => link.isUp && !excluded.has(link.node))
       .map(({ node }) => node);
     return connected.includes(preferred) ? preferred : connected[0];
   }
@@ -104,7 +104,7 @@ export class ChunkClient {
 
   /** True when two nodes have the chunk, so that any one of them may be lost. In a cluster of one node that one is enough. */
   isReplicated(hash: Buffer, signal: AbortSignal | undefined): Promise<boolean> {
-    const connected = this.#queries.links.all.filter(({ up }) => up);
+    const connected = this.#queries.links.all.filter(({ isUp }) => isUp);
     let needed = this.#queries.links.members.length === 1 ? 1 : 2;
     let pending = connected.length;
     if (pending < needed) return Promise.resolve(false);
@@ -148,7 +148,7 @@ export class ChunkClient {
 
   async #touch(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
     const { value: batchSize } = FILES.limits.hashes_per_message_max;
-    for (const { node } of this.#queries.links.all.filter(({ up }) => up))
+    for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
       for (let i = 0; i < hashes.length; i += batchSize)
         await this.#queryChunks(node, hashes.slice(i, i + batchSize), {
           timeout_ms: TRANSFER_TIMEOUT_MS_MIN,
@@ -207,7 +207,7 @@ export class ChunkClient {
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const send = () => {
       const { node = '' } =
-        this.#queries.links.get(options.node) ?? this.#queries.links.leader(COORDINATION_GROUP) ?? {};
+        this.#queries.links.get(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
       return this.#request({ ...forTransfer(options), node }, IDEMPOTENT, message);
     };
     try {

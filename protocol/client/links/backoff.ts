@@ -4,26 +4,26 @@ import type { Random } from '../../env.js';
 /** Pauses after failures in a row. Each is between half and all of a span that doubles from `first_ms` to `last_ms`. */
 export class Backoff {
   readonly #random: Random;
-  readonly #first_ms: number;
-  readonly #last_ms: number;
-  #span_ms: number;
+  readonly #initial_ms: number;
+  readonly #max_ms: number;
+  #ceiling_ms: number;
 
-  constructor(random: Random, first_ms: number, last_ms: number) {
+  constructor(random: Random, initial_ms: number, max_ms: number) {
     this.#random = random;
-    this.#first_ms = first_ms;
-    this.#last_ms = last_ms;
-    this.#span_ms = first_ms;
+    this.#initial_ms = initial_ms;
+    this.#max_ms = max_ms;
+    this.#ceiling_ms = initial_ms;
   }
 
   /** The next pause, ms. */
   next(): number {
-    const span = this.#span_ms;
-    this.#span_ms = Math.min(span * 2, this.#last_ms);
-    return span * (0.5 + this.#random.uint32() / 2 ** 33);
+    const ceiling_ms = this.#ceiling_ms;
+    this.#ceiling_ms = Math.min(ceiling_ms * 2, this.#max_ms);
+    return ceiling_ms * (0.5 + this.#random.uint32() / 2 ** 33);
   }
 
   /** After a success the next pause is a short one. */
   reset(): void {
-    this.#span_ms = this.#first_ms;
+    this.#ceiling_ms = this.#initial_ms;
   }
 }

@@ -9,11 +9,11 @@ const ID_MAX = 2 ** 30 - 1;
 const SLOTS_MIN = 64;
 
 /** Values by ids that the ring hands out. Its users bound how many there are. */
-export class Requests<T> {
+export class RequestTable<T> {
   /** The value of an id stands at the id modulo the length. At most half of the slots are in use. */
   #values: (T | undefined)[] = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
   #ids = new Uint32Array(SLOTS_MIN);
-  #last = 0;
+  #lastId = 0;
   #size = 0;
 
   get size(): number {
@@ -22,17 +22,17 @@ export class Requests<T> {
 
   /** Keeps `value`. Returns its id, 1 to 2^30 - 1, which no other value has. */
   add(value: T): number {
-    if (2 * this.#size >= this.#values.length) this.#widen();
-    do this.#last = this.#last === ID_MAX ? 1 : this.#last + 1;
-    while (this.#values[this.#slot(this.#last)] !== undefined);
-    this.#put(this.#last, value);
+    if (2 * this.#size >= this.#values.length) this.#grow();
+    do this.#lastId = this.#lastId === ID_MAX ? 1 : this.#lastId + 1;
+    while (this.#values[this.#slotOf(this.#lastId)] !== undefined);
+    this.#put(this.#lastId, value);
     this.#size++;
-    return this.#last;
+    return this.#lastId;
   }
 
   /** Takes out the value with this id; undefined when there is none. */
   take(id: number): T | undefined {
-    const slot = this.#slot(id);
+    const slot = this.#slotOf(id);
     const value = this.#values[slot];
     if (value === undefined || this.#ids[slot] !== id) return undefined;
     this.#values[slot] = undefined;
@@ -49,17 +49,17 @@ export class Requests<T> {
     return values;
   }
 
-  #slot(id: number): number {
+  #slotOf(id: number): number {
     return id & (this.#values.length - 1);
   }
 
   #put(id: number, value: T): void {
-    const slot = this.#slot(id);
+    const slot = this.#slotOf(id);
     this.#values[slot] = value;
     this.#ids[slot] = id;
   }
 
-  #widen(): void {
+  #grow(): void {
     const entries = this.#entries();
     this.#values = new Array<T | undefined>(2 * this.#values.length).fill(undefined);
     this.#ids = new Uint32Array(this.#values.length);

@@ -73,7 +73,7 @@ export class Enqueues {
       return;
     }
     const began_ms = this.#connection.alarms.now();
-    if (this.#connection.links.all.some((link) => link.up && link.hasFeature('batches')))
+    if (this.#connection.links.all.some((link) => link.isUp && link.hasFeature('batches')))
       this.#sendEach(batch, began_ms);
     else this.#sendAllOrNone(batch, began_ms);
   }

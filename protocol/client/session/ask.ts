@@ -5,8 +5,8 @@ import { ConcordError } from '../../errors.js';
 import type { Message, MessageOf } from '../../messages.js';
 import type { TraceHop } from '../../told.js';
 import { Backoff } from '../links/backoff.js';
-import type { Answer, Link, Request } from '../links/link.js';
-import { Links } from '../links/links.js';
+import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
+import { LinkPool } from '../links/links.js';
 import { subjectOf } from './call.js';
 import { about, givenUp, toldOf } from './ending.js';
 import type { Hops } from './hops.js';
@@ -49,24 +49,24 @@ export interface Question {
 export class Questions {
   readonly alarms: TimerHeap;
   readonly random: Random;
-  readonly links: Links;
+  readonly links: LinkPool;
   readonly underWay = new Set<Ask>();
 
   /** `patience`: as for `Link`. */
   constructor(env: Env, settings: { readonly cluster: string; readonly clientId: string; readonly patience?: number }) {
     this.alarms = new TimerHeap(env.scheduler);
     this.random = env.random;
-    this.links = new Links(env, this.alarms, settings);
+    this.links = new LinkPool(env, this.alarms, settings);
     this.links.watch(this);
   }
 
-  linksChanged(): void {
+  onLinksChanged(): void {
     for (const ask of [...this.underWay]) ask.wake();
   }
 
   /** A node that nobody can reach any more may be the only one that could have answered. */
-  linkDown(_link: Link, wasUp: boolean): void {
-    if (!wasUp) this.linksChanged();
+  onLinkDown(_link: Link, wasUp: boolean): void {
+    if (!wasUp) this.onLinksChanged();
   }
 
   /** The client closes: every question ends. */
@@ -82,7 +82,7 @@ export class Questions {
 }
 
 /** A question under way. */
-export class Ask implements HeapTimer, Request {
+export class Ask implements HeapTimer, LinkRequest {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace = false;
@@ -154,7 +154,7 @@ export class Ask implements HeapTimer, Request {
       return;
     }
     if (!this.#question.leader) return;
-    const leader = this.#questions.links.leader(group);
+    const leader = this.#questions.links.leaderLink(group);
     if (leader === undefined || leader === this.#link) return;
     // The node that was asked leads no more, and may never answer.
     this.#withdraw();
@@ -190,7 +190,7 @@ export class Ask implements HeapTimer, Request {
     else this.#giveUp(this.#refusal ?? this.#obstacle() ?? new ConcordError('DEADLINE', about(subject, what)));
   }
 
-  answered(answer: Answer, link: Link): void {
+  onResponse(answer: NodeResponse, link: Link): void {
     this.#correlation = 0;
     this.#question.hops?.answered(this.#hop, answer);
     switch (answer.kind) {
@@ -212,7 +212,7 @@ export class Ask implements HeapTimer, Request {
     }
   }
 
-  lost(_link: Link, handed: number): void {
+  onLost(_link: Link, handed: number): void {
     this.#correlation = 0;
     this.#question.hops?.lost(this.#hop);
     // What has never left can be asked elsewhere.
@@ -239,7 +239,7 @@ export class Ask implements HeapTimer, Request {
     const { leader } = error.details;
     if (typeof leader === 'string') this.#hint = leader;
     if ((this.#question.leader && treatment === 'elsewhere') || (group !== '' && error.code === 'MOVED'))
-      this.#questions.links.refused(group, link, error);
+      this.#questions.links.recordRedirect(group, link, error);
     this.#go();
   }
 
@@ -268,15 +268,15 @@ export class Ask implements HeapTimer, Request {
       return;
     }
     alarms.clear(this.#pause);
-    if (!link.hasRoom(this.#room)) return;
+    if (!link.hasCapacity(this.#room)) return;
     const { group, leader } = this.#question;
     this.#tried.add(link);
     this.#link = link;
-    this.#life = link.life;
+    this.#life = link.instanceId;
     this.#sent_ms = alarms.now();
     if (!this.#doubt) this.#doubtSince_ms = this.#sent_ms;
-    this.#correlation = link.expect(this);
-    this.#handed = link.handed;
+    this.#correlation = link.register(this);
+    this.#handed = link.flushCount;
     this.#hop = this.#question.hops?.sent(link, this.#correlation, leader ? group : '');
     const left_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
     link.send(this.#question.message(this.#correlation, left_ms));
@@ -290,7 +290,7 @@ export class Ask implements HeapTimer, Request {
   /** Why nobody can tell any more what became of the question; '' while the process that was asked can. */
   #whyLost(): string {
     const node = this.#link?.node ?? '';
-    if (this.#link?.up && this.#link.life !== this.#life) return `node ${node} restarted before it responded`;
+    if (this.#link?.isUp && this.#link.instanceId !== this.#life) return `node ${node} restarted before it responded`;
     if (this.#link?.failure?.isPortClosed) return `lost the connection to ${node}, which no longer accepts connections`;
     const isForgotten = this.#questions.alarms.now() - this.#doubtSince_ms >= AGAIN_MS_MAX;
     return isForgotten ? `no response from ${node} within ${AGAIN_MS_MAX / 1000} s` : '';
@@ -300,14 +300,14 @@ export class Ask implements HeapTimer, Request {
     const { links } = this.#questions;
     const { node, group } = this.#question;
     const fresh = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
-    if (this.#isBound()) return fresh(this.#link?.up ? this.#link : undefined);
+    if (this.#isBound()) return fresh(this.#link?.isUp ? this.#link : undefined);
     if (node !== '') return fresh(links.get(node));
     if (!this.#question.leader) {
-      const known = fresh(links.get(this.#hint)) ?? fresh(links.reader(group));
-      return known ?? links.nearest(this.#tried);
+      const known = fresh(links.get(this.#hint)) ?? fresh(links.readLink(group));
+      return known ?? links.firstAvailable(this.#tried);
     }
-    const leader = links.leader(group);
-    return leader === undefined && this.#askRound ? links.after(this.#link) : fresh(leader);
+    const leader = links.leaderLink(group);
+    return leader === undefined && this.#askRound ? links.nextAfter(this.#link) : fresh(leader);
   }
 
   /** Why nobody can be asked at the moment, or undefined. */
@@ -315,13 +315,13 @@ export class Ask implements HeapTimer, Request {
     const { links } = this.#questions;
     const { node, group } = this.#question;
     if (this.#question.leader) {
-      const obstacle = links.obstacleTo(group);
+      const obstacle = links.sendBlockerFor(group);
       return obstacle && new ConcordError(obstacle.code, obstacle.message, { details: obstacle.details });
     }
     if (node !== '' && links.get(node) === undefined)
       return new ConcordError('UNREACHABLE', `no connection to ${node}`);
-    if (links.nearest() !== undefined) return undefined;
-    const { text, details } = links.reasons;
+    if (links.firstAvailable() !== undefined) return undefined;
+    const { text, details } = links.unreachableReason;
     return new ConcordError('UNREACHABLE', `no node of the cluster could be reached${text}`, { details });
   }
 

@@ -5,7 +5,7 @@ import { encodeEnvelope } from '../../envelope.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { findOperation, OPERATIONS } from '../../operations.js';
 import type { TraceHop } from '../../told.js';
-import type { Answer, Link, Request } from '../links/link.js';
+import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { onAbort } from './abort.js';
 import { rejecter } from './failing.js';
 import type { Hops } from './hops.js';
@@ -22,7 +22,7 @@ export type GivenUp = Extract<ErrorCode, 'DEADLINE' | 'CANCELLED' | 'CLOSED'>;
 
 /** The lane of a call. */
 export interface Keeper {
-  answered(call: Call, answer: Answer, link: Link): void;
+  answered(call: Call, answer: NodeResponse, link: Link): void;
   lost(call: Call): void;
   /** The deadline has passed, or the caller has given up. */
   abandon(call: Call, why: GivenUp): void;
@@ -70,7 +70,7 @@ const NOTHING = Buffer.alloc(0);
 const LENDING: ReadonlySet<number> = new Set([OPERATIONS['queue.take'].number, OPERATIONS['queue.consume'].number]);
 
 /** A call. Only its lane changes its fields. */
-export class Call implements HeapTimer, Request {
+export class Call implements HeapTimer, LinkRequest {
   at_ms = Number.POSITIVE_INFINITY;
   slot = UNSET_SLOT;
   skipsGrace = false;
@@ -258,12 +258,12 @@ export class Call implements HeapTimer, Request {
     this.#keeper.abandon(this, 'DEADLINE');
   }
 
-  answered(answer: Answer, link: Link): void {
+  onResponse(answer: NodeResponse, link: Link): void {
     this.correlation = 0;
     this.#keeper.answered(this, answer, link);
   }
 
-  lost(): void {
+  onLost(): void {
     this.correlation = 0;
     this.#keeper.lost(this);
   }

@@ -9,8 +9,8 @@ import type { Env, Random } from '../../env.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '../../groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../operations.js';
-import type { Link, News } from '../links/link.js';
-import type { Links, LinksWatcher } from '../links/links.js';
+import type { Link, PushMessage } from '../links/link.js';
+import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { promised, type Terms, termsOf } from './arguments.js';
 import { type Question, Questions } from './ask.js';
 import { bodyOf } from './body.js';
@@ -75,7 +75,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly questions: Questions;
   readonly alarms: TimerHeap;
   readonly random: Random;
-  readonly links: Links;
+  readonly links: LinkPool;
   readonly session: Session;
   readonly #lanes = new Map<string, Lane>();
   readonly #services: Service[] = [];
@@ -211,7 +211,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       throw new ConcordError('CLOSED', 'the client is closed', { definite: true });
     if (options === undefined || options === null) return this.#standard;
     const terms = termsOf(options, this.settings.timeout_ms);
-    if (terms.node !== '' && !this.links.knows(terms.node))
+    if (terms.node !== '' && !this.links.isMember(terms.node))
       throw new ConcordError('UNKNOWN_NODE', `unknown node ${terms.node}`);
     return terms;
   }
@@ -270,7 +270,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const lane of this.#lanes.values()) lane.expire(`session ${session} has ended`);
   }
 
-  linkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
+  onLinkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
     // The removal of a user has ended their sessions, and this client can no longer log in to learn that.
     // A session's id is its index in the log of `c`. A later one belongs to a user who was created again.
     if (reason.error?.code === 'LOGIN_FAILED' && this.session.info.id <= Number(reason.error.details['removedAt'])) {
@@ -282,16 +282,16 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       this.#connecting?.reject(reason.error ?? new ConcordError('UNREACHABLE', reason.message));
   }
 
-  linkNews(link: Link, news: News): void {
+  onPush(link: Link, news: PushMessage): void {
     if (news.kind === 'outcome') this.#lanes.get(news.group)?.outcome(news, link);
     else if (news.kind === 'leaders' && this.links.shards > 0) this.#connecting?.resolve();
   }
 
-  linksChanged(): void {
+  onLinksChanged(): void {
     for (const lane of this.#lanes.values()) lane.wake();
   }
 
-  leaderChanged(group: string): void {
+  onLeaderChanged(group: string): void {
     for (const ask of [...this.questions.underWay]) if (ask.concerns(group)) ask.wake();
     this.#lanes.get(group)?.wake();
   }
@@ -303,7 +303,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const service of this.#services) service.leaving?.();
     await this.#answers();
     // A session that cannot be closed expires.
-    if (this.session.isOpen && this.links.leader(COORDINATION_GROUP) !== undefined)
+    if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, CLOSE_MS, resolve));
     this.#hasLeft = true;
     this.session.close();
@@ -334,7 +334,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   #unreachable(): ConcordError {
     const { nodes, timeout_ms } = this.settings;
-    const { text, details } = this.links.reasons;
+    const { text, details } = this.links.unreachableReason;
     const whom = text === '' ? nodes.join(', ') : 'any node';
     return new ConcordError('UNREACHABLE', `no response from ${whom} within ${timeout_ms} ms${text}`, { details });
   }

@@ -1,10 +1,10 @@
 /** Errors of calls that end without an answer: with which code, and whether the command has surely not happened. */
 import { ConcordError, type ErrorDetails } from '../../errors.js';
-import type { Obstacle } from '../links/links.js';
+import type { SendBlocker } from '../links/links.js';
 import type { Call, GivenUp } from './call.js';
 
 /** The error of `call`, given up `ms` after it was made. `obstacle`: what stood in its way if it was never sent. */
-export function endingOf(call: Call, why: GivenUp, ms: number, obstacle: Obstacle | undefined): ConcordError {
+export function endingOf(call: Call, why: GivenUp, ms: number, obstacle: SendBlocker | undefined): ConcordError {
   const definite = call.never;
   // The error names a refusal even if an earlier attempt may have run.
   const details = call.verdict === undefined ? lentTo(call) : { refused: call.verdict.code };

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { RequestTimings, TraceHop } from '../../told.js';
-import type { Answer, Link } from '../links/link.js';
+import type { Link, NodeResponse } from '../links/link.js';
 import { readReply } from './treatment.js';
 
 /** Requests of one call that are noted. A long file takes more; then it is the way of its beginning. */
@@ -47,7 +47,7 @@ export class Hops {
     return hop;
   }
 
-  answered(hop: TraceHop | undefined, answer: Answer): void {
+  answered(hop: TraceHop | undefined, answer: NodeResponse): void {
     if (hop === undefined) return;
     hop.answered = this.now();
     if (answer.kind === 'failure') hop.refused = answer.code;
@@ -82,12 +82,12 @@ export class Hops {
     const end = () => {
       if (--this.#open === 0) this.#whole?.();
     };
-    const answered = (answer: Answer) => {
+    const answered = (answer: NodeResponse) => {
       // A node of an earlier release does not know the question.
       if (answer.kind === 'answer') hop.told = toldIn(answer.value);
       end();
     };
-    const correlation = link.expect({ answered, lost: end });
+    const correlation = link.register({ onResponse: answered, onLost: end });
     link.send({ kind: 'admin', correlation, deadline_ms: 0, word: 'trace', argument: { request } });
   }
 }

@@ -7,8 +7,8 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../groups.js';
 import type { MessageOf } from '../../messages.js';
 import { hashedPart } from '../../shards.js';
-import type { Answer, Link } from '../links/link.js';
-import type { Links } from '../links/links.js';
+import type { Link, NodeResponse } from '../links/link.js';
+import type { LinkPool } from '../links/links.js';
 import { cancelled } from './abort.js';
 import type { Terms } from './arguments.js';
 import { Arrivals } from './arrivals.js';
@@ -27,7 +27,7 @@ const PENDING_MAX = 16_384;
 export class Lane implements Keeper {
   readonly group: string;
   readonly #session: Session;
-  readonly #links: Links;
+  readonly #links: LinkPool;
   readonly #alarms: TimerHeap;
   readonly #pipeline: Pipeline;
   readonly #arrivals: Arrivals;
@@ -230,11 +230,11 @@ export class Lane implements Keeper {
   settled(): Promise<void> {
     const { route, session, waiting, window } = this.#pipeline;
     const isAsked = !window.isEmpty || waiting.size > 0;
-    const isThere = isAsked ? this.#links.nearest() !== undefined : session > 0 && route.leader !== undefined;
+    const isThere = isAsked ? this.#links.firstAvailable() !== undefined : session > 0 && route.leader !== undefined;
     return isThere ? new Promise((resolve) => this.#arrivals.flush(isAsked, resolve)) : Promise.resolve();
   }
 
-  answered(call: Call, answer: Answer, link: Link): void {
+  answered(call: Call, answer: NodeResponse, link: Link): void {
     call.hops?.answered(call.hop, answer);
     this.#pipeline.release(call);
     if (answer.kind === 'reply' || answer.kind === 'pending') this.#told = Math.max(this.#told, call.confirms);
@@ -270,7 +270,7 @@ export class Lane implements Keeper {
     this.#unsure.delete(call);
     if (!call.settled) {
       // While no session is open, everything waits for the group that opens sessions.
-      const obstacle = this.#links.obstacleTo(this.#pipeline.session === 0 ? COORDINATION_GROUP : this.group);
+      const obstacle = this.#links.sendBlockerFor(this.#pipeline.session === 0 ? COORDINATION_GROUP : this.group);
       call.reject(endingOf(call, why, this.#alarms.now() - call.started_ms, obstacle));
     }
     if (call.steadfast && why !== 'CLOSED') return;
@@ -410,14 +410,14 @@ export class Lane implements Keeper {
         call.finish();
         return;
       case 'elsewhere':
-        this.#links.refused(this.group, link, error);
+        this.#links.recordRedirect(this.group, link, error);
         call.node = '';
         if (!this.#session.follow && !call.own) {
           this.#refuse(call, error);
           return;
         }
         this.#pipeline.rewind(call);
-        if (this.#links.leader(this.group) !== undefined) this.#pipeline.route.again();
+        if (this.#links.leaderLink(this.group) !== undefined) this.#pipeline.route.again();
         else if (error.code === 'MOVED') this.#pipeline.route.onwards();
         else this.#pipeline.route.pause();
         return;

@@ -1,7 +1,7 @@
 /** The state of the nodes as they push it: a subscription on every link, the last known state of each node, and the listeners. */
 import type { CloseReason } from '../../connection.js';
 import type { NodeStateDelta } from '../../node-state.js';
-import type { Answer, Link, News } from '../links/link.js';
+import type { Link, NodeResponse, PushMessage } from '../links/link.js';
 import { invalid, shown } from './arguments.js';
 import type { ClusterConnection, Service } from './connection.js';
 import type { NodeEvent } from './types.js';
@@ -61,7 +61,7 @@ export class Observers implements Service {
     };
   }
 
-  linkUp(link: Link): void {
+  onLinkUp(link: Link): void {
     const known = this.#known(link);
     known.down = '';
     if (this.#interval_ms > 0) this.#ask(link, this.#interval_ms);
@@ -69,7 +69,7 @@ export class Observers implements Service {
   }
 
   /** Tells listeners once each time that a node goes down. */
-  linkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
+  onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (link.node === '' || !(wasUp || link.failure !== undefined)) return;
     const known = this.#known(link);
     if (known.down !== '') return;
@@ -77,11 +77,11 @@ export class Observers implements Service {
     this.#tell({ kind: 'down', node: link.node, address: link.address, reason: known.down });
   }
 
-  memberGone(node: string): void {
+  onMemberRemoved(node: string): void {
     if (this.#nodes.delete(node)) this.#tell({ kind: 'gone', node });
   }
 
-  linkNews(link: Link, news: News): void {
+  onPush(link: Link, news: PushMessage): void {
     if (news.kind !== 'status') return;
     const { state, whole } = news;
     if (!isDelta(state)) {
@@ -111,14 +111,14 @@ export class Observers implements Service {
     if (wanted === Number.POSITIVE_INFINITY) wanted = 0;
     if (wanted === this.#interval_ms) return;
     this.#interval_ms = wanted;
-    for (const link of this.#connection.links.all) if (link.up) this.#ask(link, wanted);
+    for (const link of this.#connection.links.all) if (link.isUp) this.#ask(link, wanted);
   }
 
   #ask(link: Link, interval_ms: number): void {
-    const answered = (answer: Answer) => {
+    const answered = (answer: NodeResponse) => {
       if (answer.kind === 'failure' && answer.code === 'FORBIDDEN') this.#refused(link, answer.message);
     };
-    link.send({ kind: 'subscribe', correlation: link.expect({ answered, lost() {} }), interval_ms });
+    link.send({ kind: 'subscribe', correlation: link.register({ onResponse: answered, onLost() {} }), interval_ms });
   }
 
   /** A node that tells this user nothing of itself is as good as down to whoever watches. */

@@ -67,7 +67,7 @@ export class Pipeline {
     for (let call = this.#upcoming(); call !== undefined; call = this.#upcoming()) {
       const link = this.route.choose(call);
       if (link !== undefined) {
-        if (!link.hasRoom(this.#room)) return;
+        if (!link.hasCapacity(this.#room)) return;
         this.#send(call, link, now_ms);
         if (link === this.route.leader) continue;
         this.#barrier = call;
@@ -87,7 +87,7 @@ export class Pipeline {
   /** True when the way to the leader is free: a command would be sent at once. */
   get isOpen(): boolean {
     const { leader, paused } = this.route;
-    return this.#barrier === undefined && !paused && leader?.up === true && this.#session.ready();
+    return this.#barrier === undefined && !paused && leader?.isUp === true && this.#session.ready();
   }
 
   /** Ignores the answer to the last attempt, if it has not come yet. */
@@ -174,7 +174,7 @@ export class Pipeline {
     const user = this.#session.questions.links.identity?.user ?? '';
     const envelope = call.envelope(this.#group, this.session, call.confirms, now_ms, user);
     call.link = link;
-    call.correlation = link.expect(call);
+    call.correlation = link.register(call);
     call.hop = call.hops?.sent(link, call.correlation, this.#group);
     link.send({ kind: 'command', correlation: call.correlation, envelope });
   }

@@ -2,7 +2,7 @@
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { Backoff } from '../links/backoff.js';
 import type { Link } from '../links/link.js';
-import type { Links } from '../links/links.js';
+import type { LinkPool } from '../links/links.js';
 import type { Call } from './call.js';
 import type { Session } from './session.js';
 
@@ -13,7 +13,7 @@ const PAUSE_LAST_MS = 1000;
 /** The route of one lane. */
 export class Route {
   readonly #group: string;
-  readonly #links: Links;
+  readonly #links: LinkPool;
   readonly #alarms: TimerHeap;
   readonly #follow: boolean;
   readonly #backoff: Backoff;
@@ -53,7 +53,7 @@ export class Route {
 
   /** Looks for a new leader. Returns true if there is one: then a pause ends, and commands have to be sent again. */
   refresh(): boolean {
-    const leader = this.#links.leader(this.#group);
+    const leader = this.#links.leaderLink(this.#group);
     const epoch = this.#links.epoch(this.#group);
     const moved = leader !== undefined && (leader !== this.#leader || epoch !== this.#epoch);
     this.#leader = leader;
@@ -66,13 +66,14 @@ export class Route {
   /** The link on which `call` can be sent now, or undefined. */
   choose(call: Call): Link | undefined {
     if (!call.own) {
-      const named = call.node !== '' ? this.#links.get(call.node) : this.#follow ? undefined : this.#links.nearest();
+      const named =
+        call.node !== '' ? this.#links.get(call.node) : this.#follow ? undefined : this.#links.firstAvailable();
       if (named !== undefined || !this.#follow) return named;
     }
     if (this.#leader !== undefined || !this.#askRound) return this.#leader;
     this.#askRound = false;
     this.#left--;
-    this.#asked = this.#links.after(this.#asked);
+    this.#asked = this.#links.nextAfter(this.#asked);
     return this.#asked;
   }
 
@@ -80,7 +81,7 @@ export class Route {
   passed(link: Link, term: number): void {
     this.#refusals = 0;
     this.#backoff.reset();
-    if (link !== this.#leader) this.#links.leads(this.#group, term, link);
+    if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
   }
 
   /** A command was refused. After the first refusal the next attempt comes at once, after further ones there is a pause. */

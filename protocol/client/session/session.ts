@@ -111,7 +111,7 @@ export class Session {
   ready(now_ms?: number): boolean {
     if (this.sure(now_ms) || this.#check === 'unanswered') return true;
     if (this.#check === 'asked') return false;
-    if (this.questions.links.leader(COORDINATION_GROUP) === undefined) return true;
+    if (this.questions.links.leaderLink(COORDINATION_GROUP) === undefined) return true;
     this.#check = 'asked';
     this.#ask(CHECK_MS, () => {
       if (this.#check !== 'asked') return;

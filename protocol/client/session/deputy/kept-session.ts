@@ -75,11 +75,11 @@ export class KeptSession {
     this.#refresh = this.#questions.links.identity?.source?.refresh(() => this.#tell());
   }
 
-  linksChanged(): void {
+  onLinksChanged(): void {
     this.#tell();
   }
 
-  leaderChanged(group: string): void {
+  onLeaderChanged(group: string): void {
     if (group === COORDINATION_GROUP) this.#tell();
   }
 
@@ -93,7 +93,7 @@ export class KeptSession {
 
   #tell(): void {
     if (!this.#isNeeded || this.#renewed === undefined) return;
-    const ways = this.#questions.links.ways(COORDINATION_GROUP).map(({ address, hello }): Way => {
+    const ways = this.#questions.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): Way => {
       return { address, hello: frameOf(hello) };
     });
     this.#deputy?.keep({
