@@ -10,7 +10,7 @@ import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import { RemoteFiles } from './files/files.js';
 import type { Files } from './files/types.js';
 import type { Member } from './links/member.js';
-import { Locks } from './locks/locks.js';
+import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { Queues } from './queues/queue.js';
@@ -30,7 +30,7 @@ export class Client implements Cluster {
   readonly #connection: ClusterConnection;
   readonly #observers: Observers;
   readonly #caches: CacheService;
-  readonly #locks: Locks;
+  readonly #locks: LockService;
   readonly #queues: Queues;
 
   /** `deputy`: renews the session while the event loop is busy. */
@@ -40,7 +40,7 @@ export class Client implements Cluster {
     this.#observers = new Observers(this.#connection);
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
-    this.#locks = new Locks(this.#connection);
+    this.#locks = new LockService(this.#connection);
     this.#queues = new Queues(this.#connection);
   }
 
@@ -141,7 +141,7 @@ export class Client implements Cluster {
   }
 
   lockContext(): LockContext {
-    return this.#locks.context();
+    return this.#locks.createContext();
   }
 
   withLock<T>(
@@ -158,7 +158,7 @@ export class Client implements Cluster {
   }
 
   onLockNews(listener: (event: LockEvent) => void): () => void {
-    return this.#locks.listen(listener);
+    return this.#locks.addListener(listener);
   }
 
   cache<T = unknown>(unused?: unknown): Cache<T> {

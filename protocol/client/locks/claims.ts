@@ -4,54 +4,54 @@ import type { ArgumentOf, OperationName } from '../../operations.js';
 import { termsOf, timeWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { type Life, PERMISSION_LOST } from './life.js';
-import { Unsure } from './unsure.js';
+import { type HoldState, PERMISSION_LOST_REASON } from './life.js';
+import { DeferredGrants } from './unsure.js';
 
 // Tests of a program may replace the global.
 const { queueMicrotask } = globalThis;
 
 /** Claims that one client may hold at once. */
-const HELD_MAX = 1 << 18;
+const HOLDS_MAX = 1 << 18;
 
 /** A lock or permits, held for a program. */
-export interface Claim {
-  readonly life: Life;
+export interface HoldHandle {
+  readonly holdState: HoldState;
   /** Lists the claim as held: here, and with its owner. */
-  keep(): void;
+  register(): void;
   /** The claim is not held any more. */
-  forget(): void;
+  unregister(): void;
   /** Tells the cluster to release the claim, in case it still counts as held there. */
-  giveBack(): void;
+  sendRelease(): void;
 }
 
 /** Hears which claims are kept and lost. */
-export interface Witness {
-  kept(claim: Claim): void;
+export interface HoldListener {
+  onHeld(handle: HoldHandle): void;
   /** The session has ended, or may have, and these claims with it. */
-  lost(claims: readonly Claim[]): void;
+  onLost(handles: readonly HoldHandle[]): void;
 }
 
 /** What becomes of a grant: `take` gives it to the program, `giveBack` returns it unused. */
-export interface Grant<T> {
-  take(receipt: CallResponse): T;
-  giveBack(receipt: CallResponse): void;
+export interface GrantHandler<T> {
+  accept(response: CallResponse): T;
+  discard(response: CallResponse): void;
 }
 
 /** The claims of one client. */
-export class Claims {
+export class SessionHolds {
   readonly #connection: ClusterConnection;
-  readonly #witness: Witness;
-  readonly #held = new Set<Claim>();
-  readonly #unsure: Unsure;
+  readonly #listener: HoldListener;
+  readonly #held = new Set<HoldHandle>();
+  readonly #deferredGrants: DeferredGrants;
 
-  constructor(connection: ClusterConnection, witness: Witness) {
+  constructor(connection: ClusterConnection, listener: HoldListener) {
     this.#connection = connection;
-    this.#witness = witness;
-    this.#unsure = new Unsure(connection.alarms);
+    this.#listener = listener;
+    this.#deferredGrants = new DeferredGrants(connection.alarms);
   }
 
   /** True while the session surely lives. Once the clock says that it may have ended, all claims are lost at this moment. */
-  look(): boolean {
+  checkLease(): boolean {
     return this.#connection.session.sure();
   }
 
@@ -59,99 +59,99 @@ export class Claims {
    * Runs a command that ends in a grant, within the time for a call and `wait_ms`. If the caller has given up by then, the grant is given back.
    * @throws ConcordError at once, for what is wrong before anything is sent
    */
-  grant<T, N extends OperationName>(
+  acquire<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions,
     wait_ms: number,
-    { take, giveBack }: Grant<T>,
+    { accept, discard }: GrantHandler<T>,
   ): Promise<T> {
     // Lost claims have to be released before a new one is asked for. Their timer may be late, so look at the clock.
     const now_ms = this.#connection.alarms.now();
     this.#connection.session.sure(now_ms);
-    if (this.#held.size >= HELD_MAX)
-      throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HELD_MAX} held locks and permits`);
+    if (this.#held.size >= HOLDS_MAX)
+      throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HOLDS_MAX} held locks and permits`);
     const timeout_ms = timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
     const { signal } = termsOf(options, timeout_ms);
-    const until_ms = now_ms + timeout_ms;
-    const whenSure = (receipt: CallResponse): T | Promise<T> => {
-      if (this.look()) return take(receipt);
-      return this.#unsure.wait(
-        until_ms,
+    const deadline_ms = now_ms + timeout_ms;
+    const acceptOrDefer = (response: CallResponse): T | Promise<T> => {
+      if (this.checkLease()) return accept(response);
+      return this.#deferredGrants.defer(
+        deadline_ms,
         signal,
-        () => take(receipt),
-        () => giveBack(receipt),
+        () => accept(response),
+        () => discard(response),
       );
     };
-    const granted = this.#connection.run(name, argument, { ...options, timeout_ms }, whenSure, { late: giveBack });
+    const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, { late: discard });
     // A promise that is resolved with a promise takes over its value.
-    return granted as Promise<T>;
+    return result as Promise<T>;
   }
 
   /** Runs a command that is done even if the caller gives up. `take` gets the result, in time or late. */
-  steadfast<T, N extends OperationName>(
+  runToCompletion<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
+    toResult: (response: CallResponse) => T,
   ): Promise<T> {
-    return this.#connection.run(name, argument, options, take, { steadfast: true, late: take });
+    return this.#connection.run(name, argument, options, toResult, { steadfast: true, late: toResult });
   }
 
   /** Releases `claim`, as `Hold.release` says. */
   async release<N extends OperationName>(
-    claim: Claim,
+    handle: HoldHandle,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
   ): Promise<void> {
-    const { life } = claim;
-    life.need();
-    life.release();
-    this.#remove(claim);
+    const { holdState } = handle;
+    holdState.assertHeld();
+    holdState.markReleased();
+    this.#remove(handle);
     try {
-      await this.steadfast(name, argument, options, ignore);
+      await this.runToCompletion(name, argument, options, noop);
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       // The end of the session has released the claim.
       if (error.code === 'SESSION_EXPIRED') return;
       if (error.code === 'NOT_HOLDER') {
-        const loss = life.lose('release() found that the cluster no longer lists this owner as a holder');
-        life.tell();
-        throw loss;
+        const lostError = holdState.markLost('release() found that the cluster no longer lists this owner as a holder');
+        holdState.abortSignal();
+        throw lostError;
       }
       if (error.code === 'FORBIDDEN') {
         // The cluster may have taken the claim already. If only the call's fence was forbidden, a plain release ends it.
-        this.lose([claim], PERMISSION_LOST);
-        claim.giveBack();
-      } else if (error.definite) this.#resume(claim);
+        this.markLost([handle], PERMISSION_LOST_REASON);
+        handle.sendRelease();
+      } else if (error.definite) this.#restore(handle);
       throw error;
     }
   }
 
   /** As `steadfast`, but nobody waits for the result. */
-  send<N extends OperationName>(
+  sendInBackground<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
-    take: (receipt: CallResponse) => void = ignore,
+    onResponse: (response: CallResponse) => void = noop,
   ): void {
-    this.steadfast(name, argument, undefined, take).catch(ignore);
+    this.runToCompletion(name, argument, undefined, onResponse).catch(noop);
   }
 
-  add(claim: Claim): void {
-    this.#held.add(claim);
-    this.#witness.kept(claim);
+  add(handle: HoldHandle): void {
+    this.#held.add(handle);
+    this.#listener.onHeld(handle);
   }
 
   /** These claims are lost. `why`: for the errors of their handles. */
-  lose(claims: readonly Claim[], why: string): void {
-    for (const claim of claims) {
-      claim.life.lose(why);
-      this.#remove(claim);
+  markLost(handles: readonly HoldHandle[], reason: string): void {
+    for (const handle of handles) {
+      handle.holdState.markLost(reason);
+      this.#remove(handle);
     }
     // Abort listeners run the program's own code, so call them later.
     queueMicrotask(() => {
-      for (const { life } of claims) life.tell();
+      for (const { holdState } of handles) holdState.abortSignal();
     });
   }
 
@@ -159,49 +159,49 @@ export class Claims {
    * The session may have ended: all claims are lost. They are also released, before any new request. If the session lives after all, other clients need not
    * wait for locks that nobody uses.
    */
-  endanger(): void {
-    const claims = [...this.#held];
-    this.lose(claims, 'the client could not renew its session in time, so the session may have expired');
-    for (const claim of claims) claim.giveBack();
-    this.#witness.lost(claims);
+  onSessionSuspended(): void {
+    const handles = [...this.#held];
+    this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
+    for (const handle of handles) handle.sendRelease();
+    this.#listener.onLost(handles);
   }
 
   /** The session surely lives again: grants that have waited for this are handed out. */
-  renewed(): void {
-    this.#unsure.sure();
+  onSessionRenewed(): void {
+    this.#deferredGrants.deliverAll();
   }
 
   /** The session has ended, and all claims with it. */
-  ended(session: number): void {
-    const claims = [...this.#held];
-    this.lose(claims, `session ${session} has ended`);
-    this.#unsure.fail(
+  onSessionLost(session: number): void {
+    const handles = [...this.#held];
+    this.markLost(handles, `session ${session} has ended`);
+    this.#deferredGrants.failAll(
       new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
     );
-    this.#witness.lost(claims);
+    this.#listener.onLost(handles);
   }
 
   /** The client closes, and its session ends. */
   close(): void {
-    this.lose([...this.#held], 'the client was closed');
-    this.#unsure.fail(new ConcordError('CLOSED'));
+    this.markLost([...this.#held], 'the client was closed');
+    this.#deferredGrants.failAll(new ConcordError('CLOSED'));
   }
 
   /** A release was refused, and the claim is still held. */
-  #resume(claim: Claim): void {
-    if (this.look()) {
-      claim.life.resume();
-      claim.keep();
+  #restore(handle: HoldHandle): void {
+    if (this.checkLease()) {
+      handle.holdState.markHeld();
+      handle.register();
       return;
     }
-    claim.life.lose('the release failed, and the session may have expired');
-    claim.giveBack();
+    handle.holdState.markLost('the release failed, and the session may have expired');
+    handle.sendRelease();
   }
 
-  #remove(claim: Claim): void {
-    this.#held.delete(claim);
-    claim.forget();
+  #remove(handle: HoldHandle): void {
+    this.#held.delete(handle);
+    handle.unregister();
   }
 }
 
-function ignore(): void {}
+function noop(): void {}

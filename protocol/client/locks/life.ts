@@ -4,25 +4,25 @@ import { ConcordError } from '../../errors.js';
 import type { Hold } from './types.js';
 
 /** The reason of a loss after which calls on the handle fail with FORBIDDEN, like all other calls on that name. */
-export const PERMISSION_LOST = "the user's permission was revoked";
+export const PERMISSION_LOST_REASON = "the user's permission was revoked";
 
 /** A life. It looks at the clock each time it is asked for its state: after a stall of the process timers are late. */
-export class Life {
-  readonly #what: string;
-  readonly #look: () => void;
+export class HoldState {
+  readonly #label: string;
+  readonly #checkLease: () => void;
   #state: Hold['state'] = 'held';
-  #loss: ConcordError | undefined;
+  #lostError: ConcordError | undefined;
   #isForbidden = false;
   #controller: AbortController | undefined;
 
   /** `what`: what is held, for errors. `look` has to call `lose` when the session may have ended. */
-  constructor(what: string, look: () => void) {
-    this.#what = what;
-    this.#look = look;
+  constructor(label: string, checkLease: () => void) {
+    this.#label = label;
+    this.#checkLease = checkLease;
   }
 
   get state(): Hold['state'] {
-    if (this.#state === 'held') this.#look();
+    if (this.#state === 'held') this.#checkLease();
     return this.#state;
   }
 
@@ -32,41 +32,41 @@ export class Life {
       this.#controller = new AbortController();
       // A program may listen as often as it likes: each call under the lock gets this signal.
       setMaxListeners(0, this.#controller.signal);
-      watch(this.#controller.signal, () => {
-        if (this.state === 'lost') this.tell();
+      checkOnRead(this.#controller.signal, () => {
+        if (this.state === 'lost') this.abortSignal();
       });
     }
-    if (this.state === 'lost') this.tell();
+    if (this.state === 'lost') this.abortSignal();
     return this.#controller.signal;
   }
 
   /** Does nothing while the state is `held`. @throws ConcordError LOCK_LOST, FORBIDDEN, or NOT_HOLDER after a release */
-  need(): void {
+  assertHeld(): void {
     const state = this.state;
-    if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#loss?.message);
-    if (state === 'lost') throw this.#loss ?? new ConcordError('LOCK_LOST');
-    if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#what} was already released`);
+    if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#lostError?.message);
+    if (state === 'lost') throw this.#lostError ?? new ConcordError('LOCK_LOST');
+    if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#label} was already released`);
   }
 
   /** Changes the state to `lost`. `tell` aborts the signal later: first all that is lost together has to be marked. */
-  lose(why: string): ConcordError {
-    this.#isForbidden ||= this.#loss === undefined && why === PERMISSION_LOST;
-    this.#loss ??= new ConcordError('LOCK_LOST', `${this.#what} is lost: ${why}`);
+  markLost(reason: string): ConcordError {
+    this.#isForbidden ||= this.#lostError === undefined && reason === PERMISSION_LOST_REASON;
+    this.#lostError ??= new ConcordError('LOCK_LOST', `${this.#label} is lost: ${reason}`);
     this.#state = 'lost';
-    return this.#loss;
+    return this.#lostError;
   }
 
   /** Aborts the signal, unless it is aborted already. */
-  tell(): void {
-    this.#controller?.abort(this.#loss);
+  abortSignal(): void {
+    this.#controller?.abort(this.#lostError);
   }
 
-  release(): void {
+  markReleased(): void {
     this.#state = 'released';
   }
 
   /** The release was refused: the state is `held` again. */
-  resume(): void {
+  markHeld(): void {
     this.#state = 'held';
   }
 }
@@ -75,15 +75,15 @@ export class Life {
  * Calls `look` whenever the program asks the signal whether it is aborted. So the answer is right even in a program that lets no timer run, or that was
  * stopped and went on. A program that waits for the event hears of it by the first timer.
  */
-function watch(signal: AbortSignal, look: () => void): void {
-  const aborted = (): boolean => {
-    look();
+function checkOnRead(signal: AbortSignal, check: () => void): void {
+  const isAborted = (): boolean => {
+    check();
     return Reflect.get(AbortSignal.prototype, 'aborted', signal) as boolean;
   };
-  Object.defineProperty(signal, 'aborted', { get: aborted });
+  Object.defineProperty(signal, 'aborted', { get: isAborted });
   Object.defineProperty(signal, 'throwIfAborted', {
     value: () => {
-      if (aborted()) throw signal.reason;
+      if (isAborted()) throw signal.reason;
     },
   });
 }

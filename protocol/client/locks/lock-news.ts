@@ -6,78 +6,80 @@ import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
 
 /** How long one command waits for news, ms. The next follows while locks are held. */
-const NEWS_WAIT_MS = 60_000;
+const POLL_WAIT_MS = 60_000;
 /** The client never gives the command up, ms: to wait costs nothing, and another command would have to follow. */
-const TIMEOUT_MS = 2 ** 31 - 1;
+const POLL_TIMEOUT_MS = 2 ** 31 - 1;
 /** Pause after a refusal, ms. */
-const PAUSE_MS = 1000;
+const RETRY_DELAY_MS = 1000;
 
-const KINDS: ReadonlyMap<number, keyof typeof LOCK_NEWS> = new Map(
-  Object.entries(LOCK_NEWS).map(([kind, number]) => [number, kind as keyof typeof LOCK_NEWS]),
+const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_NEWS> = new Map(
+  Object.entries(LOCK_NEWS).map(([kind, code]) => [code, kind as keyof typeof LOCK_NEWS]),
 );
 
 /** Waits for news while locks are held. */
-export class NewsFeed {
+export class LockEventPoller {
   readonly #connection: ClusterConnection;
-  readonly #wanted: () => boolean;
-  readonly #heard: (news: LockEvent) => void;
-  readonly #forbidden: (owner: number, name: string, token: number) => void;
-  readonly #pause = new CallbackTimer(() => this.start());
-  #asking = false;
+  readonly #shouldPoll: () => boolean;
+  readonly #onEvent: (event: LockEvent) => void;
+  readonly #onForbidden: (owner: number, name: string, token: number) => void;
+  readonly #retryTimer = new CallbackTimer(() => this.start());
+  #isPolling = false;
   /** Number of the latest news in this session. */
-  #seq = 0;
+  #lastSeq = 0;
 
   /** `wanted`: whether there is anything to hear of. `heard` is called once with each piece of news. */
   constructor(
     connection: ClusterConnection,
-    wanted: () => boolean,
-    heard: (news: LockEvent) => void,
-    forbidden: (owner: number, name: string, token: number) => void,
+    shouldPoll: () => boolean,
+    onEvent: (event: LockEvent) => void,
+    onForbidden: (owner: number, name: string, token: number) => void,
   ) {
-    this.#forbidden = forbidden;
+    this.#onForbidden = onForbidden;
     this.#connection = connection;
-    this.#wanted = wanted;
-    this.#heard = heard;
+    this.#shouldPoll = shouldPoll;
+    this.#onEvent = onEvent;
   }
 
   /** Waits for news, unless a command does already or there is nothing to hear of. */
   start(): void {
-    if (this.#asking || !this.#wanted()) return;
-    this.#asking = true;
-    this.#connection.alarms.clear(this.#pause);
-    this.#ask().then(
+    if (this.#isPolling || !this.#shouldPoll()) return;
+    this.#isPolling = true;
+    this.#connection.alarms.clear(this.#retryTimer);
+    this.#poll().then(
       () => {
-        this.#asking = false;
+        this.#isPolling = false;
         this.start();
       },
       () => {
-        this.#asking = false;
-        if (this.#wanted()) this.#connection.alarms.set(this.#pause, PAUSE_MS);
+        this.#isPolling = false;
+        if (this.#shouldPoll()) this.#connection.alarms.set(this.#retryTimer, RETRY_DELAY_MS);
       },
     );
   }
 
   /** The session has ended. The next one numbers its news from 1 again. */
   reset(): void {
-    this.#seq = 0;
-    this.#connection.alarms.clear(this.#pause);
+    this.#lastSeq = 0;
+    this.#connection.alarms.clear(this.#retryTimer);
   }
 
-  #ask(): Promise<void> {
-    const argument: [number, number] = [this.#seq, NEWS_WAIT_MS];
+  #poll(): Promise<void> {
+    const argument: [number, number] = [this.#lastSeq, POLL_WAIT_MS];
     // Read the news as soon as it arrives: later answers may bring new grants, which it is not about.
-    const take = (receipt: CallResponse) => this.#take(receipt.value);
-    return this.#connection.run('lock.news', argument, { timeout_ms: TIMEOUT_MS }, take, { steadfast: true });
+    const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
+    return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, {
+      steadfast: true,
+    });
   }
 
-  #take(rows: unknown): void {
+  #dispatchEvents(rows: unknown): void {
     for (const row of Array.isArray(rows) ? rows : []) {
-      const [seq, number, owner, lock, token, ms] = row as [number, number, number, string, number, number];
-      if (seq <= this.#seq) continue;
-      this.#seq = seq;
-      if (number === FORBIDDEN_NEWS) this.#forbidden(owner, lock, token);
-      const kind = KINDS.get(number);
-      if (kind !== undefined) this.#heard({ kind, lock, token, owner, ms });
+      const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
+      if (seq <= this.#lastSeq) continue;
+      this.#lastSeq = seq;
+      if (code === FORBIDDEN_NEWS) this.#onForbidden(owner, lock, token);
+      const kind = EVENT_KINDS.get(code);
+      if (kind !== undefined) this.#onEvent({ kind, lock, token, owner, ms });
     }
   }
 }

@@ -3,43 +3,43 @@ import { formatFence } from '../../fence.js';
 import type { LockMode } from '../../services/locks.js';
 import { optionsOf, promised } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
-import type { Claim } from './claims.js';
-import { Life } from './life.js';
+import type { HoldHandle } from './claims.js';
+import { HoldState } from './life.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { Lock } from './types.js';
 
 /** How an owner holds one lock, as far as the cluster has told. All handles that the owner has of this lock share it. */
-export interface Hold {
+export interface LockHold {
   readonly name: string;
-  readonly handles: Handle[];
+  readonly handles: LockHandle[];
   mode: LockMode;
   token: number;
 }
 
 /** The owner of handles. */
-export interface HandleOwner {
+export interface LockHandleOwner {
   readonly owner: number;
-  look(): void;
-  keep(handle: Handle): void;
-  forget(handle: Handle): void;
-  release(handle: Handle, options: CallOptions | undefined): Promise<void>;
-  convert(handle: Handle, mode: LockMode, options: CallOptions & { readonly wait_ms?: number }): Promise<void>;
-  giveBack(handle: Handle): void;
+  checkLease(): void;
+  register(handle: LockHandle): void;
+  unregister(handle: LockHandle): void;
+  release(handle: LockHandle, options: CallOptions | undefined): Promise<void>;
+  convert(handle: LockHandle, mode: LockMode, options: CallOptions & { readonly wait_ms?: number }): Promise<void>;
+  sendRelease(handle: LockHandle): void;
 }
 
 /** A handle. There is one for each time that the owner acquired the lock. */
-export class Handle implements Lock, Claim {
-  hold: Hold;
-  readonly life: Life;
+export class LockHandle implements Lock, HoldHandle {
+  hold: LockHold;
+  readonly holdState: HoldState;
   /** The token with which this handle was granted. News of a smaller token is about an earlier hold of the same lock. */
-  readonly granted: number;
-  readonly #owner: HandleOwner;
-  #released: Promise<void> | undefined;
+  readonly grantedToken: number;
+  readonly #owner: LockHandleOwner;
+  #releasePromise: Promise<void> | undefined;
 
-  constructor(hold: Hold, owner: HandleOwner) {
+  constructor(hold: LockHold, owner: LockHandleOwner) {
     this.hold = hold;
-    this.granted = hold.token;
-    this.life = new Life(`lock ${hold.name}`, () => owner.look());
+    this.grantedToken = hold.token;
+    this.holdState = new HoldState(`lock ${hold.name}`, () => owner.checkLease());
     this.#owner = owner;
   }
 
@@ -64,33 +64,33 @@ export class Handle implements Lock, Claim {
   }
 
   get state(): Lock['state'] {
-    return this.life.state;
+    return this.holdState.state;
   }
 
   get signal(): AbortSignal {
-    return this.life.signal;
+    return this.holdState.signal;
   }
 
   release(options?: CallOptions): Promise<void> {
-    if (this.state === 'released' && this.#released !== undefined) return this.#released;
-    this.#released = promised(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
-    return this.#released;
+    if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
+    this.#releasePromise = promised(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
+    return this.#releasePromise;
   }
 
   convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
     return promised(() => this.#owner.convert(this, mode, optionsOf(LOCK_OPTIONS.convert.check(options))));
   }
 
-  keep(): void {
-    this.#owner.keep(this);
+  register(): void {
+    this.#owner.register(this);
   }
 
-  forget(): void {
-    this.#owner.forget(this);
+  unregister(): void {
+    this.#owner.unregister(this);
   }
 
-  giveBack(): void {
-    this.#owner.giveBack(this);
+  sendRelease(): void {
+    this.#owner.sendRelease(this);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -2,12 +2,12 @@
 import { ConcordError } from '../../errors.js';
 import { needFunction, optionsOf } from '../session/arguments.js';
 import type { ClusterConnection, Service } from '../session/connection.js';
-import { type Claim, Claims } from './claims.js';
-import { PERMISSION_LOST } from './life.js';
-import { Handle, type Hold } from './lock.js';
-import { Context } from './lock-context.js';
-import { NewsFeed } from './lock-news.js';
-import { semaphoreOf } from './semaphore.js';
+import { type HoldHandle, SessionHolds } from './claims.js';
+import { PERMISSION_LOST_REASON } from './life.js';
+import { LockHandle, type LockHold } from './lock.js';
+import { ClientLockOwner } from './lock-context.js';
+import { LockEventPoller } from './lock-news.js';
+import { createSemaphore } from './semaphore.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
 
 // Tests of a program may replace the global.
@@ -17,32 +17,32 @@ const { queueMicrotask } = globalThis;
 const LISTENERS_MAX = 1024;
 
 /** Options of one acquisition. */
-type Options = AcquireOptions & { readonly context?: LockContext };
+type LockRequestOptions = AcquireOptions & { readonly context?: LockContext };
 
 /** The locks of one client. */
-export class Locks implements Service {
-  readonly #claims: Claims;
-  readonly #feed: NewsFeed;
+export class LockService implements Service {
+  readonly #sessionHolds: SessionHolds;
+  readonly #eventPoller: LockEventPoller;
   /** Owners that hold or ask for something, by number. */
-  readonly #concerned = new Map<number, Context>();
-  readonly #listeners = new Set<(news: LockEvent) => void>();
+  readonly #activeOwners = new Map<number, ClientLockOwner>();
+  readonly #listeners = new Set<(event: LockEvent) => void>();
   /** Contexts that the program was given. */
   readonly #contexts = new WeakSet<LockContext>();
   /** The permits that are held, by owner. */
-  readonly #permits = new Map<number, Claim>();
-  #owners = 0;
+  readonly #permitsByOwner = new Map<number, HoldHandle>();
+  #lastOwnerId = 0;
 
   constructor(connection: ClusterConnection) {
     connection.watch(this);
-    this.#claims = new Claims(connection, {
-      kept: () => this.#feed.start(),
-      lost: (claims) => this.#lost(claims),
+    this.#sessionHolds = new SessionHolds(connection, {
+      onHeld: () => this.#eventPoller.start(),
+      onLost: (handles) => this.#onHoldsLost(handles),
     });
-    this.#feed = new NewsFeed(
+    this.#eventPoller = new LockEventPoller(
       connection,
-      () => this.#concerned.size > 0 || this.#permits.size > 0,
-      (news) => this.#heard(news),
-      (owner, name, token) => this.#forbidden(owner, name, token),
+      () => this.#activeOwners.size > 0 || this.#permitsByOwner.size > 0,
+      (event) => this.#onEvent(event),
+      (owner, name, token) => this.#onForbidden(owner, name, token),
     );
   }
 
@@ -51,107 +51,107 @@ export class Locks implements Service {
   }
 
   /** A new owner, for the program. */
-  context(): LockContext {
-    const context = this.#fresh();
+  createContext(): LockContext {
+    const context = this.#createOwner();
     this.#contexts.add(context);
     return context;
   }
 
   /** As `Cluster.withLock`. */
-  async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: Options): Promise<T> {
+  async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: LockRequestOptions): Promise<T> {
     needFunction('the second argument of withLock()', run);
     const lock = await this.#acquire(name, options);
     let result: T;
     try {
       result = await run(lock);
     } catch (error) {
-      await leave(lock, options, error);
+      await releaseAfterRun(lock, options, error);
       throw error;
     }
-    await leave(lock, options);
+    await releaseAfterRun(lock, options);
     return result;
   }
 
   semaphore(name: string): Semaphore {
-    return semaphoreOf(name, this.#claims, this.#permits, () => ++this.#owners);
+    return createSemaphore(name, this.#sessionHolds, this.#permitsByOwner, () => ++this.#lastOwnerId);
   }
 
   /** As `Cluster.onLockNews`. @throws RangeError */
-  listen(listener: (news: LockEvent) => void): () => void {
+  addListener(listener: (event: LockEvent) => void): () => void {
     needFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onLockNews listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
-    const own = (news: LockEvent) => listener(news);
-    this.#listeners.add(own);
-    return () => this.#listeners.delete(own);
+    const wrapper = (event: LockEvent) => listener(event);
+    this.#listeners.add(wrapper);
+    return () => this.#listeners.delete(wrapper);
   }
 
   sessionInDanger(): void {
-    this.#claims.endanger();
+    this.#sessionHolds.onSessionSuspended();
   }
 
   sessionRenewed(): void {
-    this.#claims.renewed();
+    this.#sessionHolds.onSessionRenewed();
   }
 
   sessionLost(session: number): void {
-    this.#claims.ended(session);
-    this.#feed.reset();
+    this.#sessionHolds.onSessionLost(session);
+    this.#eventPoller.reset();
   }
 
   leaving(): void {
-    this.#claims.close();
-    this.#feed.reset();
+    this.#sessionHolds.close();
+    this.#eventPoller.reset();
     this.#listeners.clear();
   }
 
-  async #acquire(name: string, given?: Options): Promise<Lock> {
-    const options = optionsOf(given);
+  async #acquire(name: string, rawOptions?: LockRequestOptions): Promise<Lock> {
+    const options = optionsOf(rawOptions);
     const { context } = options;
     if (context !== undefined && context !== null && !this.#contexts.has(context))
       throw new ConcordError('INVALID', '`context` must be the result of lockContext() on the same client');
-    const [lock] = await (context ?? this.#fresh()).acquire(name, options);
+    const [lock] = await (context ?? this.#createOwner()).acquire(name, options);
     if (lock === undefined)
       throw new ConcordError('INTERNAL', `the cluster sent an empty response to the request for lock ${name}`);
     return lock;
   }
 
-  #fresh(): Context {
-    return new Context(++this.#owners, this.#claims, this.#concerned);
+  #createOwner(): ClientLockOwner {
+    return new ClientLockOwner(++this.#lastOwnerId, this.#sessionHolds, this.#activeOwners);
   }
 
-  #heard(news: LockEvent): void {
-    const { kind, owner, lock, token } = news;
-    const context = this.#concerned.get(owner);
-    if (kind === 'held_too_long') context?.ended(lock, token, 'its maximum hold time (`hold_ms`) expired');
-    if (kind === 'revoked') context?.ended(lock, token, 'it was revoked');
-    this.#tell(news);
+  #onEvent(event: LockEvent): void {
+    const { kind, owner, lock, token } = event;
+    const context = this.#activeOwners.get(owner);
+    if (kind === 'held_too_long') context?.onHoldEnded(lock, token, 'its maximum hold time (`hold_ms`) expired');
+    if (kind === 'revoked') context?.onHoldEnded(lock, token, 'it was revoked');
+    this.#emit(event);
   }
 
   /** The cluster has taken a lock or permits, because the user has lost the permission. */
-  #forbidden(owner: number, name: string, token: number): void {
-    const permits = this.#permits.get(owner);
-    if (permits !== undefined) this.#claims.lose([permits], PERMISSION_LOST);
-    else this.#concerned.get(owner)?.ended(name, token, PERMISSION_LOST);
+  #onForbidden(owner: number, name: string, token: number): void {
+    const permits = this.#permitsByOwner.get(owner);
+    if (permits !== undefined) this.#sessionHolds.markLost([permits], PERMISSION_LOST_REASON);
+    else this.#activeOwners.get(owner)?.onHoldEnded(name, token, PERMISSION_LOST_REASON);
   }
 
   /** Tells one piece of news for each lock, however often its owner acquired it. */
-  #lost(claims: readonly Claim[]): void {
-    const told = new Set<Hold>();
-    for (const claim of claims) {
-      if (!(claim instanceof Handle) || told.has(claim.hold)) continue;
-      told.add(claim.hold);
-      const { name, token, owner } = claim;
-      this.#tell({ kind: 'lost', lock: name, token, owner, ms: 0 });
+  #onHoldsLost(handles: readonly HoldHandle[]): void {
+    const reported = new Set<LockHold>();
+    for (const handle of handles) {
+      if (!(handle instanceof LockHandle) || reported.has(handle.hold)) continue;
+      reported.add(handle.hold);
+      const { name, token, owner } = handle;
+      this.#emit({ kind: 'lost', lock: name, token, owner, ms: 0 });
     }
   }
 
   /** Listeners run the program's own code, so call them later, after the signals. */
-  #tell(news: LockEvent): void {
+  #emit(event: LockEvent): void {
     for (const listener of this.#listeners)
       queueMicrotask(() => {
-        if (this.#listeners.has(listener)) listener(news);
+        if (this.#listeners.has(listener)) listener(event);
       });
   }
 }
@@ -160,7 +160,7 @@ export class Locks implements Service {
  * Releases a lock after `run`, which may have failed with `cause`. Other errors of the release are not told: the lock was held until `run` had ended, and
  * the library releases it in any case. @throws ConcordError LOCK_LOST
  */
-async function leave(lock: Lock, options: Options | undefined, cause?: unknown): Promise<void> {
+async function releaseAfterRun(lock: Lock, options: LockRequestOptions | undefined, cause?: unknown): Promise<void> {
   const { timeout_ms } = options ?? {};
   try {
     if (lock.state !== 'released') await lock.release(timeout_ms === undefined ? {} : { timeout_ms });

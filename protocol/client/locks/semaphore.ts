@@ -1,9 +1,9 @@
 /** Semaphores: permits that are taken together, held and given back. */
 import { invalid, nameOf, optionsOf, promised, shown, waitOf } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
-import type { Claim, Claims } from './claims.js';
+import type { HoldHandle, SessionHolds } from './claims.js';
 import { WAIT_MS } from './defaults.js';
-import { Life } from './life.js';
+import { HoldState } from './life.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { Permits, Semaphore } from './types.js';
 
@@ -11,82 +11,94 @@ import type { Permits, Semaphore } from './types.js';
 const PERMITS_MAX = 2 ** 32 - 1;
 
 /** The semaphore `name`. `held` lists the permits that are held, by owner. `owner` returns the number of a new owner. */
-export function semaphoreOf(name: string, claims: Claims, held: Map<number, Claim>, owner: () => number): Semaphore {
+export function createSemaphore(
+  name: string,
+  sessionHolds: SessionHolds,
+  permitsByOwner: Map<number, HoldHandle>,
+  nextOwnerId: () => number,
+): Semaphore {
   return {
-    async acquire(count, given) {
-      const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(given));
+    async acquire(count, rawOptions) {
+      const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(rawOptions));
       const permits = count ?? 1;
       nameOf('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
         invalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${shown(count)}`);
       const wait_ms = waitOf(options.wait_ms, WAIT_MS);
-      const taken = new Taken(name, permits, owner(), claims, held);
-      return await claims.grant('sem.acquire', [taken.owner, name, permits, wait_ms], options, wait_ms, {
-        take: () => {
-          taken.keep();
-          return taken;
+      const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
+      return await sessionHolds.acquire('sem.acquire', [handle.owner, name, permits, wait_ms], options, wait_ms, {
+        accept: () => {
+          handle.register();
+          return handle;
         },
-        giveBack: () => taken.giveBack(),
+        discard: () => handle.sendRelease(),
       });
     },
   };
 }
 
 /** Permits that are held. Each time they are acquired they have an owner of their own. */
-class Taken implements Permits, Claim {
+class PermitsHandle implements Permits, HoldHandle {
   readonly name: string;
   readonly permits: number;
   readonly owner: number;
-  readonly life: Life;
-  readonly #claims: Claims;
-  readonly #held: Map<number, Claim>;
-  #released: Promise<void> | undefined;
+  readonly holdState: HoldState;
+  readonly #sessionHolds: SessionHolds;
+  readonly #permitsByOwner: Map<number, HoldHandle>;
+  #releasePromise: Promise<void> | undefined;
 
-  constructor(name: string, permits: number, owner: number, claims: Claims, held: Map<number, Claim>) {
-    this.#held = held;
+  constructor(
+    name: string,
+    permits: number,
+    owner: number,
+    sessionHolds: SessionHolds,
+    permitsByOwner: Map<number, HoldHandle>,
+  ) {
+    this.#permitsByOwner = permitsByOwner;
     this.name = name;
     this.permits = permits;
     this.owner = owner;
-    this.life = new Life(`the hold on ${permits} ${permits === 1 ? 'permit' : 'permits'} of semaphore ${name}`, () =>
-      claims.look(),
+    this.holdState = new HoldState(
+      `the hold on ${permits} ${permits === 1 ? 'permit' : 'permits'} of semaphore ${name}`,
+      () => sessionHolds.checkLease(),
     );
-    this.#claims = claims;
+    this.#sessionHolds = sessionHolds;
   }
 
   get state(): Permits['state'] {
-    return this.life.state;
+    return this.holdState.state;
   }
 
   get signal(): AbortSignal {
-    return this.life.signal;
+    return this.holdState.signal;
   }
 
-  keep(): void {
-    this.#held.set(this.owner, this);
-    this.#claims.add(this);
+  register(): void {
+    this.#permitsByOwner.set(this.owner, this);
+    this.#sessionHolds.add(this);
   }
 
-  forget(): void {
-    this.#held.delete(this.owner);
+  unregister(): void {
+    this.#permitsByOwner.delete(this.owner);
   }
 
-  giveBack(): void {
-    this.#claims.send('sem.release', this.#argument);
+  sendRelease(): void {
+    this.#sessionHolds.sendInBackground('sem.release', this.#releaseArgument);
   }
 
   release(options?: CallOptions): Promise<void> {
-    if (this.state === 'released' && this.#released !== undefined) return this.#released;
-    this.#released = promised(() =>
-      this.#claims.release(this, 'sem.release', this.#argument, LOCK_OPTIONS.release.check(options)),
+    if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
+    this.#releasePromise = promised(() =>
+      this.#sessionHolds.release(this, 'sem.release', this.#releaseArgument, LOCK_OPTIONS.release.check(options)),
     );
-    return this.#released;
+    return this.#releasePromise;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.release();
   }
 
-  get #argument(): [number, string, number] {
+  get #releaseArgument(): [number, string, number] {
     return [this.owner, this.name, this.permits];
   }
 }

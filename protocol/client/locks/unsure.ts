@@ -6,58 +6,58 @@ import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import { cancelled, onAbort } from '../session/abort.js';
 
-interface Grant {
-  sure(): void;
+interface DeferredGrant {
+  deliver(): void;
   fail(error: ConcordError): void;
 }
 
 /** The grants that wait: never more than there are commands that ask for them. */
-export class Unsure {
-  readonly #alarms: TimerHeap;
-  readonly #grants = new Set<Grant>();
+export class DeferredGrants {
+  readonly #timers: TimerHeap;
+  readonly #grants = new Set<DeferredGrant>();
 
-  constructor(alarms: TimerHeap) {
-    this.#alarms = alarms;
+  constructor(timers: TimerHeap) {
+    this.#timers = timers;
   }
 
   /** Resolves with the result of `take` once the session surely lives. If that takes until `until_ms`, calls `giveBack` and rejects. */
-  wait<T>(until_ms: number, signal: AbortSignal | undefined, take: () => T, giveBack: () => void): Promise<T> {
+  defer<T>(deadline_ms: number, signal: AbortSignal | undefined, accept: () => T, discard: () => void): Promise<T> {
     return new Promise((resolve, reject) => {
-      let ignore = () => {};
-      const end = (then: () => void) => {
+      let unsubscribeAbort = () => {};
+      const finish = (settle: () => void) => {
         this.#grants.delete(grant);
-        this.#alarms.clear(late);
-        ignore();
-        then();
+        this.#timers.clear(deadlineTimer);
+        unsubscribeAbort();
+        settle();
       };
-      const giveUp = (error: ConcordError) =>
-        end(() => {
-          giveBack();
+      const abandon = (error: ConcordError) =>
+        finish(() => {
+          discard();
           reject(error);
         });
-      const late = new CallbackTimer(() =>
-        giveUp(
+      const deadlineTimer = new CallbackTimer(() =>
+        abandon(
           new ConcordError(
             'LOCK_LOST',
             'the lock or permits were granted, but the client released them because it could not renew its session in time',
           ),
         ),
       );
-      const grant: Grant = {
-        sure: () =>
-          end(() => {
+      const grant: DeferredGrant = {
+        deliver: () =>
+          finish(() => {
             try {
-              resolve(take());
+              resolve(accept());
             } catch (error) {
               reject(error);
             }
           }),
-        fail: (error) => end(() => reject(error)),
+        fail: (error) => finish(() => reject(error)),
       };
       this.#grants.add(grant);
-      this.#alarms.set(late, until_ms - this.#alarms.now());
-      ignore = onAbort(signal, () =>
-        giveUp(
+      this.#timers.set(deadlineTimer, deadline_ms - this.#timers.now());
+      unsubscribeAbort = onAbort(signal, () =>
+        abandon(
           cancelled('the call was cancelled, and the client released the lock or permits that it had been granted'),
         ),
       );
@@ -65,12 +65,12 @@ export class Unsure {
   }
 
   /** The session surely lives. */
-  sure(): void {
-    for (const grant of [...this.#grants]) grant.sure();
+  deliverAll(): void {
+    for (const grant of [...this.#grants]) grant.deliver();
   }
 
   /** The session has ended, and all that it was granted with it. */
-  fail(error: ConcordError): void {
+  failAll(error: ConcordError): void {
     for (const grant of [...this.#grants]) grant.fail(error);
   }
 }
