@@ -13,7 +13,7 @@ import type { Member } from './links/member.js';
 import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
-import { Queues } from './queues/queue.js';
+import { QueueService } from './queues/queue.js';
 import type { Queue } from './queues/types.js';
 import { invalid, nameOf, needFunction, promised, shown } from './session/arguments.js';
 import { ClusterConnection, type Settings } from './session/connection.js';
@@ -31,7 +31,7 @@ export class Client implements Cluster {
   readonly #observers: Observers;
   readonly #caches: CacheService;
   readonly #locks: LockService;
-  readonly #queues: Queues;
+  readonly #queues: QueueService;
 
   /** `deputy`: renews the session while the event loop is busy. */
   constructor(settings: Settings, env: Env, keepaliveThread: Deputy | undefined) {
@@ -41,7 +41,7 @@ export class Client implements Cluster {
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new LockService(this.#connection);
-    this.#queues = new Queues(this.#connection);
+    this.#queues = new QueueService(this.#connection);
   }
 
   connect(): Promise<void> {
@@ -70,7 +70,7 @@ export class Client implements Cluster {
   }
 
   groupOf(queue = DEFAULT_QUEUE): string {
-    return this.#queues.placeOf(queue).group;
+    return this.#queues.targetOf(queue).group;
   }
 
   command<N extends OperationName>(
@@ -132,7 +132,7 @@ export class Client implements Cluster {
 
   queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
     CLUSTER_OPTIONS.queue.checkUnused(unused);
-    return this.#queues.of<Job>(name);
+    return this.#queues.handleFor<Job>(name);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

@@ -1,5 +1,5 @@
 /** A client that produces and works: it acknowledges, fails, releases, rejects and forgets messages, and records everything. */
-import { type TaskInHand, visibilityFor } from '../../protocol/client/queues/task.js';
+import { visibilityFor, type WorkerTask } from '../../protocol/client/queues/task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/types.js';
 import type { Dice } from './swarm.js';
 import type { Delivery, Ending, Product, Word } from './work-judge.js';
@@ -235,7 +235,7 @@ export class WorkClient {
       told: now(),
     };
     write({ table: 'delivery', key, is: given });
-    const { ack, finish, nack, extend, reject } = message as TaskInHand<string>;
+    const { ack, finish, nack, extend, reject } = message as WorkerTask<string>;
     const say = async <T>(what: Word['what'], ms: number | null, run: () => Promise<T>, effects: string[] = []) => {
       const word = { table: 'word', key: this.#key() } as const;
       write({ ...word, is: { what, delivery: key, ms, effects, asked: now() } });
@@ -262,7 +262,7 @@ export class WorkClient {
       reject: (reason, options) => say('reject', null, () => reject.call(message, reason, options)),
     };
     const finished = () =>
-      new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as TaskInHand<string>, resolve, reject));
+      new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as WorkerTask<string>, resolve, reject));
     Object.assign(message, saying, {
       finish: (...told: Parameters<typeof finish>) => void say('ack', null, finished).then(...told),
     });

@@ -5,7 +5,7 @@ import { shardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { TimerHeap } from '../../protocol/alarms.js';
-import { JobEvents } from '../../protocol/client/queues/events.js';
+import { JobEventSubscription } from '../../protocol/client/queues/events.js';
 import type { JobNews } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Destination } from '../../protocol/groups.js';
@@ -166,7 +166,7 @@ describe('job events and results', () => {
       return {
         ...jobs,
         world,
-        events: new JobEvents(connection as never, { group: 's0', name: 'jobs' }, () => {}),
+        events: new JobEventSubscription(connection as never, { group: 's0', name: 'jobs' }, () => {}),
         lose: (answers: number) => {
           lost = answers;
         },

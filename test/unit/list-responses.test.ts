@@ -4,7 +4,7 @@ import { dateEntry } from '../../node/services/entry.js';
 import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../node/services/paging.js';
 import { listMembers, listUsers } from '../../protocol/client/listings.js';
-import { stacksOf } from '../../protocol/client/queues/upkeep.js';
+import { fetchStacks } from '../../protocol/client/queues/upkeep.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
@@ -133,7 +133,7 @@ describe('size of list responses', () => {
     expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = taken.slice(0, 400).map(([id]) => id);
     expect(group.look('queue.stacks', [ids])).to.equal('TOO_BIG');
-    const stacks = await stacksOf(ids, async (some) => (await cluster.read('queue.stacks', some)).value as string[]);
+    const stacks = await fetchStacks(ids, async (some) => (await cluster.read('queue.stacks', some)).value as string[]);
     expect(stacks.filter(({ length }) => length === 2000)).to.have.length(400);
   });
 

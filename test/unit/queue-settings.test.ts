@@ -5,7 +5,7 @@ import { stringKey } from '../../node/services/keys.js';
 import { shardMachine } from '../../node/services/machines.js';
 import type { QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
-import { Upkeep } from '../../protocol/client/queues/upkeep.js';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
@@ -28,7 +28,7 @@ function setUp(limits: Partial<QueueLimits> = {}, version = 4) {
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
     return take({ value });
   };
-  const queue = new Upkeep({ runAt: call, askAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
+  const queue = new RemoteQueueAdmin({ runAt: call, askAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
   const configure = (change: object, name = 'jobs') =>
     jobs.ask(P, 'queue.configure', [Object.entries(change)] as never, name);
   return { ...jobs, accepted, queue, configure };

@@ -1,6 +1,6 @@
 /** What a program does with a queue as the terminal does: look, redrive, purge, pause, set. Over the state machine of a shard. */
 import { expect } from 'chai';
-import { Upkeep } from '../../protocol/client/queues/upkeep.js';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Destination } from '../../protocol/groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
@@ -42,7 +42,12 @@ describe('client: queue administration', () => {
         return take(failing(jobs.replica.look(operation, argument, about)));
       },
     };
-    return { ...jobs, asked, old, queue: new Upkeep<unknown>(connection as never, () => ({ group: 's0', name })) };
+    return {
+      ...jobs,
+      asked,
+      old,
+      queue: new RemoteQueueAdmin<unknown>(connection as never, () => ({ group: 's0', name })),
+    };
   }
 
   it('counts messages by state', async () => {

@@ -4,7 +4,7 @@ import { Planner } from '../../node/leader/planner.js';
 import { decodeEntry, type Plan, planEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { schedule, schedulesOf } from '../../protocol/client/queues/schedules.js';
+import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
 import type { ScheduleOptions } from '../../protocol/client/types.js';
 import { decode } from '../../protocol/codec.js';
 import type { OperationName } from '../../protocol/operations.js';
@@ -48,10 +48,10 @@ describe('queue scheduling', () => {
       ...jobs,
       plan,
       set: async (name: string, body: unknown, options: ScheduleOptions) => {
-        await schedule(connection, PLACE, name, body, options);
+        await setSchedule(connection, PLACE, name, body, options);
         plan();
       },
-      all: () => schedulesOf(connection, PLACE, undefined),
+      all: () => listSchedules(connection, PLACE, undefined),
       /** Time passes, for the clocks too. */
       pass(ms: number) {
         clock.wall += ms;

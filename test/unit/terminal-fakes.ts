@@ -1,7 +1,7 @@
 /** A terminal on a cluster and a keeper that a test puts together: they answer what they are told and remember what they were asked. */
 import { expect } from 'chai';
-import { schedule, schedulesOf } from '../../protocol/client/queues/schedules.js';
-import { Upkeep } from '../../protocol/client/queues/upkeep.js';
+import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
+import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
 import type {
   CallOptions,
   Cluster,
@@ -100,7 +100,7 @@ export class FakeCluster implements Cluster {
         options?.onReceipt?.(receipt);
         return take(receipt);
       });
-    const upkeep = new Upkeep<Job>({ runAt: asking, askAt: asking } as never, () => place);
+    const upkeep = new RemoteQueueAdmin<Job>({ runAt: asking, askAt: asking } as never, () => place);
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
@@ -111,8 +111,8 @@ export class FakeCluster implements Cluster {
     };
     const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
       schedule: (name, body, options) =>
-        schedule({ runAt: asking, askAt: asking } as never, place, name, body, options),
-      schedules: (options) => schedulesOf({ runAt: asking, askAt: asking } as never, place, options),
+        setSchedule({ runAt: asking, askAt: asking } as never, place, name, body, options),
+      schedules: (options) => listSchedules({ runAt: asking, askAt: asking } as never, place, options),
       unschedule: (name, options) =>
         asking(place, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
     };

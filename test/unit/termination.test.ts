@@ -1,11 +1,11 @@
 /** How a process with workers ends on signals. */
 import { EventEmitter, once } from 'node:events';
 import { expect } from 'chai';
-import { type Ending, Termination } from '../../protocol/client/queues/termination.js';
+import { ShutdownSignals, type SignalProcess } from '../../protocol/client/queues/termination.js';
 import { SIGNAL_DEBOUNCE_MS } from '../../protocol/signal-echoes.js';
 
 describe('graceful shutdown of a process with workers', () => {
-  class FakeProcess extends EventEmitter implements Ending {
+  class FakeProcess extends EventEmitter implements SignalProcess {
     readonly pid: number;
     constructor(pid = 7) {
       super();
@@ -25,7 +25,7 @@ describe('graceful shutdown of a process with workers', () => {
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();
     const told: string[] = [];
-    const termination = new Termination(process);
+    const termination = new ShutdownSignals(process);
     termination.listen(() => told.push('a'));
     termination.listen(() => told.push('b'));
     process.emit('SIGTERM', 'SIGTERM');
@@ -37,7 +37,7 @@ describe('graceful shutdown of a process with workers', () => {
   it('treats Ctrl-C and the copy that npm forwards as one signal', async () => {
     const process = new FakeProcess();
     let told = 0;
-    new Termination(process).listen(() => told++);
+    new ShutdownSignals(process).listen(() => told++);
     for (const _ of ['keyboard', 'npm']) {
       expect(process.listenerCount('SIGINT'), 'otherwise the signal would interrupt the job').to.equal(1);
       process.emit('SIGINT', 'SIGINT');
@@ -49,7 +49,7 @@ describe('graceful shutdown of a process with workers', () => {
 
   it('re-raises the signal if all workers have finished and the process is still running', async () => {
     const process = new FakeProcess();
-    const finished = new Termination(process, 1).listen(() => finished());
+    const finished = new ShutdownSignals(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
     process.emit('SIGTERM', 'SIGTERM');
     // What has ended the wait here is a timer that keeps no process.
@@ -60,7 +60,7 @@ describe('graceful shutdown of a process with workers', () => {
 
   it('exits explicitly as PID 1 of a container, which ignores its own signals', async () => {
     const process = new FakeProcess(1);
-    const finished = new Termination(process, 1).listen(() => finished());
+    const finished = new ShutdownSignals(process, 1).listen(() => finished());
     const ended = once(process, 'ended');
     process.emit('SIGTERM', 'SIGTERM');
     const awake = setInterval(() => {}, 10);
@@ -68,7 +68,7 @@ describe('graceful shutdown of a process with workers', () => {
     clearInterval(awake);
 
     const busy = new FakeProcess(1);
-    new Termination(busy).listen(() => {});
+    new ShutdownSignals(busy).listen(() => {});
     busy.emit('SIGINT', 'SIGINT');
     await echoesEnd();
     const atOnce = once(busy, 'ended');
@@ -78,7 +78,7 @@ describe('graceful shutdown of a process with workers', () => {
 
   it('notifies workers that start after the signal', async () => {
     const process = new FakeProcess();
-    const termination = new Termination(process);
+    const termination = new ShutdownSignals(process);
     termination.listen(() => {});
     process.emit('SIGTERM', 'SIGTERM');
     await new Promise<void>((told) => termination.listen(told));
@@ -89,7 +89,7 @@ describe('graceful shutdown of a process with workers', () => {
   it('does not end a process that has its own signal handler, and lets later workers run', async () => {
     const process = new FakeProcess();
     process.on('SIGINT', () => {});
-    const termination = new Termination(process, 1);
+    const termination = new ShutdownSignals(process, 1);
     const finished = termination.listen(() => finished());
     process.emit('SIGINT', 'SIGINT');
     await new Promise((resolve) => setTimeout(resolve, 10));
@@ -103,7 +103,7 @@ describe('graceful shutdown of a process with workers', () => {
 
   it('removes its signal handlers when no worker is left', () => {
     const process = new FakeProcess();
-    new Termination(process).listen(() => {})();
+    new ShutdownSignals(process).listen(() => {})();
     expect(process.listenerCount('SIGTERM')).to.equal(0);
   });
 });

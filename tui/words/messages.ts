@@ -1,7 +1,7 @@
 /** The work of the words about messages: take them, settle them, look at them. */
 import { decodePlainBody } from '../../protocol/body-value.js';
-import { type AckAnswers, isLate, refusalOf } from '../../protocol/client/queues/acks.js';
-import { peekPage, stacksOf } from '../../protocol/client/queues/upkeep.js';
+import { type AckResults, isLateAck, toAckError } from '../../protocol/client/queues/acks.js';
+import { fetchStacks, peekPage } from '../../protocol/client/queues/upkeep.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type DeliveryReceipt, formatReceipt } from '../../protocol/delivery.js';
@@ -65,10 +65,10 @@ export async function acknowledge(
     const keys = some.map(({ id, delivery }) => [id, delivery] as const);
     last = await cluster.command('queue.ack', [keys, effects], { ...call.asking(call.node), queue });
     for (const [i, key] of keys.entries()) {
-      const answer = (last.value as AckAnswers)[i];
-      const refusal = refusalOf(queue, key, answer);
+      const answer = (last.value as AckResults)[i];
+      const refusal = toAckError(queue, key, answer);
       if (refusal !== undefined) refused.push(refusal);
-      else rows.push({ receipt: formatReceipt(some[i] as DeliveryReceipt), late: isLate(answer) });
+      else rows.push({ receipt: formatReceipt(some[i] as DeliveryReceipt), late: isLateAck(answer) });
     }
   }
   const [first] = refused;
@@ -140,7 +140,7 @@ export async function deadIn(queue: string, n: number, call: Call) {
   const answer = await looked(queue, 'dead', n, call);
   const cluster = await call.cluster();
   const letters = answer.result;
-  const stacks = await stacksOf(
+  const stacks = await fetchStacks(
     letters.map(({ id }) => id),
     async (ids) => (await cluster.read('queue.stacks', ids, { ...call.asking(call.node), queue })).value as string[],
   );

@@ -6,27 +6,27 @@ import { ACKED, QUEUES } from '../../services/queues.js';
 import { SAYING } from '../session/call.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
-import type { InHand, Key } from './in-hand.js';
+import type { DeliveryKey, InFlightMessages } from './in-hand.js';
 
 /** The answer to each acknowledgement. */
-export type AckAnswers = FieldValue<(typeof QUEUES.operations)['queue.ack']['result']>;
+export type AckResults = FieldValue<(typeof QUEUES.operations)['queue.ack']['result']>;
 
-interface Waiting {
-  readonly key: Key;
-  resolve(answer: { readonly late: boolean }): void;
+interface PendingAck {
+  readonly key: DeliveryKey;
+  resolve(result: { readonly late: boolean }): void;
   reject(error: unknown): void;
 }
 
-const ACKS_MAX = QUEUES.limits.messages_per_command_max.value;
+const ACKS_PER_COMMAND_MAX = QUEUES.limits.messages_per_command_max.value;
 
-export class Acks {
-  readonly #inHand: InHand;
-  readonly #place: Destination;
+export class AckBatcher {
+  readonly #inFlight: InFlightMessages;
+  readonly #target: Destination;
   /** How long callers wait for the answer; undefined: as for any call. The command is sent until it is answered. */
   readonly #options: CallOptions | undefined;
-  #waiting: Waiting[] = [];
+  #pending: PendingAck[] = [];
   /** Commands without an answer. */
-  #underWay = 0;
+  #commandsInFlight = 0;
   readonly #isOrdered: boolean;
   #cancelReservation: (() => void) | undefined;
 
@@ -34,68 +34,68 @@ export class Acks {
    * `isOrdered`: later commands to the queue must not overtake an acknowledgement. That applies to those that the program
    * calls, but not to those of a worker, which would lose its batching to its own requests for messages.
    */
-  constructor(inHand: InHand, place: Destination, isOrdered: boolean, options?: CallOptions) {
+  constructor(inFlight: InFlightMessages, target: Destination, isOrdered: boolean, options?: CallOptions) {
     this.#isOrdered = isOrdered;
-    this.#inHand = inHand;
-    this.#place = place;
+    this.#inFlight = inFlight;
+    this.#target = target;
     this.#options = options;
   }
 
   /** Exactly one of the two functions is called, with the answer or an error. */
-  add(key: Key, resolve: Waiting['resolve'], reject: Waiting['reject']): void {
-    this.#waiting.push({ key, resolve, reject });
-    if (this.#waiting.length > 1) return;
-    this.#inHand.unsaid.add(this);
+  add(key: DeliveryKey, resolve: PendingAck['resolve'], reject: PendingAck['reject']): void {
+    this.#pending.push({ key, resolve, reject });
+    if (this.#pending.length > 1) return;
+    this.#inFlight.unsentAcks.add(this);
     if (this.#isOrdered) {
-      const { group, name } = this.#place;
-      this.#cancelReservation = this.#inHand.connection.lane(group).beforeNext(name, () => this.flush());
+      const { group, name } = this.#target;
+      this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNext(name, () => this.flush());
     }
     // In a microtask, so that all that are acknowledged in the same step go together.
-    if (this.#underWay === 0) void Promise.resolve().then(() => this.flush());
+    if (this.#commandsInFlight === 0) void Promise.resolve().then(() => this.flush());
   }
 
   /** Sends the acknowledgements that wait: later commands come after them. */
   flush(): void {
-    this.#inHand.unsaid.delete(this);
+    this.#inFlight.unsentAcks.delete(this);
     this.#cancelReservation?.();
     this.#cancelReservation = undefined;
-    while (this.#waiting.length > 0) void this.#send(this.#waiting.splice(0, ACKS_MAX));
+    while (this.#pending.length > 0) void this.#send(this.#pending.splice(0, ACKS_PER_COMMAND_MAX));
   }
 
-  async #send(some: readonly Waiting[]): Promise<void> {
-    const { connection } = this.#inHand;
-    this.#underWay++;
+  async #send(batch: readonly PendingAck[]): Promise<void> {
+    const { connection } = this.#inFlight;
+    this.#commandsInFlight++;
     try {
-      const keys = some.map(({ key }) => key);
-      const answers = await connection.runAt(
-        this.#place,
+      const keys = batch.map(({ key }) => key);
+      const results = await connection.runAt(
+        this.#target,
         'queue.ack',
         [keys, []],
         this.#options,
-        valueIn<AckAnswers>,
+        valueIn<AckResults>,
         SAYING,
       );
-      for (const [i, { key, resolve, reject }] of some.entries()) {
-        const refused = refusalOf(this.#place.name, key, answers[i]);
-        if (refused === undefined) resolve({ late: isLate(answers[i]) });
-        else reject(refused);
+      for (const [i, { key, resolve, reject }] of batch.entries()) {
+        const failure = toAckError(this.#target.name, key, results[i]);
+        if (failure === undefined) resolve({ late: isLateAck(results[i]) });
+        else reject(failure);
       }
     } catch (error) {
-      for (const { reject } of some) reject(error);
+      for (const { reject } of batch) reject(error);
     }
-    this.#underWay--;
-    if (this.#underWay === 0) this.flush();
+    this.#commandsInFlight--;
+    if (this.#commandsInFlight === 0) this.flush();
   }
 }
 
 /** The error that an answer stands for, or undefined. */
-export function refusalOf(
+export function toAckError(
   queue: string,
-  [id, delivery]: Key,
-  answer: AckAnswers[number] | undefined,
+  [id, delivery]: DeliveryKey,
+  result: AckResults[number] | undefined,
 ): ConcordError | undefined {
-  const [how, present] = answer ?? [ACKED.unknown, 0];
-  if (how === ACKED.stale)
+  const [status, present] = result ?? [ACKED.unknown, 0];
+  if (status === ACKED.stale)
     return new ConcordError(
       'STALE_RECEIPT',
       `stale receipt: message ${id} in queue ${queue} was redelivered (current delivery: ${present})`,
@@ -103,7 +103,7 @@ export function refusalOf(
         details: { queue, id, delivery, present },
       },
     );
-  if (how === ACKED.unknown)
+  if (status === ACKED.unknown)
     return new ConcordError(
       'NOT_FOUND',
       `unknown receipt: queue ${queue} has no record of delivery ${delivery} of message ${id}`,
@@ -114,6 +114,6 @@ export function refusalOf(
   return undefined;
 }
 
-export function isLate([how]: AckAnswers[number] = [ACKED.unknown, 0]): boolean {
-  return how === ACKED.late;
+export function isLateAck([status]: AckResults[number] = [ACKED.unknown, 0]): boolean {
+  return status === ACKED.late;
 }

@@ -18,19 +18,19 @@ import { decodeResult } from './results.js';
 import type { JobEvent, JobStatus } from './types.js';
 import { withFallback } from './upkeep.js';
 
-type Heard = ResultOf<'queue.events'>;
-type Told = Heard[2][number];
-type Listener = (news: JobEvent) => void;
+type EventsResponse = ResultOf<'queue.events'>;
+type WireEvent = EventsResponse[2][number];
+type JobListener = (event: JobEvent) => void;
 
 interface JobLookup {
   /** The job is dead or gone, so waiting is pointless even if no event of it is retained. */
   readonly hasEnded: boolean;
-  readonly report: JobStatus | undefined;
+  readonly status: JobStatus | undefined;
 }
 
 /** In place of a job id: the listener receives the events of all jobs. */
 const ALL_JOBS = -1;
-const ENDINGS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+const FINAL_KINDS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
 /** Programs that log the `reason` of every job that did not complete get a text for these events too. */
 const REASONS = {
   removed: 'the job was removed',
@@ -41,142 +41,142 @@ const REASONS = {
 } as const;
 
 /** How long one command waits for news, ms. Then the next one does. */
-const WAIT_MS = 30_000;
-const PAUSE_MS = { first: 100, last: 5000 };
-const MOST = QUEUES.limits.messages_per_command_max.value;
+const LONG_POLL_MS = 30_000;
+const BACKOFF_MS = { first: 100, last: 5000 };
+const EVENTS_PER_POLL_MAX = QUEUES.limits.messages_per_command_max.value;
 /** After these errors no second attempt helps. */
-const FINAL: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
+const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
-export class JobEvents {
+export class JobEventSubscription {
   readonly #connection: ClusterConnection;
-  readonly #place: Destination;
-  readonly #idle: () => void;
+  readonly #target: Destination;
+  readonly #onIdle: () => void;
   /** By job id, so that a purge of many jobs does not call every waiting `result` for each of them. */
-  readonly #listeners = new Map<number, Set<Listener>>();
+  readonly #listeners = new Map<number, Set<JobListener>>();
   /** Number of the last event that was heard; undefined while nobody listens. */
-  #last: number | undefined;
+  #lastSequence: number | undefined;
   /** Resolves once nothing can be missed any more. */
-  #begun: Promise<void> | undefined;
+  #subscribed: Promise<void> | undefined;
   /** Ends the command that waits for news. */
-  #stop = new AbortController();
+  #pollAbort = new AbortController();
 
   /** `idle`: called when nobody listens any more. */
-  constructor(connection: ClusterConnection, place: Destination, idle: () => void) {
+  constructor(connection: ClusterConnection, target: Destination, onIdle: () => void) {
     this.#connection = connection;
-    this.#place = place;
-    this.#idle = idle;
+    this.#target = target;
+    this.#onIdle = onIdle;
   }
 
   /** Calls `listener` with all that happens from when this resolves on. Returns a function that removes the listener. */
-  async listen(listener: Listener, id = ALL_JOBS): Promise<() => void> {
+  async listen(listener: JobListener, id = ALL_JOBS): Promise<() => void> {
     needFunction('the listener', listener);
     // The same function may listen twice.
-    const own = (news: JobEvent) => listener(news);
+    const wrapper = (event: JobEvent) => listener(event);
     const listeners = this.#listeners.get(id) ?? new Set();
-    this.#listeners.set(id, listeners.add(own));
-    const stop = () => {
-      if (!listeners.delete(own) || listeners.size > 0) return;
+    this.#listeners.set(id, listeners.add(wrapper));
+    const unsubscribe = () => {
+      if (!listeners.delete(wrapper) || listeners.size > 0) return;
       this.#listeners.delete(id);
-      if (this.#listeners.size === 0) this.#end();
+      if (this.#listeners.size === 0) this.#close();
     };
     try {
-      this.#begun ??= this.#begin();
-      await this.#begun;
+      this.#subscribed ??= this.#subscribe();
+      await this.#subscribed;
     } catch (error) {
-      stop();
+      unsubscribe();
       throw error;
     }
-    return stop;
+    return unsubscribe;
   }
 
   /** The last that is known of a job. With `wait_ms` that is its end, if it comes in time. */
   async result(
     id: number,
-    given: (CallOptions & { readonly wait_ms?: number }) | undefined,
+    rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
   ): Promise<JobStatus | undefined> {
-    const { wait_ms, ...options } = optionsOf(given);
+    const { wait_ms, ...options } = optionsOf(rawOptions);
     const wait = waitOf(wait_ms, 0);
     const { signal } = this.#connection.check(options);
-    const known = await this.#find(id, options);
-    if (wait === 0 || isOver(known.report)) return known.report;
+    const initial = await this.#lookUpJob(id, options);
+    if (wait === 0 || isFinalStatus(initial.status)) return initial.status;
     let settle = (_: JobStatus | ConcordError | undefined) => {};
     const settled = new Promise<JobStatus | ConcordError | undefined>((resolve) => {
       settle = resolve;
     });
-    const look = (death?: JobStatus) =>
-      this.#find(id, options).then(
-        ({ hasEnded, report }) => hasEnded && settle(report ?? death),
-        (error: ConcordError) => settle(death ?? error),
+    const recheck = (deadEvent?: JobStatus) =>
+      this.#lookUpJob(id, options).then(
+        ({ hasEnded, status }) => hasEnded && settle(status ?? deadEvent),
+        (error: ConcordError) => settle(deadEvent ?? error),
       );
-    const late = new CallbackTimer(() => settle(undefined));
-    const unlisten = await this.listen((news) => {
-      if (news.kind === 'missed') void look();
+    const waitTimer = new CallbackTimer(() => settle(undefined));
+    const unlisten = await this.listen((event) => {
+      if (event.kind === 'missed') void recheck();
       // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
-      else if (news.kind === 'over') void look().then(() => settle(news.error));
+      else if (event.kind === 'over') void recheck().then(() => settle(event.error));
       // The shared subscription can lag, and deliver the death of a job that has been redriven since.
-      else if (news.kind === 'dead') void look(news);
-      else if (isOver(news)) settle(news);
+      else if (event.kind === 'dead') void recheck(event);
+      else if (isFinalStatus(event)) settle(event);
     }, id);
-    const unheard = onAbort(signal, () => settle(givenUp('CANCELLED', true)));
-    this.#connection.alarms.set(late, wait);
+    const removeAbortListener = onAbort(signal, () => settle(givenUp('CANCELLED', true)));
+    this.#connection.alarms.set(waitTimer, wait);
     // It may have ended before anybody listened.
-    void look();
+    void recheck();
     try {
-      const end = await settled;
-      if (end instanceof ConcordError) throw end;
-      return end ?? (await this.#find(id, options)).report;
+      const outcome = await settled;
+      if (outcome instanceof ConcordError) throw outcome;
+      return outcome ?? (await this.#lookUpJob(id, options)).status;
     } finally {
-      this.#connection.alarms.clear(late);
-      unheard();
+      this.#connection.alarms.clear(waitTimer);
+      removeAbortListener();
       unlisten();
     }
   }
 
-  #find(id: number, options: CallOptions): Promise<JobLookup> {
-    const current = this.#connection.askAt(this.#place, 'queue.report', [id], options, ({ value }) => {
+  #lookUpJob(id: number, options: CallOptions): Promise<JobLookup> {
+    const current = this.#connection.askAt(this.#target, 'queue.report', [id], options, ({ value }) => {
       const [hasEnded, found] = value as ResultOf<'queue.report'>;
-      return { hasEnded, report: found === null ? undefined : reportOf([id, ...found]) };
+      return { hasEnded, status: found === null ? undefined : decodeJobStatus([id, ...found]) };
     });
     return withFallback(current, () =>
-      this.#connection.askAt(this.#place, 'queue.recall', [id], options, ({ value }) => {
+      this.#connection.askAt(this.#target, 'queue.recall', [id], options, ({ value }) => {
         const found = value as ResultOf<'queue.recall'>;
-        const report = found === null ? undefined : reportOf([id, ...found]);
-        return { hasEnded: isOver(report), report };
+        const status = found === null ? undefined : decodeJobStatus([id, ...found]);
+        return { hasEnded: isFinalStatus(status), status };
       }),
     );
   }
 
-  async #begin(): Promise<void> {
-    this.#stop = new AbortController();
-    const { signal } = this.#stop;
-    const [last] = await this.#ask(null, 0, signal);
-    this.#last = last;
-    void this.#hear(signal);
+  async #subscribe(): Promise<void> {
+    this.#pollAbort = new AbortController();
+    const { signal } = this.#pollAbort;
+    const [last] = await this.#poll(null, 0, signal);
+    this.#lastSequence = last;
+    void this.#pollLoop(signal);
   }
 
-  #end(): void {
-    this.#begun = undefined;
-    this.#last = undefined;
-    this.#stop.abort();
-    this.#idle();
+  #close(): void {
+    this.#subscribed = undefined;
+    this.#lastSequence = undefined;
+    this.#pollAbort.abort();
+    this.#onIdle();
   }
 
   /** Asks for news until nobody listens any more. What is lost on the way is asked for again: so each event is heard once. */
-  async #hear(signal: AbortSignal): Promise<void> {
+  async #pollLoop(signal: AbortSignal): Promise<void> {
     const { alarms, random } = this.#connection;
-    const backoff = new Backoff(random, PAUSE_MS.first, PAUSE_MS.last);
+    const backoff = new Backoff(random, BACKOFF_MS.first, BACKOFF_MS.last);
     while (!signal.aborted)
       try {
-        const [last, missed, told] = await this.#ask(this.#last ?? 0, WAIT_MS, signal);
+        const [last, missed, events] = await this.#poll(this.#lastSequence ?? 0, LONG_POLL_MS, signal);
         if (signal.aborted) return;
         backoff.reset();
-        this.#last = last;
-        if (missed > 0) this.#tell({ kind: 'missed', count: missed });
-        for (const one of told) {
-          const [first, kind, ago_ms, value] = one;
-          if (!hasIdBitmap(kind, value)) this.#tell(reportOf(one));
+        this.#lastSequence = last;
+        if (missed > 0) this.#emit({ kind: 'missed', count: missed });
+        for (const wireEvent of events) {
+          const [first, kind, ago_ms, value] = wireEvent;
+          if (!hasIdBitmap(kind, value)) this.#emit(decodeJobStatus(wireEvent));
           else {
-            for (const id of decodeIdBitmap(first, value)) this.#tell(reportOf([id, kind, ago_ms, null]));
+            for (const id of decodeIdBitmap(first, value)) this.#emit(decodeJobStatus([id, kind, ago_ms, null]));
             // One response can cover a million jobs. Let the listeners run before more calls are queued.
             await undefined;
             if (signal.aborted) return;
@@ -184,44 +184,45 @@ export class JobEvents {
         }
       } catch (error) {
         if (signal.aborted) return;
-        if (error instanceof ConcordError && FINAL.has(error.code)) {
-          this.#tell({ kind: 'over', error });
-          this.#end();
+        if (error instanceof ConcordError && PERMANENT_CODES.has(error.code)) {
+          this.#emit({ kind: 'over', error });
+          this.#close();
           return;
         }
         await new Promise<void>((resolve) => alarms.set(new CallbackTimer(resolve), backoff.next()));
       }
   }
 
-  #ask(after: number | null, wait_ms: number, signal: AbortSignal): Promise<Heard> {
+  #poll(after: number | null, wait_ms: number, signal: AbortSignal): Promise<EventsResponse> {
     const timeout_ms = timeWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
-    const argument: ArgumentOf<'queue.listen'> = [after, MOST, wait_ms];
+    const argument: ArgumentOf<'queue.listen'> = [after, EVENTS_PER_POLL_MAX, wait_ms];
     const run = (name: 'queue.events' | 'queue.listen') =>
-      this.#connection.runAt(this.#place, name, argument, { timeout_ms, signal }, valueIn<Heard>);
+      this.#connection.runAt(this.#target, name, argument, { timeout_ms, signal }, valueIn<EventsResponse>);
     return withFallback(run('queue.events'), async () => {
-      const heard = await run('queue.listen');
-      const [last, missed, told] = heard;
+      const response = await run('queue.listen');
+      const [last, missed, events] = response;
       // If the upgrade of the cluster ended during the wait, the response can skip events of the newer kinds.
-      return after !== null && last - after > missed + told.length ? await run('queue.events') : heard;
+      return after !== null && last - after > missed + events.length ? await run('queue.events') : response;
     });
   }
 
   /** Listeners run the program's own code, so call them later. */
-  #tell(news: JobEvent): void {
-    const name = `queue ${this.#place.name}: a listener`;
-    for (const id of 'id' in news ? [ALL_JOBS, news.id] : this.#listeners.keys())
-      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => callListener(name, listener, news));
+  #emit(event: JobEvent): void {
+    const name = `queue ${this.#target.name}: a listener`;
+    for (const id of 'id' in event ? [ALL_JOBS, event.id] : this.#listeners.keys())
+      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => callListener(name, listener, event));
   }
 }
 
-function reportOf([id, kind, ago_ms, value]: Told): JobStatus {
+function decodeJobStatus([id, kind, ago_ms, value]: WireEvent): JobStatus {
   if (kind === 'completed') return { kind, id, ago_ms, ...decodeResult(value) };
-  const said = value === null ? undefined : decodeBody(value);
-  if (kind === 'progress') return { kind, id, ago_ms, value: said };
-  if (kind === 'failed' || kind === 'dead') return { kind, id, ago_ms, reason: typeof said === 'string' ? said : '' };
+  const decoded = value === null ? undefined : decodeBody(value);
+  if (kind === 'progress') return { kind, id, ago_ms, value: decoded };
+  if (kind === 'failed' || kind === 'dead')
+    return { kind, id, ago_ms, reason: typeof decoded === 'string' ? decoded : '' };
   return { kind, id, ago_ms, reason: REASONS[kind] };
 }
 
-function isOver(news: JobStatus | undefined): boolean {
-  return news !== undefined && ENDINGS.has(news.kind);
+function isFinalStatus(event: JobStatus | undefined): boolean {
+  return event !== undefined && FINAL_KINDS.has(event.kind);
 }

@@ -8,13 +8,13 @@ import { ANSWERS_MS, type ClusterConnection, type Service } from '../session/con
 import { same } from '../session/receipts.js';
 
 /** [id, delivery] of a message. */
-export type Key = readonly [id: number, delivery: number];
+export type DeliveryKey = readonly [id: number, delivery: number];
 
 /** Messages that are remembered. A program may never say what became of its messages: older ones are left until their time is up. */
-const MESSAGES_MAX = 10_000;
+const TRACKED_MESSAGES_MAX = 10_000;
 
 /** A worker, as its client sees it. */
-export interface AtWork {
+export interface WorkerHooks {
   /** The session may have ended, or has. */
   sessionLost(): void;
   /** Aborts the running handlers, whose messages the cluster has taken back. */
@@ -23,26 +23,26 @@ export interface AtWork {
   close(): void;
 }
 
-export class InHand implements Service {
+export class InFlightMessages implements Service {
   readonly connection: ClusterConnection;
-  readonly workers = new Set<AtWork>();
+  readonly workers = new Set<WorkerHooks>();
   /** Acknowledgements that wait until others are answered. */
-  readonly unsaid = new Set<{ flush(): void }>();
-  readonly #messages = new Map<Key, Destination>();
+  readonly unsentAcks = new Set<{ flush(): void }>();
+  readonly #messages = new Map<DeliveryKey, Destination>();
 
   constructor(connection: ClusterConnection) {
     this.connection = connection;
     connection.watch(this);
   }
 
-  add(key: Key, place: Destination): void {
-    this.#messages.set(key, place);
-    if (this.#messages.size <= MESSAGES_MAX) return;
+  add(key: DeliveryKey, target: Destination): void {
+    this.#messages.set(key, target);
+    if (this.#messages.size <= TRACKED_MESSAGES_MAX) return;
     const [oldest] = this.#messages.keys();
     if (oldest !== undefined) this.#messages.delete(oldest);
   }
 
-  delete(key: Key): void {
+  delete(key: DeliveryKey): void {
     this.#messages.delete(key);
   }
 
@@ -64,7 +64,7 @@ export class InHand implements Service {
 
   /** Gives back the messages in hand before the session ends: its end would count as a failure of theirs. */
   leaving(): void {
-    for (const acks of this.unsaid) acks.flush();
+    for (const acks of this.unsentAcks) acks.flush();
     if (!this.connection.session.isOpen) return;
     for (const [[id, delivery], { group, name }] of this.#messages) {
       const body = encode([id, delivery, null, true]);

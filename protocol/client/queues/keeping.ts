@@ -7,40 +7,40 @@ import { valueIn } from '../session/receipts.js';
 import { decodeSummary } from './upkeep.js';
 
 /** For how long an answer counts, ms. */
-const KNOWN_MS = { on: 30_000, off: 1000 };
+const CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
-export class Keeping {
+export class RetentionCheck {
   readonly #connection: ClusterConnection;
-  readonly #place: Destination;
-  #known: Promise<boolean> = Promise.resolve(false);
-  #until_ms = Number.NEGATIVE_INFINITY;
+  readonly #target: Destination;
+  #cached: Promise<boolean> = Promise.resolve(false);
+  #cachedUntil_ms = Number.NEGATIVE_INFINITY;
 
-  constructor(connection: ClusterConnection, place: Destination) {
+  constructor(connection: ClusterConnection, target: Destination) {
     this.#connection = connection;
-    this.#place = place;
+    this.#target = target;
   }
 
-  isOn(): Promise<boolean> {
+  isEnabled(): Promise<boolean> {
     const { alarms } = this.#connection;
-    if (alarms.now() >= this.#until_ms) {
-      this.#until_ms = alarms.now() + KNOWN_MS.off;
-      this.#known = this.#ask();
+    if (alarms.now() >= this.#cachedUntil_ms) {
+      this.#cachedUntil_ms = alarms.now() + CACHE_TTL_MS.off;
+      this.#cached = this.#fetchSetting();
     }
-    return this.#known;
+    return this.#cached;
   }
 
-  async #ask(): Promise<boolean> {
+  async #fetchSetting(): Promise<boolean> {
     try {
-      const found = await this.#connection.askAt(
-        this.#place,
+      const summary = await this.#connection.askAt(
+        this.#target,
         'queue.find',
         [],
         undefined,
         valueIn<ResultOf<'queue.find'>>,
       );
-      const isOn = decodeSummary(found).settings.keep_ms > 0;
-      if (isOn) this.#until_ms = this.#connection.alarms.now() + KNOWN_MS.on;
-      return isOn;
+      const isEnabled = decodeSummary(summary).settings.keep_ms > 0;
+      if (isEnabled) this.#cachedUntil_ms = this.#connection.alarms.now() + CACHE_TTL_MS.on;
+      return isEnabled;
     } catch (error) {
       // A node of an earlier release keeps nothing. When the answer was lost, results are sent, and the queue keeps them or not.
       // Without permission a result would be rejected, whereas a plain acknowledgement is still allowed.

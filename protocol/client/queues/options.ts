@@ -39,9 +39,9 @@ const PRODUCE_ALIASES = {
 /** `enqueue` has none of the options of `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
   ...Object.keys(PRODUCE_ONLY).map((key) => [key, `produce(value, { ${key} })`]),
-  ...Object.entries(PRODUCE_ALIASES).map(([alias, meant]) => [
+  ...Object.entries(PRODUCE_ALIASES).map(([alias, suggestion]) => [
     alias,
-    meant in PRODUCE_ONLY ? `produce(value, { ${meant} })` : meant,
+    suggestion in PRODUCE_ONLY ? `produce(value, { ${suggestion} })` : suggestion,
   ]),
 ]);
 
@@ -118,7 +118,7 @@ const REDRIVE_ALIASES = {
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
-const EFFECT_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
+const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
 
 export const QUEUE_OPTIONS = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
@@ -144,7 +144,7 @@ export const QUEUE_OPTIONS = {
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
-  effect: new OptionNames('a message produced by ack', EFFECT_KEYS, { data: 'body' }),
+  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body' }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
   reject: callOptionNames('message.reject'),

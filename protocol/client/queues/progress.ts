@@ -1,14 +1,14 @@
 /** Sends the progress reports of one job in order, with bounded memory however often the handler reports. */
 import type { CallOptions } from '../session/types.js';
-import type { Keeping } from './keeping.js';
+import type { RetentionCheck } from './keeping.js';
 
 /** If more reports than this wait to be sent, only the latest is sent. */
-const WAITING_MAX = 8;
+const PENDING_REPORTS_MAX = 8;
 
 /** Must submit the command before it returns, so that a later acknowledgement cannot overtake the report. */
 export type SendProgress = (value: Buffer, options: CallOptions | undefined) => Promise<void>;
 
-interface Report {
+interface PendingReport {
   value: Buffer;
   options: CallOptions | undefined;
   readonly sent: Promise<void>;
@@ -16,56 +16,56 @@ interface Report {
 }
 
 export class ProgressReporter {
-  readonly #keeping: Keeping;
+  readonly #retention: RetentionCheck;
   readonly #send: SendProgress;
   /** Reports that wait for the queue's settings, or for the responses to earlier reports. */
-  readonly #waiting: Report[] = [];
+  readonly #pending: PendingReport[] = [];
   #hasOverflowed = false;
   #isRunning = false;
 
-  constructor(keeping: Keeping, send: SendProgress) {
-    this.#keeping = keeping;
+  constructor(retention: RetentionCheck, send: SendProgress) {
+    this.#retention = retention;
     this.#send = send;
   }
 
   /** Resolves when the cluster has this report or a later one, or if the queue keeps no events. */
   report(value: Buffer, options: CallOptions | undefined): Promise<void> {
-    const last = this.#waiting[WAITING_MAX - 1];
+    const last = this.#pending[PENDING_REPORTS_MAX - 1];
     if (last !== undefined) {
       last.value = value;
       last.options = options;
       this.#hasOverflowed = true;
       return last.sent;
     }
-    let resolve: Report['resolve'] = () => {};
+    let resolve: PendingReport['resolve'] = () => {};
     const sent = new Promise<void>((settle) => {
       resolve = settle;
     });
-    this.#waiting.push({ value, options, sent, resolve });
-    if (!this.#isRunning) void this.#run();
+    this.#pending.push({ value, options, sent, resolve });
+    if (!this.#isRunning) void this.#drain();
     return sent;
   }
 
   /** Submits the waiting reports now, even if the queue's settings are not known yet. Never rejects. */
   async flush(): Promise<void> {
-    const latest = this.#hasOverflowed ? this.#waiting.at(-1) : undefined;
-    const reports = this.#takeWaiting();
+    const latest = this.#hasOverflowed ? this.#pending.at(-1) : undefined;
+    const reports = this.#takePending();
     const shared = latest && this.#send(latest.value, latest.options);
     for (const { value, options, resolve } of reports) resolve(shared ?? this.#send(value, options));
     await Promise.allSettled(reports.map(({ sent }) => sent));
   }
 
-  async #run(): Promise<void> {
+  async #drain(): Promise<void> {
     this.#isRunning = true;
-    while (this.#waiting.length > 0) {
-      if (await this.#keeping.isOn()) await this.flush();
-      else for (const { resolve } of this.#takeWaiting()) resolve(undefined);
+    while (this.#pending.length > 0) {
+      if (await this.#retention.isEnabled()) await this.flush();
+      else for (const { resolve } of this.#takePending()) resolve(undefined);
     }
     this.#isRunning = false;
   }
 
-  #takeWaiting(): Report[] {
+  #takePending(): PendingReport[] {
     this.#hasOverflowed = false;
-    return this.#waiting.splice(0);
+    return this.#pending.splice(0);
   }
 }

@@ -18,15 +18,15 @@ import {
 import type { ClusterConnection } from '../session/connection.js';
 import { numberIn, valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { Acks } from './acks.js';
-import { countOf, dedupOf, idOf, priorityOf, visibilityOf } from './arguments.js';
-import { Enqueues } from './enqueues.js';
-import { JobEvents } from './events.js';
-import { InHand } from './in-hand.js';
-import { Keeping } from './keeping.js';
-import { type Given, type Source, Taken } from './message.js';
+import { AckBatcher } from './acks.js';
+import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
+import { EnqueueBatcher } from './enqueues.js';
+import { JobEventSubscription } from './events.js';
+import { InFlightMessages } from './in-hand.js';
+import { RetentionCheck } from './keeping.js';
+import { Delivery, type QueueContext, type WireMessage } from './message.js';
 import { QUEUE_OPTIONS } from './options.js';
-import { schedule, schedulesOf } from './schedules.js';
+import { listSchedules, setSchedule } from './schedules.js';
 import type {
   ConsumeOptions,
   Handler,
@@ -41,118 +41,118 @@ import type {
   WorkOptions,
   WorkProgress,
 } from './types.js';
-import { Upkeep } from './upkeep.js';
-import { Worker } from './worker.js';
+import { RemoteQueueAdmin } from './upkeep.js';
+import { QueueWorker } from './worker.js';
 
 /** A cluster that could not lend messages is asked again after this, ms: by then its nodes may have been updated. */
-const LEND_AGAIN_MS = 10_000;
+const TAKE_RETRY_MS = 10_000;
 
 /** All queues of a cluster. To be used once the number of shards is known. */
-export class Queues {
+export class QueueService {
   readonly connection: ClusterConnection;
-  readonly inHand: InHand;
-  readonly enqueues: Enqueues;
-  readonly #events = new Map<string, JobEvents>();
+  readonly inFlight: InFlightMessages;
+  readonly enqueues: EnqueueBatcher;
+  readonly #events = new Map<string, JobEventSubscription>();
   /** Until this time, monotonic ms, messages are not lent: a node of the cluster is of an earlier release, which cannot do that. */
-  #lendsFrom_ms = 0;
+  #legacyUntil_ms = 0;
   /** The queue `default`, which most programs ask for again and again. */
-  #standard: { readonly place: Destination; readonly queue: Queue } | undefined;
+  #defaultQueue: { readonly target: Destination; readonly queue: Queue } | undefined;
 
   constructor(connection: ClusterConnection) {
     this.connection = connection;
-    this.inHand = new InHand(connection);
-    this.enqueues = new Enqueues(connection);
+    this.inFlight = new InFlightMessages(connection);
+    this.enqueues = new EnqueueBatcher(connection);
   }
 
   /** What becomes of the jobs of a queue: all who listen share it. */
-  eventsOf(place: Destination): JobEvents {
-    const known = this.#events.get(place.name);
-    if (known !== undefined) return known;
-    const made = new JobEvents(this.connection, place, () => this.#events.delete(place.name));
-    this.#events.set(place.name, made);
-    return made;
+  eventsOf(target: Destination): JobEventSubscription {
+    const existing = this.#events.get(target.name);
+    if (existing !== undefined) return existing;
+    const created = new JobEventSubscription(this.connection, target, () => this.#events.delete(target.name));
+    this.#events.set(target.name, created);
+    return created;
   }
 
   /** The handle of a queue. If the name is wrong, its calls fail. */
-  of<Job>(name: string): Queue<Job> {
+  handleFor<Job>(name: string): Queue<Job> {
     // The program says of which type the values are.
     return name === DEFAULT_QUEUE
-      ? (this.#default().queue as Queue<never>)
-      : new NamedQueue(() => this.placeOf(name), this);
+      ? (this.#ensureDefaultQueue().queue as Queue<never>)
+      : new QueueHandle(() => this.targetOf(name), this);
   }
 
   /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
-  placeOf(name: string): Destination {
-    if (name === DEFAULT_QUEUE || name === '') return this.#default().place;
+  targetOf(name: string): Destination {
+    if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
     return routeQueue(nameOf('the queue name', name), this.connection.links.shards);
   }
 
   /** Takes the first message. It is lent until this client has confirmed it. Nodes of an earlier release give it for good at once. */
   async dequeue<T>(
-    place: Destination,
+    target: Destination,
     argument: ArgumentOf<'queue.dequeue'>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
+    decode: (response: CallResponse) => T,
   ): Promise<T> {
     const { alarms, settings } = this.connection;
-    const began_ms = alarms.now();
-    if (began_ms < this.#lendsFrom_ms)
-      return await this.connection.runAt(place, 'queue.dequeue', argument, options, take);
+    const start_ms = alarms.now();
+    if (start_ms < this.#legacyUntil_ms)
+      return await this.connection.runAt(target, 'queue.dequeue', argument, options, decode);
     try {
-      return await this.connection.runAt(place, 'queue.take', argument, options, take);
+      return await this.connection.runAt(target, 'queue.take', argument, options, decode);
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
-      this.#lendsFrom_ms = alarms.now() + LEND_AGAIN_MS;
-      const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (alarms.now() - began_ms));
-      return await this.connection.runAt(place, 'queue.dequeue', argument, { ...options, timeout_ms }, take);
+      this.#legacyUntil_ms = alarms.now() + TAKE_RETRY_MS;
+      const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (alarms.now() - start_ms));
+      return await this.connection.runAt(target, 'queue.dequeue', argument, { ...options, timeout_ms }, decode);
     }
   }
 
-  #default(): { readonly place: Destination; readonly queue: Queue } {
-    if (this.#standard === undefined) {
-      const place = routeQueue(DEFAULT_QUEUE, this.connection.links.shards);
-      this.#standard = { place, queue: new NamedQueue(() => place, this) };
+  #ensureDefaultQueue(): { readonly target: Destination; readonly queue: Queue } {
+    if (this.#defaultQueue === undefined) {
+      const target = routeQueue(DEFAULT_QUEUE, this.connection.links.shards);
+      this.#defaultQueue = { target, queue: new QueueHandle(() => target, this) };
     }
-    return this.#standard;
+    return this.#defaultQueue;
   }
 }
 
 /** A queue by its name. Its functions may be used without it: `const { enqueue } = cluster.queue()`. */
-class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
-  readonly #place: () => Destination;
-  readonly #queues: Queues;
+class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
+  readonly #target: () => Destination;
+  readonly #queues: QueueService;
   readonly #connection: ClusterConnection;
-  #known: Source | undefined;
+  #cachedContext: QueueContext | undefined;
 
-  constructor(place: () => Destination, queues: Queues) {
-    super(queues.connection, place);
-    this.#place = place;
+  constructor(target: () => Destination, queues: QueueService) {
+    super(queues.connection, target);
+    this.#target = target;
     this.#queues = queues;
     this.#connection = queues.connection;
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    promised(() => this.#queues.enqueues.add(this.#place(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
+    promised(() => this.#queues.enqueues.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
 
   readonly dequeue = (
-    given?: CallOptions & { readonly wait_ms?: number },
+    rawOptions?: CallOptions & { readonly wait_ms?: number },
   ): Promise<{ id: number; body: Job } | undefined> =>
     promised(() => {
-      const [options, wait_ms] = this.#waiting(QUEUE_OPTIONS.dequeue.check(given));
-      return this.#queues.dequeue(this.#place(), [wait_ms], options, takeMessage<Job>);
+      const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTIONS.dequeue.check(rawOptions));
+      return this.#queues.dequeue(this.#target(), [wait_ms], options, decodeDequeued<Job>);
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
     promised(() =>
-      this.#connection.askAt(this.#place(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), numberIn),
+      this.#connection.askAt(this.#target(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), numberIn),
     );
 
   readonly produce = async (
     body: Job,
     options?: ProduceOptions & { readonly dedup?: string },
-    third?: unknown,
+    extraArgument?: unknown,
   ): Promise<ProduceResult> => {
-    if (third !== undefined)
+    if (extraArgument !== undefined)
       invalid('queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body');
     const { dedup = '' } = optionsOf(QUEUE_OPTIONS.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
@@ -173,64 +173,65 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
     );
   };
 
-  readonly consume = async (given?: ConsumeOptions): Promise<Message<Job>[]> => {
-    const [options, wait_ms] = this.#waiting(QUEUE_OPTIONS.consume.check(given));
+  readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
+    const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTIONS.consume.check(rawOptions));
     const argument: ArgumentOf<'queue.consume'> = [
-      countOf('`n`', given?.n),
+      checkMessageCount('`n`', rawOptions?.n),
       wait_ms,
-      visibilityOf(given?.visibility_ms),
+      checkVisibility(rawOptions?.visibility_ms),
       false,
     ];
-    const source = this.#source();
-    const take = ({ value }: CallResponse) => (value as Given[]).map((one) => new Taken<Job>(source, one));
-    return await this.#connection.runAt(source.place, 'queue.consume', argument, options, take, { prompt: true });
+    const context = this.#context();
+    const decode = ({ value }: CallResponse) =>
+      (value as WireMessage[]).map((wireMessage) => new Delivery<Job>(context, wireMessage));
+    return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, { prompt: true });
   };
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
     this.#connection.check(undefined);
-    return await new Worker(this.#source(), handler, optionsOf(QUEUE_OPTIONS.work.check(options))).run();
+    return await new QueueWorker(this.#context(), handler, optionsOf(QUEUE_OPTIONS.work.check(options))).run();
   };
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
-    await schedule(this.#connection, this.#place(), name, body, QUEUE_OPTIONS.schedule.check(options));
+    await setSchedule(this.#connection, this.#target(), name, body, QUEUE_OPTIONS.schedule.check(options));
 
   readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
-    await schedulesOf<Job>(this.#connection, this.#place(), QUEUE_OPTIONS.schedules.check(options));
+    await listSchedules<Job>(this.#connection, this.#target(), QUEUE_OPTIONS.schedules.check(options));
 
   readonly unschedule = async (name: string, options?: CallOptions): Promise<boolean> =>
     await this.#connection.runAt(
-      this.#place(),
+      this.#target(),
       'queue.unschedule',
       [nameOf('the schedule name', name)],
       QUEUE_OPTIONS.unschedule.check(options),
       valueIn<boolean>,
     );
 
-  readonly listen = async (listener: (news: JobEvent) => void, unused?: unknown): Promise<() => void> => {
+  readonly listen = async (listener: (event: JobEvent) => void, unused?: unknown): Promise<() => void> => {
     QUEUE_OPTIONS.listen.checkUnused(unused);
-    return await this.#queues.eventsOf(this.#place()).listen(listener);
+    return await this.#queues.eventsOf(this.#target()).listen(listener);
   };
 
   readonly result = async (
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
   ): Promise<JobStatus | undefined> =>
-    await this.#queues.eventsOf(this.#place()).result(idOf(id), QUEUE_OPTIONS.result.check(options));
+    await this.#queues.eventsOf(this.#target()).result(checkMessageId(id), QUEUE_OPTIONS.result.check(options));
 
   /** @throws ConcordError INVALID */
-  #source(): Source {
-    if (this.#known !== undefined) return this.#known;
-    const place = this.#place();
-    const { inHand } = this.#queues;
+  #context(): QueueContext {
+    if (this.#cachedContext !== undefined) return this.#cachedContext;
+    const target = this.#target();
+    const { inFlight } = this.#queues;
     const connection = this.#connection;
-    const acks = new Acks(inHand, place, true);
-    this.#known = { connection, inHand, place, acks, keeping: new Keeping(connection, place) };
-    return this.#known;
+    const acks = new AckBatcher(inFlight, target, true);
+    this.#cachedContext = { connection, inFlight, target, acks, retention: new RetentionCheck(connection, target) };
+    return this.#cachedContext;
   }
 
   /** The options of a call that may wait for a message, and `wait_ms`. @throws ConcordError INVALID */
-  #waiting(given: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
-    const options = optionsOf(given);
+  #parseWaitOptions(rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
+    const options = optionsOf(rawOptions);
     const wait_ms = waitOf(options.wait_ms, 0);
     return [
       { ...options, timeout_ms: timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
@@ -240,34 +241,38 @@ class NamedQueue<Job> extends Upkeep<Job> implements Queue<Job> {
 
   async #produce(
     messages: readonly (readonly [body: Job, dedup: string])[],
-    given: ProduceOptions | undefined,
+    rawOptions: ProduceOptions | undefined,
   ): Promise<ProduceResult[]> {
     if (messages.length === 0) return [];
-    countOf('the number of messages in one produceMany() call', messages.length);
-    const { delay_ms, priority, expire_ms, every_ms, group, ...options } = optionsOf(given);
-    const [delay, rank, expire] = [spanOf('delay_ms', delay_ms), priorityOf(priority), spanOf('expire_ms', expire_ms)];
+    checkMessageCount('the number of messages in one produceMany() call', messages.length);
+    const { delay_ms, priority, expire_ms, every_ms, group, ...options } = optionsOf(rawOptions);
+    const [delay, checkedPriority, expire] = [
+      spanOf('delay_ms', delay_ms),
+      checkPriority(priority),
+      spanOf('expire_ms', expire_ms),
+    ];
     const every = spanOf('every_ms', every_ms);
-    const products = messages.map(([body, dedup]): ArgumentOf<'queue.produce'>[0][number] => [
+    const encoded = messages.map(([body, dedup]): ArgumentOf<'queue.produce'>[0][number] => [
       encodeValue(body),
       delay,
-      rank,
-      dedupOf(dedup),
+      checkedPriority,
+      checkDedupId(dedup),
       expire,
     ]);
-    const take = ({ value }: CallResponse) =>
+    const decode = ({ value }: CallResponse) =>
       (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
     if (group === undefined || group === null)
-      return await this.#connection.runAt(this.#place(), 'queue.produce', [products, every], options, take);
+      return await this.#connection.runAt(this.#target(), 'queue.produce', [encoded, every], options, decode);
     if (delay + every > 0)
       invalid(
         '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
       );
-    const argument: ArgumentOf<'queue.line'> = [nameOf('`group`', group), products];
-    return await this.#connection.runAt(this.#place(), 'queue.line', argument, options, take);
+    const argument: ArgumentOf<'queue.line'> = [nameOf('`group`', group), encoded];
+    return await this.#connection.runAt(this.#target(), 'queue.line', argument, options, decode);
   }
 }
 
-function takeMessage<Job>({ value, node }: CallResponse): { id: number; body: Job } | undefined {
+function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body: Job } | undefined {
   if (value === null) return undefined;
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))

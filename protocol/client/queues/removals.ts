@@ -7,72 +7,73 @@ import { CallbackTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
 import { valueIn } from '../session/receipts.js';
-import type { Source } from './message.js';
-import type { TaskInHand } from './task.js';
+import type { QueueContext } from './message.js';
+import type { WorkerTask } from './task.js';
 
-const INTERVAL_MS = 1000;
+const POLL_INTERVAL_MS = 1000;
 /** The interval while the nodes run release 0.2.0, which cannot answer. */
-const OLD_RELEASE_MS = 30_000;
-const IDS_MAX = QUEUES.limits.messages_per_command_max.value;
+const LEGACY_POLL_INTERVAL_MS = 30_000;
+const IDS_PER_QUERY_MAX = QUEUES.limits.messages_per_command_max.value;
 
 export class RemovalPoller<Job> {
-  readonly #source: Source;
-  readonly #running: ReadonlySet<TaskInHand<Job>>;
+  readonly #context: QueueContext;
+  readonly #running: ReadonlySet<WorkerTask<Job>>;
   readonly #timer = new CallbackTimer(() => void this.#poll());
   /** The tasks that were running when the timer was set. */
-  #candidates: TaskInHand<Job>[] = [];
+  #candidates: WorkerTask<Job>[] = [];
   #isPolling = false;
   #isStopped = false;
 
   /** `running`: the worker's own set of tasks whose handlers are running. */
-  constructor(source: Source, running: ReadonlySet<TaskInHand<Job>>) {
-    this.#source = source;
+  constructor(context: QueueContext, running: ReadonlySet<WorkerTask<Job>>) {
+    this.#context = context;
     this.#running = running;
   }
 
   /** Must be called after handlers have started. The timer then runs until no handler does. */
-  watch(interval_ms = INTERVAL_MS): void {
+  watch(interval_ms = POLL_INTERVAL_MS): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#candidates = [...this.#running];
-    this.#source.connection.alarms.set(this.#timer, interval_ms);
+    this.#context.connection.alarms.set(this.#timer, interval_ms);
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#source.connection.alarms.clear(this.#timer);
+    this.#context.connection.alarms.clear(this.#timer);
   }
 
   async #poll(): Promise<void> {
-    const tasks = this.#candidates.splice(0).filter((task) => this.#isOpen(task));
-    let interval_ms = INTERVAL_MS;
+    const tasks = this.#candidates.splice(0).filter((task) => this.#isActive(task));
+    let interval_ms = POLL_INTERVAL_MS;
     this.#isPolling = true;
     try {
-      while (tasks.length > 0) await this.#check(tasks.splice(0, IDS_MAX));
+      while (tasks.length > 0) await this.#cancelRemoved(tasks.splice(0, IDS_PER_QUERY_MAX));
     } catch (error) {
       if (error instanceof ConcordError && error.code === 'FORBIDDEN')
-        for (const task of this.#running) if (this.#isOpen(task)) task.abort(error);
+        for (const task of this.#running) if (this.#isActive(task)) task.abort(error);
       // Any other failure is retried by the next poll.
-      if (isUnknownCommand(error)) interval_ms = OLD_RELEASE_MS;
+      if (isUnknownCommand(error)) interval_ms = LEGACY_POLL_INTERVAL_MS;
     }
     this.#isPolling = false;
     this.watch(interval_ms);
   }
 
-  async #check(tasks: readonly TaskInHand<Job>[]): Promise<void> {
-    const { connection, place } = this.#source;
+  async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
+    const { connection, target } = this.#context;
     const ids = tasks.map(({ id }) => id);
-    const missing = new Set(await connection.askAt(place, 'queue.missing', [ids], undefined, valueIn<number[]>));
+    const missing = new Set(await connection.askAt(target, 'queue.missing', [ids], undefined, valueIn<number[]>));
     for (const task of tasks)
-      if (missing.has(task.id) && this.#isOpen(task)) {
-        const details = { queue: place.name, id: task.id };
-        const message = `message ${task.id} was removed from queue ${place.name} while its handler was running`;
+      if (missing.has(task.id) && this.#isActive(task)) {
+        const details = { queue: target.name, id: task.id };
+        const message = `message ${task.id} was removed from queue ${target.name} while its handler was running`;
         task.cancel(new ConcordError('NOT_FOUND', message, { details }));
       }
   }
 
   /** False once the handler has settled the job itself: its own acknowledgement also removes the message. */
-  #isOpen(task: TaskInHand<Job>): boolean {
-    const isSettled = task.isDecided || task.saying !== undefined || task.ended === 'done' || task.ended === 'back';
+  #isActive(task: WorkerTask<Job>): boolean {
+    const isSettled =
+      task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'back';
     return this.#running.has(task) && !task.isAborted && !isSettled;
   }
 }

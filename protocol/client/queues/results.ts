@@ -7,32 +7,32 @@ import { ConcordError } from '../../errors.js';
 import { clipText } from '../../fields.js';
 import { QUEUES } from '../../services/queues.js';
 
-const BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
-const REASON_MAX = QUEUES.limits.reason_length_max.value;
+const VALUE_BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
+const REASON_LENGTH_MAX = QUEUES.limits.reason_length_max.value;
 /** ext 16: the lead byte, two bytes of length, and the type. */
 const EXT_16 = 0xc8;
-const HEAD_BYTES = 4;
+const HEADER_BYTES = 4;
 const RESULT_ERROR_TYPE = 1;
 
 /** Returns the encoded result or progress if a queue can store it. @throws ConcordError TOO_BIG */
-export function checkSize(what: 'result' | 'progress', bytes: Buffer): Buffer {
-  if (bytes.length <= BYTES_MAX) return bytes;
+export function checkJobValueSize(kind: 'result' | 'progress', bytes: Buffer): Buffer {
+  if (bytes.length <= VALUE_BYTES_MAX) return bytes;
   const advice = 'store the data in a file or cache key, and pass only the path or key';
   throw new ConcordError(
     'TOO_BIG',
-    `the job's ${what} has ${bytes.length} bytes, and the limit is ${BYTES_MAX}: ${advice}`,
+    `the job's ${kind} has ${bytes.length} bytes, and the limit is ${VALUE_BYTES_MAX}: ${advice}`,
   );
 }
 
 /** The bytes that are stored in place of a result. */
 export function encodeResultError(reason: string): Buffer {
-  const text = Buffer.from(clipText(reason, REASON_MAX));
+  const text = Buffer.from(clipText(reason, REASON_LENGTH_MAX));
   return Buffer.concat([Buffer.from([EXT_16, text.length >> 8, text.length & 0xff, RESULT_ERROR_TYPE]), text]);
 }
 
 /** The fields of a `completed` event. `bytes` is null if the job returned nothing. */
 export function decodeResult(bytes: Buffer | null): { readonly value: unknown; readonly resultError?: string } {
   if (bytes === null) return { value: undefined };
-  if (bytes[0] !== EXT_16 || bytes[HEAD_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: decodeBody(bytes) };
-  return { value: undefined, resultError: bytes.toString('utf8', HEAD_BYTES) };
+  if (bytes[0] !== EXT_16 || bytes[HEADER_BYTES - 1] !== RESULT_ERROR_TYPE) return { value: decodeBody(bytes) };
+  return { value: undefined, resultError: bytes.toString('utf8', HEADER_BYTES) };
 }

@@ -10,10 +10,10 @@ const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 type Signal = (typeof SIGNALS)[number];
 
 /** Time that the program has to end by itself after all workers have finished, ms. */
-const LINGER_MS = 5000;
+const EXIT_GRACE_MS = 5000;
 
 /** The part of `process` that is used here. */
-export interface Ending {
+export interface SignalProcess {
   on(signal: Signal, listener: (signal: Signal) => void): unknown;
   off(signal: Signal, listener: (signal: Signal) => void): unknown;
   listenerCount(signal: Signal): number;
@@ -23,71 +23,71 @@ export interface Ending {
 }
 
 /** Whether the process is to end, and who wants to know. */
-interface Wish {
+interface ShutdownRequest {
   readonly signal: Signal;
   /** A signal that comes now only repeats the first. */
-  isEchoing: boolean;
+  ignoresDuplicates: boolean;
 }
 
-export class Termination {
-  readonly #process: Ending;
-  readonly #linger_ms: number;
+export class ShutdownSignals {
+  readonly #process: SignalProcess;
+  readonly #exitGrace_ms: number;
   readonly #listeners = new Set<() => void>();
   /** Set from the first signal on. */
-  #wish: Wish | undefined;
+  #request: ShutdownRequest | undefined;
 
-  constructor(process: Ending, linger_ms = LINGER_MS) {
+  constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS) {
     this.#process = process;
-    this.#linger_ms = linger_ms;
+    this.#exitGrace_ms = exitGrace_ms;
   }
 
   /** Calls `told` when the process is to end; soon, if a signal has come already. Returns a function to be called when all work is finished. */
-  listen(told: () => void): () => void {
-    if (this.#wish !== undefined) {
+  listen(onShutdown: () => void): () => void {
+    if (this.#request !== undefined) {
       // This listener has nothing to finish, so the end does not wait for it. It is told by a timer: a program may start a worker whenever one has ended.
-      const soon = timers.setImmediate(told);
-      return () => timers.clearImmediate(soon);
+      const immediate = timers.setImmediate(onShutdown);
+      return () => timers.clearImmediate(immediate);
     }
-    const own = () => told();
-    if (this.#listeners.size === 0) for (const signal of SIGNALS) this.#process.on(signal, this.#hear);
-    this.#listeners.add(own);
+    const wrapper = () => onShutdown();
+    if (this.#listeners.size === 0) for (const signal of SIGNALS) this.#process.on(signal, this.#onSignal);
+    this.#listeners.add(wrapper);
     return () => {
-      if (!this.#listeners.delete(own) || this.#listeners.size > 0) return;
-      if (this.#wish === undefined) this.#stop();
-      else this.#endAtLast(this.#wish);
+      if (!this.#listeners.delete(wrapper) || this.#listeners.size > 0) return;
+      if (this.#request === undefined) this.#removeHandlers();
+      else this.#scheduleExit(this.#request);
     };
   }
 
-  readonly #hear = (signal: Signal): void => {
-    if (this.#wish !== undefined) {
-      if (!this.#wish.isEchoing) this.#end(signal);
+  readonly #onSignal = (signal: Signal): void => {
+    if (this.#request !== undefined) {
+      if (!this.#request.ignoresDuplicates) this.#terminate(signal);
       return;
     }
-    const wish = { signal, isEchoing: true };
-    this.#wish = wish;
+    const request = { signal, ignoresDuplicates: true };
+    this.#request = request;
     afterDuplicateSignals(() => {
-      wish.isEchoing = false;
+      request.ignoresDuplicates = false;
       // The system deals with the next signal. But it does nothing to process 1 of a container, which has to listen itself.
-      if (this.#wish === wish && this.#process.pid !== 1) this.#stop();
+      if (this.#request === request && this.#process.pid !== 1) this.#removeHandlers();
     });
     for (const listener of [...this.#listeners]) listener();
   };
 
-  #stop(): void {
-    for (const signal of SIGNALS) this.#process.off(signal, this.#hear);
+  #removeHandlers(): void {
+    for (const signal of SIGNALS) this.#process.off(signal, this.#onSignal);
   }
 
   /** Ends a program that would not end by itself, because it has open connections for instance. */
-  #endAtLast(wish: Wish): void {
-    const end = () => {
-      if (this.#wish === wish) this.#end(wish.signal);
+  #scheduleExit(request: ShutdownRequest): void {
+    const onTimeout = () => {
+      if (this.#request === request) this.#terminate(request.signal);
     };
-    timers.setTimeout(end, this.#linger_ms).unref();
+    timers.setTimeout(onTimeout, this.#exitGrace_ms).unref();
   }
 
-  #end(signal: Signal): void {
-    this.#wish = undefined;
-    this.#stop();
+  #terminate(signal: Signal): void {
+    this.#request = undefined;
+    this.#removeHandlers();
     // The program has listeners of its own, and lets the process go on. Then workers may also begin from now on.
     if (this.#process.listenerCount(signal) > 0) return;
     const { pid } = this.#process;
@@ -97,4 +97,4 @@ export class Termination {
 }
 
 /** The end of this process. */
-export const termination = new Termination(process);
+export const shutdownSignals = new ShutdownSignals(process);

@@ -21,73 +21,73 @@ import { invalid, optionsOf, shown, spanOf } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { valueIn } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { idOf, wholeOf } from './arguments.js';
+import { checkInteger, checkMessageId } from './arguments.js';
 import { QUEUE_OPTIONS } from './options.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
-type Listed = ResultOf<'queue.list'>[number];
-type Found = ResultOf<'queue.find'>;
-type Looked = ResultOf<'queue.peek'>[number];
+type QueueListRow = ResultOf<'queue.list'>[number];
+type WireQueueSummary = ResultOf<'queue.find'>;
+type PeekedRow = ResultOf<'queue.peek'>[number];
 type NamedSettings = ResultOf<'queue.settings'>;
-type Moved = ResultOf<'queue.purge'>;
+type BulkResult = ResultOf<'queue.purge'>;
 
 /** Messages that are shown when nobody says how many. */
-const SHOWN = 20;
-const PAGE = QUEUES.limits.messages_per_command_max.value;
+const DEFAULT_PEEK_COUNT = 20;
+const PAGE_SIZE = QUEUES.limits.messages_per_command_max.value;
 /** The last version of log entries without `queue.configure`: that of release 0.2.0. */
-const BASIC_VERSION = 3;
+const LEGACY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
-export class Upkeep<Job> implements QueueAdmin<Job> {
+export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'askAt'>;
-  readonly #place: () => Destination;
+  readonly #target: () => Destination;
 
   /** `place`: returns where the queue is. @throws ConcordError INVALID */
-  constructor(connection: Pick<ClusterConnection, 'runAt' | 'askAt'>, place: () => Destination) {
+  constructor(connection: Pick<ClusterConnection, 'runAt' | 'askAt'>, target: () => Destination) {
     this.#connection = connection;
-    this.#place = place;
+    this.#target = target;
   }
 
   readonly counts = async (options?: CallOptions): Promise<QueueCounts> =>
-    decodeSummary(await this.#find(QUEUE_OPTIONS.counts.check(options))).counts;
+    decodeSummary(await this.#fetchSummary(QUEUE_OPTIONS.counts.check(options))).counts;
 
-  readonly peek = async (given?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
-    (await this.#look(QUEUE_OPTIONS.peek.check(given))).map(messageOf<Job>);
+  readonly peek = async (rawOptions?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
+    (await this.#peekRows(QUEUE_OPTIONS.peek.check(rawOptions))).map(toQueuedMessage<Job>);
 
-  readonly dead = async (given?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
-    const options = optionsOf(QUEUE_OPTIONS.dead.check(given));
-    const rows = await this.#look({ ...options, state: 'dead' });
-    const stacks = await stacksOf(
+  readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
+    const options = optionsOf(QUEUE_OPTIONS.dead.check(rawOptions));
+    const rows = await this.#peekRows({ ...options, state: 'dead' });
+    const stacks = await fetchStacks(
       rows.map(([id]) => id),
-      (ids) => this.#connection.askAt(this.#place(), 'queue.stacks', ids, options, valueIn<string[]>),
+      (ids) => this.#connection.askAt(this.#target(), 'queue.stacks', ids, options, valueIn<string[]>),
     );
-    return rows.map((row, i) => ({ ...messageOf<Job>(row), stack: stacks[i] ?? '' }));
+    return rows.map((row, i) => ({ ...toQueuedMessage<Job>(row), stack: stacks[i] ?? '' }));
   };
 
-  readonly redrive = async (given?: CallOptions & { readonly n?: number }): Promise<number> => {
-    const { n, ...options } = optionsOf(QUEUE_OPTIONS.redrive.check(given));
-    const most = n === undefined || n === null ? Number.POSITIVE_INFINITY : wholeOf('`n`', n, 1, U32_MAX);
+  readonly redrive = async (rawOptions?: CallOptions & { readonly n?: number }): Promise<number> => {
+    const { n, ...options } = optionsOf(QUEUE_OPTIONS.redrive.check(rawOptions));
+    const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
-      const some = most === Number.POSITIVE_INFINITY ? 0 : most - count;
-      const [moved, left] = await this.#run('queue.redrive', [some], options, valueIn<Moved>);
+      const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
+      const [moved, remaining] = await this.#run('queue.redrive', [batchLimit], options, valueIn<BulkResult>);
       count += moved;
-      if (moved === 0 || left === 0 || count >= most) return count;
+      if (moved === 0 || remaining === 0 || count >= limit) return count;
     }
   };
 
-  readonly purge = async (given?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
-    const { state, ...options } = optionsOf(given);
+  readonly purge = async (rawOptions?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
+    const { state, ...options } = optionsOf(rawOptions);
     // Under whatever key a state is given, ignoring it would purge live jobs.
     const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
     if (key !== undefined && !state) invalid(`queue.purge has no option ${shown(key)}: use state`);
-    QUEUE_OPTIONS.purge.check(given);
-    const which = stateOf(state);
-    return await withFallback(this.#clear(which, options), () => this.#purgeBasic(which, options));
+    QUEUE_OPTIONS.purge.check(rawOptions);
+    const checkedState = checkState(state);
+    return await withFallback(this.#clear(checkedState, options), () => this.#purgeLegacy(checkedState, options));
   };
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
     await withFallback(
-      this.#run('queue.discard', [idOf(id)], QUEUE_OPTIONS.remove.check(options), valueIn<MessageState>),
+      this.#run('queue.discard', [checkMessageId(id)], QUEUE_OPTIONS.remove.check(options), valueIn<MessageState>),
       () => this.#run('queue.remove', [id], options, valueIn<MessageState>),
     );
 
@@ -97,19 +97,19 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
   readonly resume = async (options?: CallOptions): Promise<void> =>
     await this.#run('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
 
-  readonly settings = async (given?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const wanted = optionsOf(QUEUE_OPTIONS.settingsChange.check(given));
+  readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
+    const requested = optionsOf(QUEUE_OPTIONS.settingsChange.check(rawOptions));
     QUEUE_OPTIONS.settings.check(options);
     const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
-      const value = wanted[name];
+      const value = requested[name];
       return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];
     });
     const request =
       changes.length === 0
-        ? this.#connection.askAt(this.#place(), 'queue.settings', [], options, valueIn<NamedSettings>)
+        ? this.#connection.askAt(this.#target(), 'queue.settings', [], options, valueIn<NamedSettings>)
         : this.#run('queue.configure', [changes], options, valueIn<NamedSettings>);
     const stored = await withFallback<SettingsChange>(request.then(Object.fromEntries), () =>
-      this.#settingsBasic(Object.fromEntries(changes), options),
+      this.#settingsLegacy(Object.fromEntries(changes), options),
     );
     return mapSettings((setting, name) => {
       const value = stored[name] ?? setting.default;
@@ -118,20 +118,20 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
   };
 
   /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
-  async #settingsBasic(change: SettingsChange, options: CallOptions | undefined): Promise<SettingsChange> {
+  async #settingsLegacy(change: SettingsChange, options: CallOptions | undefined): Promise<SettingsChange> {
     for (const [name, setting] of SETTING_ENTRIES)
-      if (setting.since > BASIC_VERSION && (change[name] ?? setting.default) !== setting.default)
+      if (setting.since > LEGACY_VERSION && (change[name] ?? setting.default) !== setting.default)
         throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
-    if (change.keep_ms !== undefined) await this.#newer('queue.keep', change.keep_ms, options);
-    if (change.rate !== undefined) await this.#newer('queue.rate', change.rate, options);
+    if (change.keep_ms !== undefined) await this.#setIfSupported('queue.keep', change.keep_ms, options);
+    if (change.rate !== undefined) await this.#setIfSupported('queue.rate', change.rate, options);
     const argument = toPositional(change);
     if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
-    return decodeSummary(await this.#find(options)).settings;
+    return decodeSummary(await this.#fetchSummary(options)).settings;
   }
 
   async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
     for (let count = 0, below = 0; ; ) {
-      const [removed, next] = await this.#run('queue.clear', [state, below], options, valueIn<Moved>);
+      const [removed, next] = await this.#run('queue.clear', [state, below], options, valueIn<BulkResult>);
       count += removed;
       if (next === 0) return count;
       below = next;
@@ -139,17 +139,21 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
   }
 
   /** Purges on release 0.2.0, which counts no message as blocked. */
-  async #purgeBasic(state: MessageState | '', options: CallOptions): Promise<number> {
+  async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
     if (state === 'blocked') return 0;
     for (let count = 0; ; ) {
-      const [moved, left] = await this.#run('queue.purge', [state], options, valueIn<Moved>);
+      const [moved, remaining] = await this.#run('queue.purge', [state], options, valueIn<BulkResult>);
       count += moved;
-      if (moved === 0 || left === 0) return count;
+      if (moved === 0 || remaining === 0) return count;
     }
   }
 
   /** Sets what nodes of an earlier release do not know. 0 is what they do anyway. */
-  async #newer(name: 'queue.keep' | 'queue.rate', value: number, options: CallOptions | undefined): Promise<void> {
+  async #setIfSupported(
+    name: 'queue.keep' | 'queue.rate',
+    value: number,
+    options: CallOptions | undefined,
+  ): Promise<void> {
     await this.#run(name, [value], options, () => {}).catch((error: unknown) => {
       if (value > 0 || !isUnknownCommand(error)) throw error;
     });
@@ -159,38 +163,53 @@ export class Upkeep<Job> implements QueueAdmin<Job> {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
+    decode: (response: CallResponse) => T,
   ): Promise<T> {
-    return this.#connection.runAt(this.#place(), name, argument, options, take);
+    return this.#connection.runAt(this.#target(), name, argument, options, decode);
   }
 
-  #find(options: CallOptions | undefined): Promise<Found> {
-    const { group, name } = this.#place();
+  #fetchSummary(options: CallOptions | undefined): Promise<WireQueueSummary> {
+    const { group, name } = this.#target();
     return withFallback(
-      this.#connection.askAt({ group, name }, 'queue.find', [], options, valueIn<Found>),
+      this.#connection.askAt({ group, name }, 'queue.find', [], options, valueIn<WireQueueSummary>),
       async () => {
         const shard = { group, name: '' };
-        const rows = await this.#connection.askAt(shard, 'queue.list', [name, '', PAGE], options, valueIn<Listed[]>);
-        const [, ...found] = rows.find(([queue]) => queue === name) ?? [name, 0, 0, 0, 0, 0, 0, DEFAULTS];
-        return [...found, 0, 0];
+        const rows = await this.#connection.askAt(
+          shard,
+          'queue.list',
+          [name, '', PAGE_SIZE],
+          options,
+          valueIn<QueueListRow[]>,
+        );
+        const [, ...summary] = rows.find(([queue]) => queue === name) ?? [
+          name,
+          0,
+          0,
+          0,
+          0,
+          0,
+          0,
+          DEFAULT_WIRE_SETTINGS,
+        ];
+        return [...summary, 0, 0];
       },
     );
   }
 
   /** Large messages come one by one: an answer may hold fewer than there are. */
-  async #look(given: PeekOptions | undefined): Promise<Looked[]> {
-    const { state, n, after, ...options } = optionsOf(given);
-    const most = wholeOf('`n`', n ?? SHOWN, 1, U32_MAX);
-    const rows: Looked[] = [];
+  async #peekRows(rawOptions: PeekOptions | undefined): Promise<PeekedRow[]> {
+    const { state, n, after, ...options } = optionsOf(rawOptions);
+    const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
+    const rows: PeekedRow[] = [];
     let [priority, id] = after === undefined || after === null ? [PRIORITY.highest, 0] : [after.priority, after.id];
     for (;;) {
-      const argument: ArgumentOf<'queue.peek'> = [stateOf(state), priority, id, most - rows.length];
-      const more = await peekPage(argument, (name) =>
-        this.#connection.askAt(this.#place(), name, argument, options, valueIn<Looked[]>),
+      const argument: ArgumentOf<'queue.peek'> = [checkState(state), priority, id, limit - rows.length];
+      const page = await peekPage(argument, (name) =>
+        this.#connection.askAt(this.#target(), name, argument, options, valueIn<PeekedRow[]>),
       );
-      rows.push(...more);
-      const last = more.at(-1);
-      if (last === undefined || rows.length >= most) return rows;
+      rows.push(...page);
+      const last = page.at(-1);
+      if (last === undefined || rows.length >= limit) return rows;
       [id, , , , , , , priority] = last;
     }
   }
@@ -207,8 +226,8 @@ export async function withFallback<T>(request: Promise<T>, fallback: () => Promi
 }
 
 /** Decodes the response to `queue.find`, in which `delayed` includes the blocked messages. */
-export function decodeSummary(found: Found) {
-  const [ready, delayed, taken, dead, oldest_ms, workers, positional, keep_ms, rate, blocked = 0] = found;
+export function decodeSummary(summary: WireQueueSummary) {
+  const [ready, delayed, taken, dead, oldest_ms, workers, positional, keep_ms, rate, blocked = 0] = summary;
   return {
     counts: { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers },
     settings: { ...fromPositional(positional), keep_ms, rate },
@@ -218,34 +237,34 @@ export function decodeSummary(found: Found) {
 /** Reads one page of messages with the operation that the state needs and the cluster knows. */
 export function peekPage(
   [state]: ArgumentOf<'queue.peek'>,
-  read: (name: 'queue.peek' | 'queue.look') => Promise<Looked[]>,
-): Promise<Looked[]> {
+  read: (name: 'queue.peek' | 'queue.look') => Promise<PeekedRow[]>,
+): Promise<PeekedRow[]> {
   if (state === 'ready' || state === 'taken' || state === 'dead') return read('queue.look');
   // Release 0.2.0 counts no message as blocked.
   return withFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
 }
 
 /** This many stacks of the maximum length fit one response. */
-const STACKS_PAGE = 170;
+const STACKS_PER_PAGE = 170;
 
 /** Where the errors arose after which these messages were dead, '' where nobody has said so. `read` asks for some of them. */
-export async function stacksOf(
+export async function fetchStacks(
   ids: readonly number[],
   read: (argument: ArgumentOf<'queue.stacks'>) => Promise<string[]>,
 ): Promise<string[]> {
   const stacks: string[] = [];
   try {
-    for (let at = 0; at < ids.length; at += STACKS_PAGE)
-      stacks.push(...(await read([ids.slice(at, at + STACKS_PAGE)])));
+    for (let offset = 0; offset < ids.length; offset += STACKS_PER_PAGE)
+      stacks.push(...(await read([ids.slice(offset, offset + STACKS_PER_PAGE)])));
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
   }
   return ids.map((_, i) => stacks[i] ?? '');
 }
 
-const DEFAULTS = toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>;
+const DEFAULT_WIRE_SETTINGS = toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>;
 
-function messageOf<Job>([
+function toQueuedMessage<Job>([
   id,
   state,
   body,
@@ -254,7 +273,7 @@ function messageOf<Job>([
   until_ms,
   reason,
   priority,
-]: Looked): QueuedMessage<Job> {
+]: PeekedRow): QueuedMessage<Job> {
   return { id, state, body: decodeBody(body) as Job, deliveries, failures, priority, until_ms, reason };
 }
 
@@ -264,11 +283,11 @@ function encodeSetting(name: string, setting: Setting, value: SettingValue): Set
     return typeof value === 'boolean' ? value : invalid(`\`${name}\` must be a boolean, got ${shown(value)}`);
   const { type, min, max, off } = setting;
   const number = type === 'duration' ? spanOf(name, value as number, max) : (value as number);
-  return number === 0 && off !== undefined ? off.value : wholeOf(`\`${name}\``, number, min, max);
+  return number === 0 && off !== undefined ? off.value : checkInteger(`\`${name}\``, number, min, max);
 }
 
 /** @throws ConcordError INVALID */
-function stateOf(state: MessageState | null | undefined): MessageState | '' {
+function checkState(state: MessageState | null | undefined): MessageState | '' {
   if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? '';
   return invalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${shown(state)}`);
 }
