@@ -3,7 +3,7 @@ import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/alarms
 import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
 import type { CacheLine, LineRecord } from '../../protocol/client/cache/line.js';
 import { decodeCacheWrite, type RecallNotice, unpooled } from '../../protocol/client/cache/wire.js';
-import { Hops } from '../../protocol/client/session/hops.js';
+import { HopTracer } from '../../protocol/client/session/hops.js';
 import { encode } from '../../protocol/codec.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -284,7 +284,7 @@ export class NodeCache implements HostHandlers<Request> {
     this.#keeping.record(key, backup, record);
   }
 
-  traceFor(key: string): Hops | undefined {
+  traceFor(key: string): HopTracer | undefined {
     for (const { client, correlation, key: wanted } of this.#traced)
       if (wanted === key) return client.traced(correlation)?.hops;
     return undefined;
@@ -312,7 +312,7 @@ export class NodeCache implements HostHandlers<Request> {
     const request = new Request(client, message, (late) => this.#late(late));
     const traced = client.traced(message.correlation);
     if (traced !== undefined) {
-      traced.hops = new Hops(() => this.host.alarms.now(), false);
+      traced.hops = new HopTracer(() => this.host.alarms.now(), false);
       this.#traced.add(request);
     }
     this.#waiting.add(request);

@@ -5,7 +5,7 @@
 import type { TimerHeap } from '../../protocol/alarms.js';
 import type { Link } from '../../protocol/client/links/link.js';
 import type { LinkPool, LinksWatcher } from '../../protocol/client/links/links.js';
-import { Ask, Questions } from '../../protocol/client/session/ask.js';
+import { Queries, Query } from '../../protocol/client/session/ask.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { getOrInsert } from '../../protocol/maps.js';
@@ -45,15 +45,15 @@ export interface OthersHost {
 export class Others implements LinksWatcher {
   readonly alarms: TimerHeap;
   readonly links: LinkPool;
-  readonly #questions: Questions;
+  readonly #questions: Queries;
   readonly #host: OthersHost;
   readonly #outgoing = new Map<string, Outgoing>();
   #started = false;
 
   constructor(env: Env, host: OthersHost) {
     this.#host = host;
-    this.#questions = new Questions(env, { cluster: '', clientId: FILE_CLIENT + host.self });
-    this.alarms = this.#questions.alarms;
+    this.#questions = new Queries(env, { cluster: '', clientId: FILE_CLIENT + host.self });
+    this.alarms = this.#questions.timers;
     this.links = this.#questions.links;
     this.links.watch(this);
   }
@@ -74,22 +74,22 @@ export class Others implements LinksWatcher {
   }
 
   /** Asks a node. `done` is never called within the call itself. */
-  ask(node: string, message: (correlation: number, deadline_ms: number) => Message, done: Answered): void {
+  ask(node: string, buildMessage: (correlation: number, deadline_ms: number) => Message, done: Answered): void {
     if (!this.isUp(node)) {
       this.alarms.defer(() => done(new ConcordError('UNREACHABLE', `no connection to ${node}`), null));
       return;
     }
-    new Ask(
+    new Query(
       this.#questions,
       {
         node,
         group: '',
-        leader: false,
+        needsLeader: false,
         follow: false,
-        effect: false,
-        message,
-        answered: (answer) => done(null, answer.kind === 'answer' ? answer.value : null),
-        failed: (error) => done(error, null),
+        hasEffect: false,
+        buildMessage,
+        onResponse: (answer) => done(null, answer.kind === 'answer' ? answer.value : null),
+        onFailure: (error) => done(error, null),
       },
       ANSWER_MS,
     );

@@ -1,5 +1,5 @@
 /** A client's connection, as seen by the parts of a node that answer requests. */
-import type { Hops } from '../../protocol/client/session/hops.js';
+import type { HopTracer } from '../../protocol/client/session/hops.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -26,7 +26,7 @@ export class Traced {
   by = '';
   stored = false;
   /** What the cache of this node has asked for it. */
-  hops: Hops | undefined;
+  hops: HopTracer | undefined;
   /** Called once the request has its answer. */
   readonly answered: () => void;
 

@@ -273,7 +273,7 @@ export class Admin {
     const arrived = now();
     const traced = new Traced(() => {
       const { by, stored, hops } = traced;
-      respond(null, { arrived, answered: now(), by, stored, hops: hops?.all ?? [] } satisfies RequestTimings);
+      respond(null, { arrived, answered: now(), by, stored, hops: hops?.hops ?? [] } satisfies RequestTimings);
     });
     client.trace(u53.check(argument['request']), traced);
   }

@@ -15,11 +15,11 @@ import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore
 import { CLUSTER_OPTIONS } from './options.js';
 import { QueueService } from './queues/queue.js';
 import type { Queue } from './queues/types.js';
-import { invalid, nameOf, needFunction, promised, shown } from './session/arguments.js';
-import { ClusterConnection, type Settings } from './session/connection.js';
-import type { Deputy } from './session/deputy/deputy.js';
-import { intervalOf, Observers } from './session/observe.js';
-import { same } from './session/receipts.js';
+import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
+import { type ClientSettings, ClusterConnection } from './session/connection.js';
+import type { KeepaliveThread } from './session/deputy/deputy.js';
+import { checkInterval, NodeObservers } from './session/observe.js';
+import { fullResponse } from './session/receipts.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 import { CallTrace } from './trace/trace.js';
 import type { Cluster } from './types.js';
@@ -28,16 +28,16 @@ export class Client implements Cluster {
   readonly clientId: string;
   readonly files: Files;
   readonly #connection: ClusterConnection;
-  readonly #observers: Observers;
+  readonly #observers: NodeObservers;
   readonly #caches: CacheService;
   readonly #locks: LockService;
   readonly #queues: QueueService;
 
   /** `deputy`: renews the session while the event loop is busy. */
-  constructor(settings: Settings, env: Env, keepaliveThread: Deputy | undefined) {
+  constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
     this.clientId = settings.clientId;
     this.#connection = new ClusterConnection(settings, env, keepaliveThread);
-    this.#observers = new Observers(this.#connection);
+    this.#observers = new NodeObservers(this.#connection);
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new LockService(this.#connection);
@@ -54,7 +54,7 @@ export class Client implements Cluster {
 
   /** For `with-lock`; not part of `Cluster`. See `Session.sureFor_ms`. */
   get leaseRemaining_ms(): number {
-    return this.#connection.session.sureFor_ms;
+    return this.#connection.session.leaseRemaining_ms;
   }
 
   get members(): readonly Member[] {
@@ -85,44 +85,51 @@ export class Client implements Cluster {
           `operation ${name} is reserved for the client library and cannot be called directly`,
         ),
       );
-    return promised(() => {
+    return tryAsync(() => {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
-      if (name === 'queue.dequeue') return this.#queues.dequeue(destination, argument as [number], options, same);
-      return this.#connection.runAt(destination, name, argument, options, same);
+      if (name === 'queue.dequeue')
+        return this.#queues.dequeue(destination, argument as [number], options, fullResponse);
+      return this.#connection.runAt(destination, name, argument, options, fullResponse);
     });
   }
 
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse> {
-    return promised(() => {
+    return tryAsync(() => {
       const { key, queue, group } = CLUSTER_OPTIONS.read.check(options) ?? {};
-      if (group !== undefined && !this.groups.includes(group)) invalid(`unknown Raft group ${shown(group)}`);
+      if (group !== undefined && !this.groups.includes(group))
+        throwInvalid(`unknown Raft group ${describeValue(group)}`);
       const destination = group === undefined ? this.#destinationOf(name, key ?? queue) : { group, name: '' };
-      return this.#connection.askAt(destination, name, argument, options, same);
+      return this.#connection.readAt(destination, name, argument, options, fullResponse);
     });
   }
 
   /** Where an operation goes that is about `name`. @throws ConcordError INVALID */
   #destinationOf(operation: OperationName, name?: string | null): Destination {
-    if (!Object.hasOwn(OPERATIONS, operation)) invalid(`unknown operation ${shown(operation)}`);
+    if (!Object.hasOwn(OPERATIONS, operation)) throwInvalid(`unknown operation ${describeValue(operation)}`);
     return routeOperation(
       operation,
-      nameOf('the queue name or key', name || DEFAULT_QUEUE),
+      checkName('the queue name or key', name || DEFAULT_QUEUE),
       this.#connection.links.shards,
     );
   }
 
   admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
-    return promised(() => {
-      const resolved = this.#connection.check(CLUSTER_OPTIONS.admin.check(options));
+    return tryAsync(() => {
+      const resolved = this.#connection.checkCall(CLUSTER_OPTIONS.admin.check(options));
       if (resolved.fence !== '')
-        invalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
+        throwInvalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
       const buildMessage = (correlation: number, deadline_ms: number) =>
         ({ kind: 'admin', correlation, deadline_ms, word, argument: argumentCopy }) as const;
       // As the argument is now: it may be sent more than once.
       const argumentCopy = decode(encode(argument));
       checkAdminMessage(buildMessage(0, 0));
-      return this.#connection.ask(resolved, { effect: true, answers: 'answer', group: '' }, buildMessage, same);
+      return this.#connection.query(
+        resolved,
+        { hasEffect: true, responseKind: 'answer', group: '' },
+        buildMessage,
+        fullResponse,
+      );
     });
   }
 
@@ -171,8 +178,8 @@ export class Client implements Cluster {
   }
 
   observe(listener: (event: NodeEvent) => void, options?: { readonly interval_ms?: number }): () => void {
-    needFunction('the listener', listener);
-    return this.#observers.add(listener, intervalOf(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
+    checkFunction('the listener', listener);
+    return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }
 
   close(): Promise<void> {

@@ -7,9 +7,9 @@ import { realEnv } from '../tcp.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
 import { CLUSTER_OPTIONS } from './options.js';
-import { invalid, nameOf, shown, timeoutOf } from './session/arguments.js';
-import type { Settings } from './session/connection.js';
-import { deputyOfProcess } from './session/deputy/thread.js';
+import { checkName, checkTimeout, describeValue, throwInvalid } from './session/arguments.js';
+import type { ClientSettings } from './session/connection.js';
+import { createKeepaliveHandle } from './session/deputy/thread.js';
 import type { Cluster, ConnectOptions } from './types.js';
 
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
@@ -29,17 +29,19 @@ const DEFAULT_TIMEOUT_MS = 5000;
  */
 export async function connect(options: ConnectOptions): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
-    invalid(`connect() requires an options object such as { nodes: ['127.0.0.1:7101'] }, got ${shown(options)}`);
+    throwInvalid(
+      `connect() requires an options object such as { nodes: ['127.0.0.1:7101'] }, got ${describeValue(options)}`,
+    );
   CLUSTER_OPTIONS.connect.check(options);
   const { secret, ca } = options;
-  let env = options.env ?? { ...realEnv(), deputy: deputyOfProcess };
-  const settings: Settings = {
+  let env = options.env ?? { ...realEnv(), deputy: createKeepaliveHandle };
+  const settings: ClientSettings = {
     nodes: checkNodes(options.nodes),
     cluster: options.cluster ?? '',
     clientId: options.clientId ?? `client-${env.random.uint32().toString(16).padStart(8, '0')}`,
     follow: options.follow ?? true,
     ttl_ms: options.ttl_ms ?? DEFAULT_TTL_MS,
-    timeout_ms: timeoutOf(options.timeout_ms, DEFAULT_TIMEOUT_MS),
+    timeout_ms: checkTimeout(options.timeout_ms, DEFAULT_TIMEOUT_MS),
   };
   checkSettings(settings);
   if (options.env === undefined && secret !== undefined) {
@@ -57,28 +59,28 @@ function parseCa(ca: unknown): string | undefined {
   // A list is not declared, but tls.connect() takes one, and so it has always worked.
   if (Array.isArray(ca)) return ca.map(parseCa).join('\n');
   if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
-  return invalid(`\`ca\` must be PEM text as a string or a Buffer, got ${shown(ca)}`);
+  return throwInvalid(`\`ca\` must be PEM text as a string or a Buffer, got ${describeValue(ca)}`);
 }
 
 /** @throws ConcordError INVALID */
 function checkNodes(nodes: readonly string[]): readonly string[] {
   if (!Array.isArray(nodes))
-    invalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${shown(nodes)}`);
+    throwInvalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${describeValue(nodes)}`);
   if (nodes.length === 0 || nodes.length > LIMITS.members_max)
-    invalid(`\`nodes\` must contain 1 to ${LIMITS.members_max} addresses, got ${nodes.length}`);
+    throwInvalid(`\`nodes\` must contain 1 to ${LIMITS.members_max} addresses, got ${nodes.length}`);
   for (const address of nodes as readonly unknown[])
     if (typeof address !== 'string' || address.length > LIMITS.address_length_max || !isAddress(address))
-      invalid(`invalid node address ${shown(address)}: expected host:port, without a scheme or path`);
+      throwInvalid(`invalid node address ${describeValue(address)}: expected host:port, without a scheme or path`);
   return [...nodes];
 }
 
-function checkSettings({ cluster, clientId, follow, ttl_ms }: Settings): void {
-  if (cluster !== '') nameOf('`cluster`', cluster);
+function checkSettings({ cluster, clientId, follow, ttl_ms }: ClientSettings): void {
+  if (cluster !== '') checkName('`cluster`', cluster);
   // Nodes refuse such a name too, but only when the client opens a session.
-  if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(nameOf('`clientId`', clientId)))
-    invalid('`clientId` must not contain control characters');
-  if (typeof follow !== 'boolean') invalid(`\`follow\` must be a boolean, got ${shown(follow)}`);
+  if (/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u.test(checkName('`clientId`', clientId)))
+    throwInvalid('`clientId` must not contain control characters');
+  if (typeof follow !== 'boolean') throwInvalid(`\`follow\` must be a boolean, got ${describeValue(follow)}`);
   const { ttl_ms_min, ttl_ms_max } = LIMITS;
   if (!Number.isInteger(ttl_ms) || ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max)
-    invalid(`\`ttl_ms\` must be an integer from ${ttl_ms_min} to ${ttl_ms_max}, got ${shown(ttl_ms)}`);
+    throwInvalid(`\`ttl_ms\` must be an integer from ${ttl_ms_min} to ${ttl_ms_max}, got ${describeValue(ttl_ms)}`);
 }

@@ -6,7 +6,7 @@ import type { Files } from './files/types.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { Queue } from './queues/types.js';
-import type { Deputy } from './session/deputy/deputy.js';
+import type { KeepaliveThread } from './session/deputy/deputy.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
 export type { LockMode } from '../services/locks.js';
@@ -66,7 +66,7 @@ export interface ConnectOptions {
      * Creates the keepalive thread, which renews the session while the event loop is blocked. Default: none, so only
      * the event loop renews the session.
      */
-    readonly deputy?: () => Deputy;
+    readonly deputy?: () => KeepaliveThread;
   };
 }
 

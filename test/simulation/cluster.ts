@@ -5,7 +5,7 @@ import { everyone } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
-import { deputy } from '../../protocol/client/session/deputy/deputy.js';
+import { createRenewer } from '../../protocol/client/session/deputy/deputy.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import type { ClientIdentity, Network } from '../../protocol/env.js';
 import { SimulatedNodes } from './nodes.js';
@@ -32,7 +32,7 @@ export class SimulatedCluster extends SimulatedNodes {
         random: this.random,
         deputy: () => {
           const thread = process.thread();
-          const order = deputy({ scheduler: thread, network: this.#networkOf(thread, identity) });
+          const order = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });
           return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
         },
       },

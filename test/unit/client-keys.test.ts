@@ -30,9 +30,9 @@ describe('client listing of keys by prefix', () => {
     };
     const asked: (readonly string[])[] = [];
     const connection = {
-      check() {},
+      checkCall() {},
       links: { shards: SHARDS },
-      async askAt(
+      async readAt(
         { group }: Destination,
         _: string,
         argument: ArgumentOf<'line.keys'>,

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
-import { promised } from '../../protocol/client/session/arguments.js';
+import { tryAsync } from '../../protocol/client/session/arguments.js';
 import { CALL_KEYS, OptionNames } from '../../protocol/client/session/option-names.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeWorld } from './fake-world.js';
@@ -140,7 +140,7 @@ describe('unknown options in client calls', () => {
     ...cacheCalls('nearCache'),
     'files.put': (options) => cluster.files.put('a', bytes, options),
     'files.append': (options) => cluster.files.append('a', bytes, options),
-    'files.get': (options) => promised(() => first(cluster.files.get('a', options))),
+    'files.get': (options) => tryAsync(() => first(cluster.files.get('a', options))),
     'files.stat': (options) => cluster.files.stat('a', options),
     'files.list': (options) => first(cluster.files.list('a', options)),
     'files.remove': (options) => cluster.files.remove('a', options),

@@ -1,5 +1,5 @@
 /** An outside world for tests of the client library: simulated time and network, and hosts that can be stopped, cut off and killed. */
-import { type Deputy, deputy } from '../../protocol/client/session/deputy/deputy.js';
+import { createRenewer, type KeepaliveThread } from '../../protocol/client/session/deputy/deputy.js';
 import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
 import { type Process, SimulatedTime, seededRandom } from '../simulation/time.js';
@@ -89,9 +89,9 @@ export class FakeWorld implements Env {
   }
 
   /** A client's deputy, in a thread of the same process. */
-  readonly deputy = (): Deputy => {
+  readonly deputy = (): KeepaliveThread => {
     const thread = this.#client.thread();
-    const order = deputy({ scheduler: thread, network: this.#network.of(thread) });
+    const order = createRenewer({ scheduler: thread, network: this.#network.of(thread) });
     return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
   };
 

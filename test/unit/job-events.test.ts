@@ -136,10 +136,10 @@ describe('job events and results', () => {
         }
       };
       const connection = {
-        alarms: new TimerHeap(world.scheduler),
+        timers: new TimerHeap(world.scheduler),
         random: world.random,
         settings: { timeout_ms: 5000 },
-        check: () => ({ signal: undefined }),
+        checkCall: () => ({ signal: undefined }),
         async runAt(
           _: Destination,
           name: OperationName,
@@ -155,7 +155,7 @@ describe('job events and results', () => {
           if (lost > 0 && lost--) throw new Error('the connection was lost');
           return take({ value });
         },
-        askAt: async (
+        readAt: async (
           _: Destination,
           name: OperationName,
           argument: never,

@@ -17,11 +17,11 @@ describe('cache.keys', () => {
         ['d', null],
       ],
     };
-    const askAt = async ({ group }: { group: string }, _name: string, [, after]: string[]) => {
+    const readAt = async ({ group }: { group: string }, _name: string, [, after]: string[]) => {
       if (group === 's1') throw new ConcordError(failure);
       return after === '' ? pages[group] : [];
     };
-    const connection = { links: { shards: 3 }, check() {}, askAt };
+    const connection = { links: { shards: 3 }, checkCall() {}, readAt };
     const keys: string[] = [];
     const has = () => Promise.reject(new ConcordError('DEADLINE'));
     for await (const key of listKeys(connection as never, '', options, has)) keys.push(key);

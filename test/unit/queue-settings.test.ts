@@ -28,7 +28,7 @@ function setUp(limits: Partial<QueueLimits> = {}, version = 4) {
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
     return take({ value });
   };
-  const queue = new RemoteQueueAdmin({ runAt: call, askAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
+  const queue = new RemoteQueueAdmin({ runAt: call, readAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
   const configure = (change: object, name = 'jobs') =>
     jobs.ask(P, 'queue.configure', [Object.entries(change)] as never, name);
   return { ...jobs, accepted, queue, configure };

@@ -30,7 +30,7 @@ describe('client: queue administration', () => {
         asked.push(operation);
         return take(failing(jobs.ask(P, operation, argument, name)));
       },
-      async askAt(
+      async readAt(
         { name: about }: Destination,
         operation: OperationName,
         argument: ArgumentOf<'queue.look'>,

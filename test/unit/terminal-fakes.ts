@@ -100,7 +100,7 @@ export class FakeCluster implements Cluster {
         options?.onReceipt?.(receipt);
         return take(receipt);
       });
-    const upkeep = new RemoteQueueAdmin<Job>({ runAt: asking, askAt: asking } as never, () => place);
+    const upkeep = new RemoteQueueAdmin<Job>({ runAt: asking, readAt: asking } as never, () => place);
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
@@ -111,8 +111,8 @@ export class FakeCluster implements Cluster {
     };
     const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
       schedule: (name, body, options) =>
-        setSchedule({ runAt: asking, askAt: asking } as never, place, name, body, options),
-      schedules: (options) => listSchedules({ runAt: asking, askAt: asking } as never, place, options),
+        setSchedule({ runAt: asking, readAt: asking } as never, place, name, body, options),
+      schedules: (options) => listSchedules({ runAt: asking, readAt: asking } as never, place, options),
       unschedule: (name, options) =>
         asking(place, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
     };

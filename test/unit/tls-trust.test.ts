@@ -2,7 +2,7 @@
 import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
-import type { Kept } from '../../protocol/client/session/deputy/deputy.js';
+import type { KeepaliveSession } from '../../protocol/client/session/deputy/deputy.js';
 import { programOfThread } from '../../protocol/client/session/deputy/in-thread.js';
 import type { Listener, Network, SocketHandlers } from '../../protocol/env.js';
 import { generateSecret } from '../../protocol/secret.js';
@@ -133,7 +133,7 @@ describe('trust in certificate authorities', () => {
   it('lets the keepalive thread select the CA and the matching secret on its own', async () => {
     const address = await listen(peer(issuing.certify(NAME)));
     const [older, newer] = [secretFor(newRoot), secretFor(issuing)];
-    const kept: Kept = {
+    const kept: KeepaliveSession = {
       ttl_ms: 10_000,
       renewed: new BigInt64Array(new SharedArrayBuffer(16)),
       ways: [{ address, hello: Uint8Array.from(Buffer.from(`hello ${older}.`)) }],

@@ -1,10 +1,10 @@
 /** The caches of one client: that of the nodes, and the one that the program itself holds. */
-import type { ClusterConnection, Service } from '../session/connection.js';
+import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { LocalNearCache } from './near.js';
 import { RemoteCache } from './remote.js';
 import type { Cache, NearCache, NearCacheOptions } from './types.js';
 
-export class CacheService implements Service {
+export class CacheService implements ClientService {
   readonly #connection: ClusterConnection;
   readonly #remote: RemoteCache<unknown>;
   #near: LocalNearCache<unknown> | undefined;
@@ -25,7 +25,7 @@ export class CacheService implements Service {
     return near as NearCache<unknown> as NearCache<T>;
   }
 
-  async closing(): Promise<void> {
+  async onClosing(): Promise<void> {
     this.#remote.closing();
     await this.#near?.close();
   }

@@ -14,10 +14,10 @@ import { OF_CACHE } from '../../services/sessions.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../shards.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, SendBlocker } from '../links/links.js';
-import type { Task } from '../session/call.js';
-import { ClusterConnection, type Service } from '../session/connection.js';
-import { givenUp } from '../session/ending.js';
-import type { Hops } from '../session/hops.js';
+import type { CommandSpec } from '../session/call.js';
+import { type ClientService, ClusterConnection } from '../session/connection.js';
+import { abandonedQueryError } from '../session/ending.js';
+import type { HopTracer } from '../session/hops.js';
 import type { Session } from '../session/session.js';
 import type { SessionInfo } from '../session/types.js';
 import type { CacheAction, ControllerSettings, GiveAction, TakeMode } from './actions.js';
@@ -69,7 +69,7 @@ export interface HostHandlers<R> {
   /** The shard has this version. */
   onFlushed?(key: string, version: number): void;
   /** Where it is noted what is asked for a key; undefined where nobody wants to know. */
-  traceFor?(key: string): Hops | undefined;
+  traceFor?(key: string): HopTracer | undefined;
   /** The owners of these lines are gone, and their rows name this cache as backup. */
   onOrphans?(group: string, orphans: RecallNotice['orphans']): void;
 }
@@ -98,7 +98,7 @@ const NEAR_CACHE_CLOSE_POLICY: ClosePolicy = {
   timeout_ms: CLOSE_TIMEOUT_MS,
 };
 
-export class CacheHost<R> implements Service {
+export class CacheHost<R> implements ClientService {
   readonly alarms: TimerHeap;
   readonly links: LinkPool;
   readonly controller: CacheController<R>;
@@ -121,7 +121,7 @@ export class CacheHost<R> implements Service {
   #isEndingSession = false;
   #isClosed = false;
   /** Commands that give lines back and are not answered yet. */
-  readonly #givesInFlight = new Map<Task, { readonly lines: number; readonly hasValues: boolean }>();
+  readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
 
   constructor(settings: HostSettings, env: Env, handlers: HostHandlers<R>) {
     const { clientId, cluster } = settings;
@@ -129,7 +129,7 @@ export class CacheHost<R> implements Service {
     const session = { clientId, ttl_ms: CACHE_TTL_MS, follow: true, purpose: OF_CACHE };
     this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_TTL_MS }, env);
     this.#connection.watch(this);
-    this.alarms = this.#connection.alarms;
+    this.alarms = this.#connection.timers;
     this.links = this.#connection.links;
     this.controller = new CacheController(settings);
     this.#nodes = settings.nodes;
@@ -144,7 +144,7 @@ export class CacheHost<R> implements Service {
 
   /** The line of `key`, if its value may be told at once. Every hit takes this path. `now_ms`: the present time, if the caller knows it. */
   tryHit(key: string, now_ms = this.alarms.now()): CacheLine<R> | undefined {
-    return this.#session.sure(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;
+    return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;
   }
 
   /** A read that was no hit. The answer comes later, never within the call. */
@@ -164,7 +164,7 @@ export class CacheHost<R> implements Service {
   withController<T>(operation: (controller: CacheController<R>, now_ms: number) => T): T {
     const now_ms = this.alarms.now();
     // After a sleep of the machine, messages are read before any timer rings. The controller has to know first that its session may have ended.
-    this.#session.sure(now_ms);
+    this.#session.hasValidLease(now_ms);
     const result = operation(this.controller, now_ms);
     this.#scheduleActions();
     return result;
@@ -177,7 +177,7 @@ export class CacheHost<R> implements Service {
 
   /** The cluster cannot have ended the session. */
   hasLease(): boolean {
-    return this.#session.sure();
+    return this.#session.hasValidLease();
   }
 
   /** Other caches would have to wait for lines until the session has ended. */
@@ -219,10 +219,10 @@ export class CacheHost<R> implements Service {
     do {
       const batch = records.splice(0, countFitting(records));
       const isLast = records.length === 0;
-      const bodyAt = (now_ms: number) => encodeRecover(owner, isLast, batch, now_ms);
+      const encodeBodyAt = (now_ms: number) => encodeRecover(owner, isLast, batch, now_ms);
       this.#persistRecords(
         group,
-        { operation: LINE_OPERATIONS.recover, bodyAt, steadfast: true },
+        { operation: LINE_OPERATIONS.recover, encodeBodyAt, mustRun: true },
         batch,
         onWritten,
         isLast ? done : () => {},
@@ -246,31 +246,31 @@ export class CacheHost<R> implements Service {
         if (groups.size === 0) done();
         return;
       }
-      const bodyAt = (now_ms: number) => encodeSave(owner, batch, now_ms);
+      const encodeBodyAt = (now_ms: number) => encodeSave(owner, batch, now_ms);
       // The command is refused while a member is of the release before.
       const onEnd = (executed: boolean) => sendNext(group, executed ? records : []);
-      this.#persistRecords(group, { operation: LINE_OPERATIONS.save, bodyAt }, batch, onWritten, onEnd);
+      this.#persistRecords(group, { operation: LINE_OPERATIONS.save, encodeBodyAt }, batch, onWritten, onEnd);
     };
     for (const [group, records] of [...groups]) {
       sendNext(group, records);
       // A leader that was handing over to the lost node takes commands again, and tells nobody.
-      this.#connection.lane(group).hurry();
+      this.#connection.lane(group).skipBackoff();
     }
   }
 
   #persistRecords(
     group: string,
-    command: Pick<Task, 'operation' | 'steadfast'> & { readonly bodyAt: (now_ms: number) => Buffer },
+    command: Pick<CommandSpec, 'operation' | 'mustRun'> & { readonly encodeBodyAt: (now_ms: number) => Buffer },
     records: readonly (readonly [key: string, record: LineRecord])[],
     onWritten: (key: string, version: number) => void,
     onEnd: (executed: boolean) => void,
   ): void {
-    const take = () => {
+    const toResult = () => {
       for (const [key, { version }] of records) onWritten(key, version);
     };
     const [name = ''] = records[0] ?? [];
-    const task: Task = { ...command, body: command.bodyAt(this.alarms.now()), name, fence: '', take };
-    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, onEnd);
+    const task: CommandSpec = { ...command, body: command.encodeBodyAt(this.alarms.now()), name, fence: '', toResult };
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, onEnd);
   }
 
   /** Ends a session that a former process of the same name has left. */
@@ -280,7 +280,7 @@ export class CacheHost<R> implements Service {
 
   /** Runs a command of `c` in this session, for the node. `done` gets the result, or undefined when the command was not done or nobody knows. */
   runCommand(operation: number, body: Buffer, done: (value: unknown) => void): void {
-    this.#submit(COORDINATION_GROUP, { operation, body, steadfast: true }, done);
+    this.#submit(COORDINATION_GROUP, { operation, body, mustRun: true }, done);
   }
 
   /** Sends `line.reclaim` to a shard. `done` gets the number of lines, which is 0 if the command failed. */
@@ -293,15 +293,15 @@ export class CacheHost<R> implements Service {
   /** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
   #submit(
     group: string,
-    command: Pick<Task, 'operation' | 'body' | 'steadfast'>,
+    command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun'>,
     done: (value: unknown) => void,
   ): void {
     let result: unknown;
-    const take = ({ value }: { value: unknown }) => {
+    const toResult = ({ value }: { value: unknown }) => {
       result = value;
     };
-    const task: Task = { ...command, name: '', fence: '', take };
-    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, () => done(result));
+    const task: CommandSpec = { ...command, name: '', fence: '', toResult };
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
   }
 
   /** Gives all lines back, ends the session, and closes the connections. If nobody waits for the session of a node, it is left to expire. */
@@ -327,7 +327,7 @@ export class CacheHost<R> implements Service {
   /** Closes the connections at once, and tells nobody. */
   halt(): void {
     this.#isClosed = true;
-    this.#connection.questions.stop();
+    this.#connection.queries.stop();
   }
 
   // ---- the session
@@ -336,25 +336,25 @@ export class CacheHost<R> implements Service {
     return !this.#isClosing && !this.#isClosed && (this.#isNode || this.controller.hasWaitingRequests);
   }
 
-  sessionOpened(session: number): void {
+  onSessionOpened(session: number): void {
     for (const watch of this.#watches.values()) watch.start(session);
     this.#handlers.onSessionOpened?.(session);
   }
 
-  sessionRefused(error: ConcordError): void {
+  onSessionRejected(error: ConcordError): void {
     for (const request of this.controller.abandonRequests()) this.#handlers.onError(request, error);
   }
 
-  sessionInDanger(): void {
+  onSessionSuspended(): void {
     this.controller.onLeaseUncertain();
   }
 
-  sessionRenewed(): void {
+  onSessionRenewed(): void {
     if (this.#isEndingSession) return;
     this.withController((controller, now_ms) => controller.onLeaseValid(now_ms));
   }
 
-  sessionLost(): void {
+  onSessionLost(): void {
     for (const watch of this.#watches.values()) watch.stop();
     this.#dropTakes();
     this.withController((controller, now_ms) => controller.onSessionEnded(now_ms));
@@ -393,7 +393,7 @@ export class CacheHost<R> implements Service {
       this.#isStarted = true;
       this.links.start(this.#nodes());
     }
-    this.#session.ensure();
+    this.#session.ensureOpen();
   }
 
   /** Does the actions at the end of the turn, so that each shard gets all of them in one command. */
@@ -461,18 +461,18 @@ export class CacheHost<R> implements Service {
   }
 
   #sendTake(takeWindow: TakeWindow, group: string, key: string, mode: TakeMode, backup: number): void {
-    const task: Task = {
+    const task: CommandSpec = {
       operation: LINE_OPERATIONS.take,
       name: key,
       body: encodeTake(mode, backup),
       fence: '',
-      hops: this.#handlers.traceFor?.(key),
-      take: ({ value }) => {
+      tracer: this.#handlers.traceFor?.(key),
+      toResult: ({ value }) => {
         const grant = decodeGrant(value);
         this.withController((controller, now_ms) => controller.onGrant(key, grant, now_ms));
       },
     };
-    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, (_, error) => {
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, (_, error) => {
       // After the end of the session nothing is left to do.
       if (error?.code === 'SESSION_EXPIRED' || error?.code === 'CLOSED') {
         takeWindow.releaseSlot();
@@ -497,7 +497,7 @@ export class CacheHost<R> implements Service {
   }
 
   /** Where it is noted what is asked for the first of these keys that somebody traces: a write without a backup is answered once the row has it. */
-  #firstTrace(gives: readonly GiveAction[]): Hops | undefined {
+  #firstTrace(gives: readonly GiveAction[]): HopTracer | undefined {
     for (const { key } of gives) {
       const hops = this.#handlers.traceFor?.(key);
       if (hops !== undefined) return hops;
@@ -506,19 +506,19 @@ export class CacheHost<R> implements Service {
   }
 
   #sendGiveBatch(group: string, gives: readonly GiveAction[]): void {
-    const task: Task = {
+    const task: CommandSpec = {
       operation: LINE_OPERATIONS.give,
       name: gives[0]?.key ?? '',
-      hops: this.#firstTrace(gives),
+      tracer: this.#firstTrace(gives),
       body: encodeGive(gives, this.alarms.now()),
       // A retry with the original remaining time would extend the key's life by the time that the command has waited.
-      bodyAt: gives.some(hasExpiry) ? (now_ms) => encodeGive(gives, now_ms) : undefined,
+      encodeBodyAt: gives.some(hasExpiry) ? (now_ms) => encodeGive(gives, now_ms) : undefined,
       fence: '',
-      steadfast: true,
-      take: ({ value }) => this.#onGiveResponse(gives, decodeGiveResponse(value)),
+      mustRun: true,
+      toResult: ({ value }) => this.#onGiveResponse(gives, decodeGiveResponse(value)),
     };
     this.#givesInFlight.set(task, { lines: gives.length, hasValues: gives.some(hasValue) });
-    this.#connection.lane(group).submitOwn(task, Number.POSITIVE_INFINITY, () => this.#givesInFlight.delete(task));
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => this.#givesInFlight.delete(task));
   }
 
   #onGiveResponse(gives: readonly GiveAction[], accepted: readonly boolean[]): void {
@@ -545,7 +545,7 @@ export class CacheHost<R> implements Service {
   /** Has the shard tell which lines others wait for. */
   #watch(group: string): void {
     if (this.#watches.has(group)) return;
-    const watch = new RecallWatch(group, this.#connection.questions, (recalls) => this.#onRecalls(group, recalls));
+    const watch = new RecallWatch(group, this.#connection.queries, (recalls) => this.#onRecalls(group, recalls));
     this.#watches.set(group, watch);
     if (this.#session.isOpen) watch.start(this.#session.info.id);
   }
@@ -564,13 +564,14 @@ export class CacheHost<R> implements Service {
       return;
     }
     const finish = () => {
-      this.#session.stop();
+      this.#session.stopRenewing();
       this.#dropTakes();
-      this.#connection.abandon('the cache was closed');
+      this.#connection.abandonAll('the cache was closed');
       // Some requests have their answers, and only wait for the end of the turn.
       for (const action of this.controller.drainActions())
         if (action.kind !== 'take' && action.kind !== 'give') this.#notifyHandlers(action);
-      for (const request of this.controller.abandonRequests()) this.#handlers.onError(request, givenUp('CLOSED', true));
+      for (const request of this.controller.abandonRequests())
+        this.#handlers.onError(request, abandonedQueryError('CLOSED', true));
       this.halt();
       done();
     };

@@ -3,7 +3,7 @@
  * would move the value there. So each node is asked about the lines that it holds, and no reply contains a value.
  */
 import { READ_FLAGS } from '../../services/cache.js';
-import type { Terms } from '../session/arguments.js';
+import type { ResolvedOptions } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
 import { forEachConcurrent } from './keys.js';
@@ -11,7 +11,7 @@ import { forEachConcurrent } from './keys.js';
 /** A node that does not reply within this time is skipped for the rest of the listing. */
 const PROBE_TIMEOUT_MS = 1000;
 
-type ReadAtNode = (key: string, options: Terms, flags: number) => Promise<CallResponse>;
+type ReadAtNode = (key: string, options: ResolvedOptions, flags: number) => Promise<CallResponse>;
 
 export class KeyProbe {
   readonly #connection: ClusterConnection;
@@ -26,10 +26,10 @@ export class KeyProbe {
   }
 
   /** Returns those of `keys` that have a value. */
-  async filterExisting(keys: readonly string[], options: Terms): Promise<ReadonlySet<string>> {
+  async filterExisting(keys: readonly string[], options: ResolvedOptions): Promise<ReadonlySet<string>> {
     const existing = new Set<string>();
     const unresolved = new Set(keys);
-    const probe = async (key: string, probeOptions: Terms, flags: number) => {
+    const probe = async (key: string, probeOptions: ResolvedOptions, flags: number) => {
       const { value: reply } = await this.#read(key, probeOptions, flags);
       if (!Array.isArray(reply)) return;
       unresolved.delete(key);

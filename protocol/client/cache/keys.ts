@@ -5,9 +5,9 @@ import { allGroupNames, COORDINATION_GROUP } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
 import { CACHE } from '../../services/cache.js';
-import { invalid, optionsOf, shown } from '../session/arguments.js';
+import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { valueIn } from '../session/receipts.js';
+import { responseValue } from '../session/receipts.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { KeysOptions } from './types.js';
 
@@ -22,15 +22,15 @@ export async function* listKeys(
   rawOptions: KeysOptions | undefined,
   filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', onUnavailable, ...options } = optionsOf(CACHE_OPTIONS.keys.check(rawOptions));
+  const { after = '', onUnavailable, ...options } = checkOptions(CACHE_OPTIONS.keys.check(rawOptions));
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
-      invalid(
-        `the key prefix and \`after\` must be strings of at most ${LIMITS.name_length_max} characters, got ${shown(text)}`,
+      throwInvalid(
+        `the key prefix and \`after\` must be strings of at most ${LIMITS.name_length_max} characters, got ${describeValue(text)}`,
       );
   if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
-    invalid(`\`onUnavailable\` must be a function, got ${shown(onUnavailable)}`);
-  connection.check(options);
+    throwInvalid(`\`onUnavailable\` must be a function, got ${describeValue(onUnavailable)}`);
+  connection.checkCall(options);
   const incompleteShards = new Set<string>();
   /** Returns undefined if the shard is unavailable and the caller accepts that. */
   async function skipIfUnavailable<T>(group: string, attempt: Promise<T>): Promise<T | undefined> {
@@ -49,7 +49,7 @@ export async function* listKeys(
       const page =
         (await skipIfUnavailable(
           group,
-          connection.askAt({ group, name: '' }, 'line.keys', argument, options, valueIn<KeyPage>),
+          connection.readAt({ group, name: '' }, 'line.keys', argument, options, responseValue<KeyPage>),
         )) ?? [];
       const lastRow = page.at(-1);
       if (lastRow === undefined) return;

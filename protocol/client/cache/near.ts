@@ -4,11 +4,18 @@ import { types } from 'node:util';
 import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import { CACHE_CLIENT, type LineState } from '../../services/cache.js';
-import { cancelled, onAbort } from '../session/abort.js';
-import { invalid, nameOf, needFunction, optionsOf, ownName, shown } from '../session/arguments.js';
+import { cancelledError, onAbort } from '../session/abort.js';
+import {
+  checkFunction,
+  checkName,
+  checkOptions,
+  deriveClientId,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { givenUp } from '../session/ending.js';
-import { rejecter } from '../session/failing.js';
+import { abandonedQueryError } from '../session/ending.js';
+import { createRejecter } from '../session/failing.js';
 import type { CallOptions } from '../session/types.js';
 import { CacheHost, type HostHandlers } from './host.js';
 import { forEachConcurrent } from './keys.js';
@@ -68,7 +75,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     this.#remote = remote;
     this.#host = new CacheHost(
       {
-        clientId: ownName(CACHE_CLIENT.near, settings.clientId),
+        clientId: deriveClientId(CACHE_CLIENT.near, settings.clientId),
         // The full name of the cluster keeps out another cluster of the same name.
         cluster: links.buildHello('').cluster,
         // The given addresses may be the only way to the cluster, or they may be gone by now.
@@ -157,7 +164,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
   }
 
   onInvalidate(listener: (key: string) => void): () => void {
-    needFunction('the listener', listener);
+    checkFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
@@ -217,9 +224,9 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
   }
 
   async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
-    nameOf('the key', key);
-    const { timeout_ms, signal } = this.#connection.check(CACHE_OPTIONS.get.check(options));
-    if (signal?.aborted === true) throw cancelled('the call was cancelled before it was sent');
+    checkName('the key', key);
+    const { timeout_ms, signal } = this.#connection.checkCall(CACHE_OPTIONS.get.check(options));
+    if (signal?.aborted === true) throw cancelledError('the call was cancelled before it was sent');
     const fail = (error: ConcordError) => {
       if (this.#removePending(pending)) pending.reject(error);
     };
@@ -234,11 +241,11 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     });
     const loaded = new Promise<unknown>((resolve) => {
       pending.resolve = resolve;
-      pending.reject = rejecter(resolve);
+      pending.reject = createRejecter(resolve);
     });
     this.#pendingReads.add(pending);
     this.#host.alarms.set(pending, timeout_ms);
-    const unlisten = onAbort(signal, () => fail(givenUp('CANCELLED', true)));
+    const unlisten = onAbort(signal, () => fail(abandonedQueryError('CANCELLED', true)));
     this.#host.read(key, pending);
     try {
       return (await loaded) as LineRecord;
@@ -256,11 +263,11 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
 
 /** @throws ConcordError INVALID */
 function parseSizeLimits(options: NearCacheOptions | undefined) {
-  const { lines, bytes } = optionsOf(CACHE_OPTIONS.nearCache.check(options));
+  const { lines, bytes } = checkOptions(CACHE_OPTIONS.nearCache.check(options));
   const sizes = { lines, bytes };
   for (const [name, size] of Object.entries(sizes))
     if (size !== undefined && !(Number.isSafeInteger(size) && size > 0))
-      invalid(`\`${name}\` must be a positive integer, got ${shown(size)}`);
+      throwInvalid(`\`${name}\` must be a positive integer, got ${describeValue(size)}`);
   return sizes;
 }
 

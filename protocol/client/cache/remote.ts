@@ -3,12 +3,20 @@
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { routeOperation } from '../../groups.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
-import { conditionOf, invalid, nameOf, needFunction, optionsOf, shown, type Terms } from '../session/arguments.js';
-import type { Question } from '../session/ask.js';
-import { bodyOf } from '../session/body.js';
+import {
+  checkFunction,
+  checkName,
+  checkOptions,
+  describeValue,
+  type ResolvedOptions,
+  throwInvalid,
+  toVersionCondition,
+} from '../session/arguments.js';
+import type { QuerySpec } from '../session/ask.js';
+import { encodeRequestBody } from '../session/body.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
-import { same, valueIn } from '../session/receipts.js';
+import { fullResponse, responseValue } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { KeyProbe } from './key-probe.js';
 import { forEachConcurrent, listKeys } from './keys.js';
@@ -47,8 +55,8 @@ export class RemoteCache<T> implements Cache<T> {
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (this.#usesNearCache(options)) return this.#near().entry<V>(key, options);
-    nameOf('the key', key);
-    return decodeEntry<V>(await this.#read(key, this.#connection.check(CACHE_OPTIONS.get.check(options))));
+    checkName('the key', key);
+    return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options))));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
@@ -61,9 +69,9 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
-    needFunction('the second argument of update()', change);
-    nameOf('the key', key);
-    const resolved = this.#connection.check(CACHE_OPTIONS.update.check(options));
+    checkFunction('the second argument of update()', change);
+    checkName('the key', key);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.update.check(options));
     const { durability, expire_ms } = parseWriteOptions(options);
     return (await this.#updates.run(key, durability, { change, expire_ms, options: resolved })) as V;
   }
@@ -84,8 +92,8 @@ export class RemoteCache<T> implements Cache<T> {
 
   async setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
     if (!isIterableObject(entries))
-      invalid(
-        `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${shown(entries)}`,
+      throwInvalid(
+        `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
       );
     await forEachConcurrent(new Map(entries), ([key, value]) => this.set(key, value, options));
   }
@@ -97,7 +105,7 @@ export class RemoteCache<T> implements Cache<T> {
   keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
     const probe = new KeyProbe(this.#connection, (key, resolved, flags) => this.#readAtNode(key, resolved, flags));
     // The shard has checked the fence when it listed the keys.
-    const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.check(options));
+    const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.checkCall(options));
     return listKeys(this.#connection, prefix, options, filterExisting);
   }
 
@@ -130,10 +138,14 @@ export class RemoteCache<T> implements Cache<T> {
     options: WriteOptions | undefined,
     condition?: () => WriteCondition,
   ): Promise<WriteResult> {
-    nameOf('the key', key);
-    const resolved = this.#connection.check(names.check(options));
+    checkName('the key', key);
+    const resolved = this.#connection.checkCall(names.check(options));
     const { durability, expire_ms = 0 } = parseWriteOptions(options);
-    const change: ArgumentOf<'line.write'> = [value(), expire_ms, condition?.() ?? conditionOf(options?.ifVersion)];
+    const change: ArgumentOf<'line.write'> = [
+      value(),
+      expire_ms,
+      condition?.() ?? toVersionCondition(options?.ifVersion),
+    ];
     try {
       return decodeWriteResult(await this.#send(key, 'line.write', change, durability, resolved));
     } catch (error) {
@@ -141,18 +153,18 @@ export class RemoteCache<T> implements Cache<T> {
     }
   }
 
-  #read(key: string, resolved: Terms): Promise<CallResponse> {
+  #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
     // A group promises to refuse smaller tokens from now on, and only an entry of the log can promise that.
     if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
-    return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), same);
+    return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), fullResponse);
   }
 
-  #readAtNode(key: string, resolved: Terms, flags: number): Promise<CallResponse> {
-    return this.#connection.ask(
+  #readAtNode(key: string, resolved: ResolvedOptions, flags: number): Promise<CallResponse> {
+    return this.#connection.query(
       resolved,
-      { effect: false, answers: 'reply', group: '' },
+      { hasEffect: false, responseKind: 'reply', group: '' },
       (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
-      same,
+      fullResponse,
     );
   }
 
@@ -161,63 +173,63 @@ export class RemoteCache<T> implements Cache<T> {
     name: N,
     change: ArgumentOf<N>,
     durability: Durability,
-    resolved: Terms,
+    resolved: ResolvedOptions,
   ): Promise<CallResponse> {
     if (durability === 'quorum' || resolved.fence !== '')
-      return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), same);
-    return this.#writeInMemory(key, bodyOf(name, 'command', change), resolved);
+      return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), fullResponse);
+    return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
   }
 
   #createUpdateTarget(key: string, durability: Durability): UpdateTarget {
     const connection = this.#connection;
     return {
       read: async (resolved) => {
-        connection.check(undefined);
+        connection.checkCall(undefined);
         return decodeRead(await this.#read(key, resolved));
       },
       write: async (value, version, expire_ms, resolved) => {
-        connection.check(undefined);
-        const write = (ttl_ms: number, remaining: Terms) =>
+        connection.checkCall(undefined);
+        const write = (ttl_ms: number, remaining: ResolvedOptions) =>
           this.#send(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
         // A key that does not exist has no expiry to keep.
         if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, resolved);
-        const deadline_ms = connection.alarms.now() + resolved.timeout_ms;
+        const deadline_ms = connection.timers.now() + resolved.timeout_ms;
         try {
           return await this.#send(key, 'line.update', [value, version], durability, resolved);
         } catch (error) {
           // Release 0.2.0 has no `line.update`, and its node cache rejects the argument as INVALID.
           if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
         }
-        const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.alarms.now()) });
+        const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
         return write(await this.#timeLeft(key, remaining), remaining());
       },
     };
   }
 
   /** The time until the key expires, ms; 0 for never. */
-  async #timeLeft(key: string, resolved: () => Terms): Promise<number> {
+  async #timeLeft(key: string, resolved: () => ResolvedOptions): Promise<number> {
     const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
     // A read through the log makes the owner write back, so that the row has the current expiry.
-    await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), same);
-    const line = await this.#connection.askAt(
+    await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), fullResponse);
+    const line = await this.#connection.readAt(
       this.#shardFor(key),
       'line.find',
       [],
       options(),
-      valueIn<ResultOf<'line.find'>>,
+      responseValue<ResultOf<'line.find'>>,
     );
     const [, , , , , , , left_ms = 0] = line ?? [];
     return left_ms;
   }
 
   /** Has the cache of a node do the write. Without an answer it is sent again, to the same process only: that does it once. */
-  #writeInMemory(key: string, change: Buffer, resolved: Terms): Promise<CallResponse> {
+  #writeInMemory(key: string, change: Buffer, resolved: ResolvedOptions): Promise<CallResponse> {
     const { random } = this.#connection;
     this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
     const number = ++this.#lastSequence;
     this.#pendingWrites.add(number);
-    const kind = { effect: true, once: true, answers: 'reply', group: '' } as const;
-    const message: Question['message'] = (correlation, deadline_ms) => ({
+    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '' } as const;
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
       kind: 'cache_write',
       correlation,
       deadline_ms,
@@ -228,7 +240,9 @@ export class RemoteCache<T> implements Cache<T> {
       key,
       change,
     });
-    return this.#connection.ask(resolved, kind, message, same).finally(() => this.#pendingWrites.delete(number));
+    return this.#connection
+      .query(resolved, kind, message, fullResponse)
+      .finally(() => this.#pendingWrites.delete(number));
   }
 
   /** No write up to this number is sent again. */
@@ -246,7 +260,7 @@ export class RemoteCache<T> implements Cache<T> {
 export function checkKeys(keys: Iterable<string>): Iterable<string> {
   return isIterableObject(keys)
     ? keys
-    : invalid(`\`keys\` must be an array or other iterable of strings, got ${shown(keys)}`);
+    : throwInvalid(`\`keys\` must be an array or other iterable of strings, got ${describeValue(keys)}`);
 }
 
 function isIterableObject(value: unknown): boolean {
@@ -258,18 +272,18 @@ function parseWriteOptions(options: WriteOptions | undefined): {
   durability: Durability;
   expire_ms: number | undefined;
 } {
-  const { durability = 'memory', expire_ms: rawExpiry } = optionsOf(options);
+  const { durability = 'memory', expire_ms: rawExpiry } = checkOptions(options);
   if (durability !== 'memory' && durability !== 'quorum')
-    invalid(`\`durability\` must be "memory" or "quorum", got ${shown(durability)}`);
+    throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
   const expire_ms = rawExpiry ?? undefined;
   if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
-    invalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${shown(expire_ms)}`);
+    throwInvalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`);
   return { durability, expire_ms };
 }
 
 /** The options that result in these terms. */
-function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, hops }: Terms): CallOptions {
-  return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: hops as unknown } as CallOptions;
+function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, tracer }: ResolvedOptions): CallOptions {
+  return { timeout_ms, signal, node, fence: fence || undefined, onReceipt, trace: tracer as unknown } as CallOptions;
 }
 
 function decodeRead({ value: reply, node }: CallResponse): StoredValue {

@@ -6,9 +6,9 @@ import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import type { Random } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { onAbort } from '../session/abort.js';
-import type { Terms } from '../session/arguments.js';
-import { about, givenUp } from '../session/ending.js';
-import { rejecter } from '../session/failing.js';
+import type { ResolvedOptions } from '../session/arguments.js';
+import { abandonedQueryError, withSubject } from '../session/ending.js';
+import { createRejecter } from '../session/failing.js';
 import type { CallResponse } from '../session/types.js';
 import type { Durability } from './types.js';
 import { decodeCacheValue, encodeCacheValue, withDecodedValue } from './wire.js';
@@ -30,20 +30,20 @@ export interface StoredValue {
 
 /** Reads and writes one key, with the durability of the calls. */
 export interface UpdateTarget {
-  read(options: Terms): Promise<StoredValue>;
+  read(options: ResolvedOptions): Promise<StoredValue>;
   /** Keeps the key's expiry if `expire_ms` is undefined. @throws ConcordError CONFLICT, with the stored bytes */
-  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, options: Terms): Promise<unknown>;
+  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, options: ResolvedOptions): Promise<unknown>;
 }
 
 export interface UpdateRequest {
   readonly change: (value: never) => unknown;
   readonly expire_ms: number | undefined;
-  readonly options: Terms;
+  readonly options: ResolvedOptions;
 }
 
 /** What updates need of the client's connection. */
 interface UpdateEnv {
-  readonly alarms: TimerHeap;
+  readonly timers: TimerHeap;
   readonly random: Random;
 }
 
@@ -81,7 +81,7 @@ export class UpdateBatcher {
 
   run(key: string, durability: Durability, request: UpdateRequest): Promise<unknown> {
     const { node, fence, signal } = request.options;
-    if (signal?.aborted === true) return Promise.reject(givenUp('CANCELLED', true));
+    if (signal?.aborted === true) return Promise.reject(abandonedQueryError('CANCELLED', true));
     // Calls that take different routes have separate queues, so that an unreachable node delays only its own callers.
     const route = JSON.stringify([key, durability, node, fence]);
     let queue = this.#queues.get(route);
@@ -121,12 +121,12 @@ class UpdateQueue {
   }
 
   add(request: UpdateRequest): Promise<unknown> {
-    const { alarms } = this.#connection;
+    const { timers } = this.#connection;
     const { timeout_ms, signal } = request.options;
     return new Promise((resolve) => {
       const withCleanup = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
         if (!this.#calls.delete(call)) return;
-        alarms.clear(timeout);
+        timers.clear(timeout);
         unlisten();
         // The next batch must not wait for a request that has no caller left.
         if (this.#batch.delete(call) && this.#batch.size === 0) this.#requestAbort?.abort();
@@ -134,31 +134,31 @@ class UpdateQueue {
       };
       const call: UpdateCall = {
         ...request,
-        deadline_ms: alarms.now() + timeout_ms,
+        deadline_ms: timers.now() + timeout_ms,
         isWriting: false,
         retryCause: undefined,
         resolve: withCleanup(resolve),
-        reject: withCleanup(rejecter(resolve)),
+        reject: withCleanup(createRejecter(resolve)),
       };
       const timeout = new CallbackTimer(() => {
         // A request with the same deadline is about to fail, and its error names the cause.
         const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
-        if (endsWithRequest) alarms.set(timeout, RECHECK_DELAY_MS);
+        if (endsWithRequest) timers.set(timeout, RECHECK_DELAY_MS);
         else call.reject(this.#timeoutError(call));
       }, false);
-      const unlisten = onAbort(signal, () => call.reject(givenUp('CANCELLED', !call.isWriting)));
-      alarms.set(timeout, timeout_ms);
+      const unlisten = onAbort(signal, () => call.reject(abandonedQueryError('CANCELLED', !call.isWriting)));
+      timers.set(timeout, timeout_ms);
       this.#calls.add(call);
     });
   }
 
   /** Runs attempts until no call is left, and then calls `done` synchronously. Never rejects. */
   async drain(done: () => void): Promise<void> {
-    const { alarms } = this.#connection;
+    const { timers } = this.#connection;
     // Calls that the program makes in the same tick join the first batch.
     await undefined;
     while (this.#calls.size > 0) {
-      const started_ms = alarms.now();
+      const started_ms = timers.now();
       this.#beginBatch(started_ms);
       try {
         // The cache that reports a conflict has just acquired the line, so an immediate retry has the best chance.
@@ -172,7 +172,7 @@ class UpdateQueue {
       }
       this.#requestAbort = undefined;
       this.#batch = new Set();
-      if (this.#retries > 0 && this.#calls.size > 0) await this.#backOff(alarms.now() - started_ms);
+      if (this.#retries > 0 && this.#calls.size > 0) await this.#backOff(timers.now() - started_ms);
     }
     done();
   }
@@ -194,7 +194,7 @@ class UpdateQueue {
       }
       first ??= call;
       // A request belongs to at most one trace.
-      if (this.#batch.size === size || call.options.hops !== first.options.hops) break;
+      if (this.#batch.size === size || call.options.tracer !== first.options.tracer) break;
       this.#batch.add(call);
       this.#deadline_ms = Math.max(this.#deadline_ms, call.deadline_ms);
     }
@@ -237,7 +237,7 @@ class UpdateQueue {
     let bytes = 0;
     for (const call of this.#batch) {
       if (bytes > BATCH_BYTES_MAX) break;
-      if (this.#connection.alarms.now() >= call.deadline_ms) {
+      if (this.#connection.timers.now() >= call.deadline_ms) {
         call.reject(this.#timeoutError(call));
         continue;
       }
@@ -263,7 +263,7 @@ class UpdateQueue {
   }
 
   /** The terms of the next request. It lasts as long as any call of the batch waits for it. */
-  #requestOptions(): Terms {
+  #requestOptions(): ResolvedOptions {
     const calls = [...this.#batch];
     const { options } = calls[0] as UpdateCall;
     const listeners = calls.filter((call) => call.options.onReceipt !== undefined);
@@ -279,22 +279,22 @@ class UpdateQueue {
     // An AbortController is expensive, and a single call without a signal cannot end before its request.
     this.#requestAbort = calls.length > 1 || options.signal !== undefined ? new AbortController() : undefined;
     this.#deadline_ms = Math.max(...calls.map(({ deadline_ms }) => deadline_ms));
-    const timeout_ms = Math.max(1, this.#deadline_ms - this.#connection.alarms.now());
+    const timeout_ms = Math.max(1, this.#deadline_ms - this.#connection.timers.now());
     return { ...options, timeout_ms, signal: this.#requestAbort?.signal, onReceipt };
   }
 
   #backOff(attempt_ms: number): Promise<void> | undefined {
     if (this.#isClosed) return undefined;
-    const { alarms, random } = this.#connection;
+    const { timers, random } = this.#connection;
     const span_ms = Math.min(attempt_ms * Math.min(this.#retries, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
     return new Promise((resolve) => {
       this.#endBackoff = resolve;
-      alarms.set(new CallbackTimer(resolve), (span_ms * random.uint32()) / 2 ** 32);
+      timers.set(new CallbackTimer(resolve), (span_ms * random.uint32()) / 2 ** 32);
     });
   }
 
   #timeoutError({ options, isWriting, retryCause }: UpdateCall): unknown {
-    const message = about(`key ${this.#key}`, `the update did not finish within ${options.timeout_ms} ms`);
+    const message = withSubject(`key ${this.#key}`, `the update did not finish within ${options.timeout_ms} ms`);
     if (isWriting) return new ConcordError('TIMEOUT', `${message}; it may have taken effect`);
     return withDecodedValue(retryCause) ?? new ConcordError('DEADLINE', `${message}; it did not take effect`);
   }

@@ -3,8 +3,8 @@ import { CallbackTimer } from '../../alarms.js';
 import { encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import type { Link } from '../links/link.js';
-import { Ask, type Questions } from '../session/ask.js';
-import { readReply } from '../session/treatment.js';
+import { type Queries, Query } from '../session/ask.js';
+import { decodeReply } from '../session/treatment.js';
 import { decodeRecallNotice, LINE_OPERATIONS, type RecallNotice } from './wire.js';
 
 /** Time for one attempt to ask, ms. */
@@ -12,7 +12,7 @@ const SUBSCRIBE_TIMEOUT_MS = 2000;
 
 export class RecallWatch {
   readonly #group: string;
-  readonly #queries: Questions;
+  readonly #queries: Queries;
   readonly #onRecalls: (recalls: RecallNotice) => void;
   readonly #retryTimer = new CallbackTimer(() => this.ensureSubscribed());
   #session = 0;
@@ -21,7 +21,7 @@ export class RecallWatch {
   #epoch = 0;
   #isSubscribing = false;
 
-  constructor(group: string, queries: Questions, onRecalls: (recalls: RecallNotice) => void) {
+  constructor(group: string, queries: Queries, onRecalls: (recalls: RecallNotice) => void) {
     this.#group = group;
     this.#queries = queries;
     this.#onRecalls = onRecalls;
@@ -41,7 +41,7 @@ export class RecallWatch {
 
   /** Asks the present leader, unless it tells already. */
   ensureSubscribed(): void {
-    const { links, alarms } = this.#queries;
+    const { links, timers } = this.#queries;
     if (this.#isSubscribing || this.#session === 0) return;
     if (
       this.#link !== undefined &&
@@ -49,23 +49,23 @@ export class RecallWatch {
       links.epoch(this.#group) === this.#epoch
     )
       return;
-    alarms.clear(this.#retryTimer);
+    timers.clear(this.#retryTimer);
     this.#isSubscribing = true;
     const session = this.#session;
     const epoch = links.epoch(this.#group);
-    const failed = () => {
+    const onFailure = () => {
       this.#isSubscribing = false;
-      alarms.set(this.#retryTimer, SUBSCRIBE_TIMEOUT_MS / 10);
+      timers.set(this.#retryTimer, SUBSCRIBE_TIMEOUT_MS / 10);
     };
-    new Ask(
+    new Query(
       this.#queries,
       {
         node: '',
         group: this.#group,
-        leader: true,
+        needsLeader: true,
         follow: true,
-        effect: false,
-        message: (correlation, deadline_ms) => ({
+        hasEffect: false,
+        buildMessage: (correlation, deadline_ms) => ({
           kind: 'read',
           correlation,
           deadline_ms,
@@ -75,9 +75,9 @@ export class RecallWatch {
           operation: LINE_OPERATIONS.watch,
           body: encode([session]),
         }),
-        answered: (response, link) => {
-          const value = response.kind === 'reply' ? readReply(response, link.node) : undefined;
-          if (value === undefined || value instanceof ConcordError) return failed();
+        onResponse: (response, link) => {
+          const value = response.kind === 'reply' ? decodeReply(response, link.node) : undefined;
+          if (value === undefined || value instanceof ConcordError) return onFailure();
           this.#isSubscribing = false;
           this.#link = link;
           this.#epoch = epoch;
@@ -86,7 +86,7 @@ export class RecallWatch {
           else this.#link = undefined;
           this.ensureSubscribed();
         },
-        failed,
+        onFailure,
       },
       SUBSCRIBE_TIMEOUT_MS,
     );
@@ -94,6 +94,6 @@ export class RecallWatch {
 
   stop(): void {
     this.#session = 0;
-    this.#queries.alarms.clear(this.#retryTimer);
+    this.#queries.timers.clear(this.#retryTimer);
   }
 }

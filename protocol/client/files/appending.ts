@@ -93,14 +93,14 @@ export class FileAppender {
 
   /** Another client was faster. The new bytes are on the nodes: they are read from there, and go behind the present end of the file. */
   async #retryAfterConflict(write: FileWrite, conflict: ConflictedAppend): Promise<StoredFile> {
-    const { alarms } = this.#connection;
+    const { timers } = this.#connection;
     const { resolved } = write;
     const backOff = this.#createBackoff(resolved);
-    const deadline_ms = alarms.now() + resolved.timeout_ms;
+    const deadline_ms = timers.now() + resolved.timeout_ms;
     for (let last = conflict; ; await backOff()) {
       const next = await this.#uploadAndCommit(write, this.#readBack(last, resolved), () => {});
       if ('path' in next) return next;
-      if (alarms.now() > deadline_ms) throw next.error;
+      if (timers.now() > deadline_ms) throw next.error;
       last = next;
     }
   }
@@ -126,9 +126,9 @@ export class FileAppender {
   }
 
   #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
-    const { alarms, random } = this.#connection;
+    const { timers, random } = this.#connection;
     const backoff = new Backoff(random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
-    return () => abortableSleep(alarms, backoff.next(), signal);
+    return () => abortableSleep(timers, backoff.next(), signal);
   }
 
   async #readBase(row: FileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {

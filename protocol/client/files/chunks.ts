@@ -8,8 +8,8 @@ import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
 import { FILES, HASH_BYTES } from '../../services/files.js';
 import { describeSystemError } from '../../system-message.js';
-import { cancelled, onAbort } from '../session/abort.js';
-import { invalid, shown } from '../session/arguments.js';
+import { cancelledError, onAbort } from '../session/abort.js';
+import { describeValue, throwInvalid } from '../session/arguments.js';
 import type { FileSource } from './types.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
@@ -64,7 +64,9 @@ export async function openSource(source: FileSource): Promise<UploadSource> {
   }
   const hint =
     typeof source === 'string' ? '; pass { file: path } for a local file, or Buffer.from(text) for a string' : '';
-  return invalid(`the file source must be a Buffer, a stream or { file: path }, got ${shown(source)}${hint}`);
+  return throwInvalid(
+    `the file source must be a Buffer, a stream or { file: path }, got ${describeValue(source)}${hint}`,
+  );
 }
 
 async function* yieldOnce(piece: unknown): AsyncGenerator<unknown, void, undefined> {
@@ -236,7 +238,7 @@ export async function readFirstChunk(
   const next = await chunks.next().catch((error: unknown) => {
     if (!signal.aborted) throw error;
   });
-  if (signal.aborted) throw cancelled('the upload was cancelled before the file was stored');
+  if (signal.aborted) throw cancelledError('the upload was cancelled before the file was stored');
   return { first: next?.value ?? Buffer.alloc(0), remaining: chunks };
 }
 
@@ -245,5 +247,5 @@ function toBuffer(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
-  return invalid(`the source stream of a file must yield bytes or strings, got ${shown(piece)}`);
+  return throwInvalid(`the source stream of a file must yield bytes or strings, got ${describeValue(piece)}`);
 }

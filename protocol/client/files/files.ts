@@ -6,8 +6,16 @@ import { findPathProblem } from '../../file-path.js';
 import { COORDINATION_DESTINATION } from '../../groups.js';
 import { DESCRIPTION, FILE_CLIENT, FILES, SPREAD } from '../../services/files.js';
 import { onAbort } from '../session/abort.js';
-import { conditionOf, invalid, optionsOf, ownName, shown, type Terms, versionOf } from '../session/arguments.js';
-import type { ClusterConnection, Service } from '../session/connection.js';
+import {
+  checkOptions,
+  checkVersion,
+  deriveClientId,
+  describeValue,
+  type ResolvedOptions,
+  throwInvalid,
+  toVersionCondition,
+} from '../session/arguments.js';
+import type { ClientService, ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appending.js';
 import { openSource } from './chunks.js';
@@ -31,7 +39,7 @@ import { createFileHasher, FileUpload, fileTooBigError } from './upload.js';
 
 const { operations, limits } = FILES;
 
-export class RemoteFiles implements Files, Service {
+export class RemoteFiles implements Files, ClientService {
   readonly #connection: ClusterConnection;
   #cachedChunkClient: ChunkClient | undefined;
   readonly #catalog: FileCatalog;
@@ -48,7 +56,7 @@ export class RemoteFiles implements Files, Service {
     const { pieces, total, close } = await openSource(source);
     // The source is closed even if the arguments are wrong: an open connection would keep the program alive.
     try {
-      const options = optionsOf(FILE_OPTIONS.put.check(rawOptions));
+      const options = checkOptions(FILE_OPTIONS.put.check(rawOptions));
       const write = this.#prepareWrite(path, options, total);
       const { ifVersion, onProgress } = options;
       if (total !== null && total > limits.file_bytes_max.value) throw fileTooBigError(`${total} bytes`);
@@ -78,7 +86,7 @@ export class RemoteFiles implements Files, Service {
   async append(path: string, source: FileSource, rawOptions?: AppendOptions): Promise<StoredFile> {
     const { pieces, total, close } = await openSource(source);
     try {
-      const options: PutOptions = optionsOf(FILE_OPTIONS.append.check(rawOptions));
+      const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
       const write = this.#prepareWrite(path, options, total);
       // `AppendOptions` has no description, but JavaScript callers can pass one. The part that they omit must be kept.
       const [, previous] = (write.description && (await this.#catalog.findWithDescription(path, 0, options))) ?? [];
@@ -89,9 +97,9 @@ export class RemoteFiles implements Files, Service {
   }
 
   get(path: string, rawOptions?: TransferOptions & { readonly version?: number }): FileStream {
-    const options = optionsOf(FILE_OPTIONS.get.check(rawOptions));
+    const options = checkOptions(FILE_OPTIONS.get.check(rawOptions));
     const resolved = this.#check(path, options);
-    const version = versionOf(options.version ?? 0);
+    const version = checkVersion(options.version ?? 0);
     const { onProgress } = options;
     return new ChunkStream(async (signal) => {
       const found = await this.#catalog.findWithDescription(path, version, { ...options, signal });
@@ -110,19 +118,19 @@ export class RemoteFiles implements Files, Service {
   }
 
   async stat(path: string, rawOptions?: CallOptions & { readonly version?: number }): Promise<FileInfo | undefined> {
-    const options = optionsOf(FILE_OPTIONS.stat.check(rawOptions));
+    const options = checkOptions(FILE_OPTIONS.stat.check(rawOptions));
     this.#check(path, options);
-    const found = await this.#catalog.findWithDescription(path, versionOf(options.version ?? 0), options);
+    const found = await this.#catalog.findWithDescription(path, checkVersion(options.version ?? 0), options);
     return found && toFileInfo(path, ...found);
   }
 
   async *list(prefix = '', options?: CallOptions): AsyncGenerator<FileState, void, undefined> {
-    if (typeof prefix !== 'string') invalid(`the path prefix must be a string, got ${shown(prefix)}`);
+    if (typeof prefix !== 'string') throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}`);
     FILE_OPTIONS.list.check(options);
     const pageSize = limits.files_per_list_max.value;
     for (let after = ''; ; ) {
       const argument = [prefix, after, pageSize] as const;
-      const rows = await this.#connection.askAt(
+      const rows = await this.#connection.readAt(
         COORDINATION_DESTINATION,
         'file.list',
         [...argument],
@@ -145,21 +153,21 @@ export class RemoteFiles implements Files, Service {
   }
 
   async remove(path: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
-    const options = optionsOf(FILE_OPTIONS.remove.check(rawOptions));
+    const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions));
     this.#check(path, options);
-    return this.#runCommand('file.remove', [path, conditionOf(options.ifVersion)], options);
+    return this.#runCommand('file.remove', [path, toVersionCondition(options.ifVersion)], options);
   }
 
   async move(from: string, to: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
-    const options = optionsOf(FILE_OPTIONS.move.check(rawOptions));
+    const options = checkOptions(FILE_OPTIONS.move.check(rawOptions));
     this.#check(from, options);
     this.#check(to, options);
-    return this.#runCommand('file.move', [from, to, conditionOf(options.ifVersion)], options);
+    return this.#runCommand('file.move', [from, to, toVersionCondition(options.ifVersion)], options);
   }
 
   async versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]> {
     this.#check(path, FILE_OPTIONS.versions.check(options));
-    return this.#connection.askAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
+    return this.#connection.readAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
         .check(value)
         .map(([version, size, sha256, age_ms]) => ({ version, size, sha256: sha256?.toString('hex') ?? null, age_ms })),
@@ -168,13 +176,13 @@ export class RemoteFiles implements Files, Service {
 
   async revert(path: string, version: number, options: CallOptions = {}): Promise<FileState> {
     this.#check(path, FILE_OPTIONS.revert.check(options));
-    const newVersion = await this.#runCommand('file.revert', [path, versionOf(version)], options);
+    const newVersion = await this.#runCommand('file.revert', [path, checkVersion(version)], options);
     const row = await this.#catalog.find(path, newVersion, options);
     if (row === undefined) throw noSuchFileError(path, newVersion);
     return toFileState(path, row);
   }
 
-  closing(): void {
+  onClosing(): void {
     this.#cachedChunkClient?.close();
   }
 
@@ -183,8 +191,8 @@ export class RemoteFiles implements Files, Service {
     if (this.#cachedChunkClient === undefined) {
       const { env, links, settings } = this.#connection;
       // Connections that are opened after the client was closed would stay open.
-      this.#connection.check(undefined);
-      const clientId = ownName(FILE_CLIENT, settings.clientId);
+      this.#connection.checkCall(undefined);
+      const clientId = deriveClientId(FILE_CLIENT, settings.clientId);
       // The full name of the cluster keeps out another cluster of the same name.
       this.#cachedChunkClient = new ChunkClient(
         env,
@@ -195,17 +203,17 @@ export class RemoteFiles implements Files, Service {
     return this.#cachedChunkClient;
   }
 
-  #check(path: string, options: CallOptions | undefined): Terms {
-    if (typeof path !== 'string') invalid(`the file path must be a string, got ${shown(path)}`);
+  #check(path: string, options: CallOptions | undefined): ResolvedOptions {
+    if (typeof path !== 'string') throwInvalid(`the file path must be a string, got ${describeValue(path)}`);
     const problem = findPathProblem(path);
-    if (problem !== undefined) throw new ConcordError('BAD_PATH', `${shown(path)} ${problem}`);
-    return this.#connection.check(options);
+    if (problem !== undefined) throw new ConcordError('BAD_PATH', `${describeValue(path)} ${problem}`);
+    return this.#connection.checkCall(options);
   }
 
   #prepareWrite(path: string, options: PutOptions, total: number | null): FileWrite {
     const { copies = 'quorum' } = options;
-    if (!SPREAD.includes(copies)) invalid(`\`copies\` must be "quorum" or "all", got ${shown(copies)}`);
-    conditionOf(options.ifVersion);
+    if (!SPREAD.includes(copies)) throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
+    toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
     return { path, copies, options, resolved: this.#check(path, options), total, description };
   }
@@ -264,10 +272,11 @@ function mergeDescription(
 function metadataEntries(metadata: unknown): [string, unknown][] {
   // Object.entries would also accept a string or a number, and would return nothing for a Map.
   if (typeof metadata !== 'object' || metadata === null || Symbol.iterator in metadata)
-    invalid(`metadata must be an object of strings, got ${shown(metadata)}`);
+    throwInvalid(`metadata must be an object of strings, got ${describeValue(metadata)}`);
   const entries = Object.entries(metadata);
   for (const [key, value] of entries)
-    if (typeof value !== 'string') invalid(`metadata ${shown(key)} must be a string, got ${shown(value)}`);
+    if (typeof value !== 'string')
+      throwInvalid(`metadata ${describeValue(key)} must be a string, got ${describeValue(value)}`);
   return entries;
 }
 

@@ -1,5 +1,5 @@
 /** A line for work: only `most` pieces of work run at a time, the others wait for their turns in order. */
-import { cancelled, onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from '../session/abort.js';
 
 export class ConcurrencyLimiter {
   readonly #limit: number;
@@ -37,7 +37,7 @@ export class ConcurrencyLimiter {
       };
       const cancel = () => {
         if (this.#waiters.delete(start))
-          reject(cancelled('the file operation was cancelled while it was queued in the client'));
+          reject(cancelledError('the file operation was cancelled while it was queued in the client'));
       };
       const unlisten = onAbort(signal, cancel);
       this.#waiters.add(start);

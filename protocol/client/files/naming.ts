@@ -4,7 +4,7 @@ import type { FieldValue } from '../../fields.js';
 import { COORDINATION_DESTINATION } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
 import { type DESCRIPTION, FILES } from '../../services/files.js';
-import { conditionOf, type Terms } from '../session/arguments.js';
+import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import type { ChunkClient, FileCopies } from './nodes.js';
@@ -24,7 +24,7 @@ export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
-  readonly resolved: Terms;
+  readonly resolved: ResolvedOptions;
   /** How many bytes the source has; null when nobody knows. */
   readonly total: number | null;
   /** undefined: nothing is said. */
@@ -43,7 +43,7 @@ export class FileCatalog {
   }
 
   async find(path: string, version: number, options: CallOptions): Promise<FileRow | undefined> {
-    const row = await this.#connection.askAt(
+    const row = await this.#connection.readAt(
       COORDINATION_DESTINATION,
       'file.find',
       [path, version],
@@ -62,7 +62,7 @@ export class FileCatalog {
   ): Promise<readonly [FileRow, FileDescription] | undefined> {
     const { result } = operations['file.look'];
     try {
-      const found = await this.#connection.askAt(
+      const found = await this.#connection.readAt(
         COORDINATION_DESTINATION,
         'file.look',
         [path, version],
@@ -103,7 +103,7 @@ export class FileCatalog {
     [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
-    const condition = conditionOf(ifVersion);
+    const condition = toVersionCondition(ifVersion);
     const file: ArgumentOf<'file.put'> = [path, root, size, sha256, state, staged_at, [...nodes], condition];
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await (description === undefined

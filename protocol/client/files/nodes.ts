@@ -6,10 +6,10 @@ import { COORDINATION_GROUP } from '../../groups.js';
 import { FILES } from '../../services/files.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
-import type { Terms } from '../session/arguments.js';
-import { type Question, Questions } from '../session/ask.js';
-import { givenUp } from '../session/ending.js';
-import { type Kind, question } from '../session/question.js';
+import type { ResolvedOptions } from '../session/arguments.js';
+import { Queries, type QuerySpec } from '../session/ask.js';
+import { abandonedQueryError } from '../session/ending.js';
+import { type QueryKind, runQuery } from '../session/question.js';
 import type { CallResponse } from '../session/types.js';
 import { ConcurrencyLimiter } from './line.js';
 
@@ -39,7 +39,7 @@ const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
 
 /** The options that questions about chunks use. */
-export type ChunkOptions = Pick<Terms, 'timeout_ms' | 'signal' | 'node' | 'hops'>;
+export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
 
 /** The nodes that have all chunks of a file, and the cluster time from which they surely keep them. `file.put` takes both. */
 export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
@@ -55,14 +55,14 @@ export type StagedAppend = readonly [
 ];
 
 export class ChunkClient {
-  readonly #queries: Questions;
+  readonly #queries: Queries;
   readonly #readLimiter = new ConcurrencyLimiter(READS_IN_FLIGHT_MAX);
   /** How many files are being read or written. */
   #activeTransfers = 0;
   #isClosed = false;
 
   constructor(env: Env, settings: { readonly clientId: string; readonly cluster: string }, nodes: readonly string[]) {
-    this.#queries = new Questions(env, { ...settings, patience: IDLE_SECONDS_MAX });
+    this.#queries = new Queries(env, { ...settings, idleChecks_max: IDLE_SECONDS_MAX });
     this.#queries.links.start(nodes);
   }
 
@@ -76,7 +76,7 @@ export class ChunkClient {
 
   /** Calls `run` again while too few nodes are there for it, within the time of the terms. */
   async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
-    const deadline_ms = this.#queries.alarms.now() + timeout_ms;
+    const deadline_ms = this.#queries.timers.now() + timeout_ms;
     const backoff = new Backoff(this.#queries.random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
     for (;;) {
       try {
@@ -85,11 +85,11 @@ export class ChunkClient {
         if (
           !(error instanceof ConcordError) ||
           !RETRYABLE_CODES.has(error.code) ||
-          this.#queries.alarms.now() >= deadline_ms
+          this.#queries.timers.now() >= deadline_ms
         )
           throw error;
       }
-      await abortableSleep(this.#queries.alarms, backoff.next(), signal);
+      await abortableSleep(this.#queries.timers, backoff.next(), signal);
     }
   }
 
@@ -126,15 +126,15 @@ export class ChunkClient {
   retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
     const touchTimer = new CallbackTimer(() => {
       void this.#touch(hashes, signal);
-      this.#queries.alarms.set(touchTimer, TOUCH_INTERVAL_MS);
+      this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
     });
-    this.#queries.alarms.set(touchTimer, TOUCH_INTERVAL_MS);
+    this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
     this.#activeTransfers++;
     let isReleased = false;
     return () => {
       if (!isReleased) this.#activeTransfers--;
       isReleased = true;
-      this.#queries.alarms.clear(touchTimer);
+      this.#queries.timers.clear(touchTimer);
     };
   }
 
@@ -178,7 +178,7 @@ export class ChunkClient {
 
   /** Reads a chunk, from the node in `terms` or from any. @throws ConcordError NO_COPY */
   read(hash: Buffer, options: ChunkOptions): Promise<CallResponse> {
-    const message: Question['message'] = (correlation, deadline_ms) =>
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
     const send = () => this.#request(forTransfer(options), IDEMPOTENT, message);
     return this.withRetry(options, () => this.#readLimiter.run(send, options.signal));
@@ -186,7 +186,7 @@ export class ChunkClient {
 
   /** Has enough nodes keep all chunks of a file. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
   async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
-    const message: Question['message'] = (correlation, deadline_ms) =>
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
     const { value } = await this.withRetry(options, () => this.#request(forTransfer(options), IDEMPOTENT, message));
     return value as FileCopies;
@@ -203,7 +203,7 @@ export class ChunkClient {
     wanted: 'quorum' | 'all',
     options: ChunkOptions,
   ): Promise<StagedAppend | null> {
-    const message: Question['message'] = (correlation, deadline_ms) =>
+    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const send = () => {
       const { node = '' } =
@@ -218,27 +218,27 @@ export class ChunkClient {
     }
   }
 
-  async #requestAt<T>(node: string, options: ChunkOptions, message: Question['message']): Promise<T> {
+  async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {
     // With an effect, so that a lost connection ends the question: the caller decides which node to ask next.
-    const kind = { effect: true, answers: 'answer', group: '' } as const;
+    const kind = { hasEffect: true, responseKind: 'answer', group: '' } as const;
     return (await this.#request({ ...options, node }, kind, message)).value as T;
   }
 
   /** Asks the node in `terms`, and gives up when there is no connection to it. Without a node there, asks any. */
   #request(
-    { timeout_ms, signal, node, hops }: ChunkOptions,
-    kind: Kind,
-    message: Question['message'],
+    { timeout_ms, signal, node, tracer }: ChunkOptions,
+    kind: QueryKind,
+    message: QuerySpec['buildMessage'],
   ): Promise<CallResponse> {
     // This may be another attempt after a pause, and all connections may be closed by now: no answer would ever come.
-    if (this.#isClosed) return Promise.reject(givenUp('CLOSED', true));
-    const options = { timeout_ms, signal, node, fence: '', onReceipt: undefined, hops };
-    return question(this.#queries, options, kind, node === '', message);
+    if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
+    const options = { timeout_ms, signal, node, fence: '', onReceipt: undefined, tracer };
+    return runQuery(this.#queries, options, kind, node === '', message);
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#queries.abandon();
+    this.#queries.abandonAll();
     this.#queries.stop();
   }
 }
@@ -258,7 +258,7 @@ export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSigna
 }
 
 /** A question that changes nothing, and can be put to one node after the other. */
-const IDEMPOTENT = { effect: false, answers: 'answer', group: '' } as const;
+const IDEMPOTENT = { hasEffect: false, responseKind: 'answer', group: '' } as const;
 
 function forTransfer(options: ChunkOptions): ChunkOptions {
   return { ...options, timeout_ms: Math.max(options.timeout_ms, TRANSFER_TIMEOUT_MS_MIN) };

@@ -1,7 +1,7 @@
 /** Reads files: some chunks ahead of the program. */
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
-import { cancelled, onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
 import type { FileRow } from './naming.js';
 import type { ChunkClient, ChunkOptions } from './nodes.js';
@@ -64,7 +64,7 @@ export class ChunkStream extends Readable implements FileStream {
   /** `find` gets a signal that is aborted when the stream ends. */
   constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
     super();
-    const cancel = () => this.destroy(cancelled('the download was cancelled before the end of the file'));
+    const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
     this.#unlisten = onAbort(signal, cancel);
     this.#download = start(this.#abortController.signal);
     this.file = this.#download.then(({ file }) => file);

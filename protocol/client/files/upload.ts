@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILES } from '../../services/files.js';
-import { cancelled, onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import type { ChunkClient, ChunkOptions } from './nodes.js';
 import { ResumableSha256 } from './sha256.js';
@@ -100,7 +100,7 @@ export class FileUpload {
         .finally(() => inFlight.delete(promise));
       inFlight.add(promise);
     };
-    const cancel = () => fail(cancelled('the upload was cancelled before the file was stored'));
+    const cancel = () => fail(cancelledError('the upload was cancelled before the file was stored'));
     const unlisten = onAbort(signal, cancel);
     if (signal?.aborted === true) cancel();
     const release = this.#nodes.retain(this.#hashes, this.#abortController.signal);

@@ -64,12 +64,12 @@ export class LinkPool implements LinkOwner {
   #isClosed = false;
 
   /** `patience`: as for `Link`. */
-  constructor(env: Env, timers: TimerHeap, options: { cluster: string; clientId: string; patience?: number }) {
+  constructor(env: Env, timers: TimerHeap, options: { cluster: string; clientId: string; idleChecks_max?: number }) {
     this.#env = env;
     this.#timers = timers;
     this.#cluster = options.cluster;
     this.#clientId = options.clientId;
-    this.#idleChecks_max = options.patience;
+    this.#idleChecks_max = options.idleChecks_max;
   }
 
   /** Watchers are told in the order in which they came. */

@@ -1,7 +1,7 @@
 /** What the session holds, locks and permits: how these are acquired and released, and how they are lost when the session may have ended. */
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName } from '../../operations.js';
-import { termsOf, timeWithWait } from '../session/arguments.js';
+import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './life.js';
@@ -47,12 +47,12 @@ export class SessionHolds {
   constructor(connection: ClusterConnection, listener: HoldListener) {
     this.#connection = connection;
     this.#listener = listener;
-    this.#deferredGrants = new DeferredGrants(connection.alarms);
+    this.#deferredGrants = new DeferredGrants(connection.timers);
   }
 
   /** True while the session surely lives. Once the clock says that it may have ended, all claims are lost at this moment. */
   checkLease(): boolean {
-    return this.#connection.session.sure();
+    return this.#connection.session.hasValidLease();
   }
 
   /**
@@ -67,12 +67,12 @@ export class SessionHolds {
     { accept, discard }: GrantHandler<T>,
   ): Promise<T> {
     // Lost claims have to be released before a new one is asked for. Their timer may be late, so look at the clock.
-    const now_ms = this.#connection.alarms.now();
-    this.#connection.session.sure(now_ms);
+    const now_ms = this.#connection.timers.now();
+    this.#connection.session.hasValidLease(now_ms);
     if (this.#held.size >= HOLDS_MAX)
       throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HOLDS_MAX} held locks and permits`);
-    const timeout_ms = timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
-    const { signal } = termsOf(options, timeout_ms);
+    const timeout_ms = timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
+    const { signal } = resolveOptions(options, timeout_ms);
     const deadline_ms = now_ms + timeout_ms;
     const acceptOrDefer = (response: CallResponse): T | Promise<T> => {
       if (this.checkLease()) return accept(response);
@@ -83,7 +83,9 @@ export class SessionHolds {
         () => discard(response),
       );
     };
-    const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, { late: discard });
+    const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
+      onLateResult: discard,
+    });
     // A promise that is resolved with a promise takes over its value.
     return result as Promise<T>;
   }
@@ -95,7 +97,7 @@ export class SessionHolds {
     options: CallOptions | undefined,
     toResult: (response: CallResponse) => T,
   ): Promise<T> {
-    return this.#connection.run(name, argument, options, toResult, { steadfast: true, late: toResult });
+    return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });
   }
 
   /** Releases `claim`, as `Hold.release` says. */

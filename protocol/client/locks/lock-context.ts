@@ -5,7 +5,14 @@ import { LIMITS } from '../../limits.js';
 import type { ArgumentOf } from '../../operations.js';
 import type { LockMode } from '../../services/locks.js';
 import { LOCK_MODES, lockModeName } from '../../services/locks.js';
-import { invalid, nameOf, optionsOf, shown, spanOf, waitOf } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkName,
+  checkOptions,
+  checkWait,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import type { SessionHolds } from './claims.js';
 import { WAIT_MS } from './defaults.js';
@@ -58,11 +65,11 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     locks: string | readonly (string | readonly [string, LockMode])[],
     rawOptions?: AcquireOptions,
   ): Promise<Lock[]> {
-    const options = optionsOf(LOCK_OPTIONS.acquire.check(rawOptions));
+    const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
     const requested = parseLockList(locks, options.mode ?? 'x');
-    const wait_ms = waitOf(options.wait_ms, WAIT_MS);
-    const hold_ms = spanOf('hold_ms', options.hold_ms, DURATION_MS_MAX);
-    const delay_ms = spanOf('delay_ms', options.delay_ms, DURATION_MS_MAX);
+    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+    const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
+    const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
     const note = options.note ?? '';
     const buildArgument = (): ArgumentOf<'lock.acquire'> => {
       return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#birth, note];
@@ -91,7 +98,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     handle.holdState.assertHeld();
     const { hold } = handle;
     const previousMode = hold.mode;
-    const wait_ms = waitOf(options.wait_ms, WAIT_MS);
+    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
     const buildArgument = (): ArgumentOf<'lock.convert'> => {
       return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#birth];
     };
@@ -276,14 +283,16 @@ function parseLockList(
   const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
   return list.map((item) => {
     const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];
-    return [nameOf('the lock name', name), encodeMode(itemMode)];
+    return [checkName('the lock name', name), encodeMode(itemMode)];
   });
 }
 
 /** @throws ConcordError INVALID */
 function encodeMode(mode: LockMode): number {
   if (typeof mode === 'string' && Object.hasOwn(LOCK_MODES, mode)) return LOCK_MODES[mode];
-  return invalid(`the lock mode must be "s" (shared), "u" (update) or "x" (exclusive), got ${shown(mode)}`);
+  return throwInvalid(
+    `the lock mode must be "s" (shared), "u" (update) or "x" (exclusive), got ${describeValue(mode)}`,
+  );
 }
 
 /** @throws ConcordError INTERNAL */

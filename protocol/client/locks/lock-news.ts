@@ -44,7 +44,7 @@ export class LockEventPoller {
   start(): void {
     if (this.#isPolling || !this.#shouldPoll()) return;
     this.#isPolling = true;
-    this.#connection.alarms.clear(this.#retryTimer);
+    this.#connection.timers.clear(this.#retryTimer);
     this.#poll().then(
       () => {
         this.#isPolling = false;
@@ -52,7 +52,7 @@ export class LockEventPoller {
       },
       () => {
         this.#isPolling = false;
-        if (this.#shouldPoll()) this.#connection.alarms.set(this.#retryTimer, RETRY_DELAY_MS);
+        if (this.#shouldPoll()) this.#connection.timers.set(this.#retryTimer, RETRY_DELAY_MS);
       },
     );
   }
@@ -60,16 +60,14 @@ export class LockEventPoller {
   /** The session has ended. The next one numbers its news from 1 again. */
   reset(): void {
     this.#lastSeq = 0;
-    this.#connection.alarms.clear(this.#retryTimer);
+    this.#connection.timers.clear(this.#retryTimer);
   }
 
   #poll(): Promise<void> {
     const argument: [number, number] = [this.#lastSeq, POLL_WAIT_MS];
     // Read the news as soon as it arrives: later answers may bring new grants, which it is not about.
     const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
-    return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, {
-      steadfast: true,
-    });
+    return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, { mustRun: true });
   }
 
   #dispatchEvents(rows: unknown): void {

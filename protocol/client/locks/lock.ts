@@ -1,7 +1,7 @@
 /** The handle with which a program uses a lock that it holds. */
 import { formatFence } from '../../fence.js';
 import type { LockMode } from '../../services/locks.js';
-import { optionsOf, promised } from '../session/arguments.js';
+import { checkOptions, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { HoldHandle } from './claims.js';
 import { HoldState } from './life.js';
@@ -73,12 +73,12 @@ export class LockHandle implements Lock, HoldHandle {
 
   release(options?: CallOptions): Promise<void> {
     if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
-    this.#releasePromise = promised(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
+    this.#releasePromise = tryAsync(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
     return this.#releasePromise;
   }
 
   convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
-    return promised(() => this.#owner.convert(this, mode, optionsOf(LOCK_OPTIONS.convert.check(options))));
+    return tryAsync(() => this.#owner.convert(this, mode, checkOptions(LOCK_OPTIONS.convert.check(options))));
   }
 
   register(): void {

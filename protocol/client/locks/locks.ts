@@ -1,7 +1,7 @@
 /** Locks and semaphores of one client: owners, what they hold, and the news of it. */
 import { ConcordError } from '../../errors.js';
-import { needFunction, optionsOf } from '../session/arguments.js';
-import type { ClusterConnection, Service } from '../session/connection.js';
+import { checkFunction, checkOptions } from '../session/arguments.js';
+import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { type HoldHandle, SessionHolds } from './claims.js';
 import { PERMISSION_LOST_REASON } from './life.js';
 import { LockHandle, type LockHold } from './lock.js';
@@ -20,7 +20,7 @@ const LISTENERS_MAX = 1024;
 type LockRequestOptions = AcquireOptions & { readonly context?: LockContext };
 
 /** The locks of one client. */
-export class LockService implements Service {
+export class LockService implements ClientService {
   readonly #sessionHolds: SessionHolds;
   readonly #eventPoller: LockEventPoller;
   /** Owners that hold or ask for something, by number. */
@@ -59,7 +59,7 @@ export class LockService implements Service {
 
   /** As `Cluster.withLock`. */
   async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: LockRequestOptions): Promise<T> {
-    needFunction('the second argument of withLock()', run);
+    checkFunction('the second argument of withLock()', run);
     const lock = await this.#acquire(name, options);
     let result: T;
     try {
@@ -78,7 +78,7 @@ export class LockService implements Service {
 
   /** As `Cluster.onLockNews`. @throws RangeError */
   addListener(listener: (event: LockEvent) => void): () => void {
-    needFunction('the listener', listener);
+    checkFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onLockNews listener: the maximum is ${LISTENERS_MAX} per client`);
     // The same function may listen twice.
@@ -87,27 +87,27 @@ export class LockService implements Service {
     return () => this.#listeners.delete(wrapper);
   }
 
-  sessionInDanger(): void {
+  onSessionSuspended(): void {
     this.#sessionHolds.onSessionSuspended();
   }
 
-  sessionRenewed(): void {
+  onSessionRenewed(): void {
     this.#sessionHolds.onSessionRenewed();
   }
 
-  sessionLost(session: number): void {
+  onSessionLost(session: number): void {
     this.#sessionHolds.onSessionLost(session);
     this.#eventPoller.reset();
   }
 
-  leaving(): void {
+  onDraining(): void {
     this.#sessionHolds.close();
     this.#eventPoller.reset();
     this.#listeners.clear();
   }
 
   async #acquire(name: string, rawOptions?: LockRequestOptions): Promise<Lock> {
-    const options = optionsOf(rawOptions);
+    const options = checkOptions(rawOptions);
     const { context } = options;
     if (context !== undefined && context !== null && !this.#contexts.has(context))
       throw new ConcordError('INVALID', '`context` must be the result of lockContext() on the same client');

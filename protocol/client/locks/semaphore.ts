@@ -1,5 +1,5 @@
 /** Semaphores: permits that are taken together, held and given back. */
-import { invalid, nameOf, optionsOf, promised, shown, waitOf } from '../session/arguments.js';
+import { checkName, checkOptions, checkWait, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { HoldHandle, SessionHolds } from './claims.js';
 import { WAIT_MS } from './defaults.js';
@@ -19,12 +19,12 @@ export function createSemaphore(
 ): Semaphore {
   return {
     async acquire(count, rawOptions) {
-      const options = optionsOf(LOCK_OPTIONS.acquirePermits.check(rawOptions));
+      const options = checkOptions(LOCK_OPTIONS.acquirePermits.check(rawOptions));
       const permits = count ?? 1;
-      nameOf('the semaphore name', name);
+      checkName('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
-        invalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${shown(count)}`);
-      const wait_ms = waitOf(options.wait_ms, WAIT_MS);
+        throwInvalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(count)}`);
+      const wait_ms = checkWait(options.wait_ms, WAIT_MS);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
       return await sessionHolds.acquire('sem.acquire', [handle.owner, name, permits, wait_ms], options, wait_ms, {
         accept: () => {
@@ -88,7 +88,7 @@ class PermitsHandle implements Permits, HoldHandle {
 
   release(options?: CallOptions): Promise<void> {
     if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
-    this.#releasePromise = promised(() =>
+    this.#releasePromise = tryAsync(() =>
       this.#sessionHolds.release(this, 'sem.release', this.#releaseArgument, LOCK_OPTIONS.release.check(options)),
     );
     return this.#releasePromise;

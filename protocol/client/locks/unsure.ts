@@ -4,7 +4,7 @@
  */
 import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
-import { cancelled, onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from '../session/abort.js';
 
 interface DeferredGrant {
   deliver(): void;
@@ -58,7 +58,9 @@ export class DeferredGrants {
       this.#timers.set(deadlineTimer, deadline_ms - this.#timers.now());
       unsubscribeAbort = onAbort(signal, () =>
         abandon(
-          cancelled('the call was cancelled, and the client released the lock or permits that it had been granted'),
+          cancelledError(
+            'the call was cancelled, and the client released the lock or permits that it had been granted',
+          ),
         ),
       );
     });

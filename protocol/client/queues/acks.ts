@@ -3,8 +3,8 @@ import { ConcordError } from '../../errors.js';
 import type { FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import { ACKED, QUEUES } from '../../services/queues.js';
-import { SAYING } from '../session/call.js';
-import { valueIn } from '../session/receipts.js';
+import { ACK_POLICY } from '../session/call.js';
+import { responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import type { DeliveryKey, InFlightMessages } from './in-hand.js';
 
@@ -48,7 +48,7 @@ export class AckBatcher {
     this.#inFlight.unsentAcks.add(this);
     if (this.#isOrdered) {
       const { group, name } = this.#target;
-      this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNext(name, () => this.flush());
+      this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNextCommand(name, () => this.flush());
     }
     // In a microtask, so that all that are acknowledged in the same step go together.
     if (this.#commandsInFlight === 0) void Promise.resolve().then(() => this.flush());
@@ -72,8 +72,8 @@ export class AckBatcher {
         'queue.ack',
         [keys, []],
         this.#options,
-        valueIn<AckResults>,
-        SAYING,
+        responseValue<AckResults>,
+        ACK_POLICY,
       );
       for (const [i, { key, resolve, reject }] of batch.entries()) {
         const failure = toAckError(this.#target.name, key, results[i]);

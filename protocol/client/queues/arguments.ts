@@ -1,12 +1,12 @@
 /** Arguments of programs about messages, checked. */
 import { PRIORITY, QUEUES } from '../../services/queues.js';
-import { invalid, nameOf, shown, spanOf } from '../session/arguments.js';
+import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
 const { messages_per_command_max, visibility_ms_max } = QUEUES.limits;
 
 /** 0 leaves the time to the queue. @throws ConcordError INVALID */
 export function checkVisibility(value: number | null | undefined): number {
-  return spanOf('visibility_ms', value, visibility_ms_max.value);
+  return checkDuration('visibility_ms', value, visibility_ms_max.value);
 }
 
 /** @throws ConcordError INVALID */
@@ -16,7 +16,7 @@ export function checkPriority(value: number | null | undefined): number {
 
 /** '' for none. @throws ConcordError INVALID */
 export function checkDedupId(value: unknown): string {
-  return value === '' ? '' : nameOf('`dedup`', value);
+  return value === '' ? '' : checkName('`dedup`', value);
 }
 
 /** How many messages one command may be about. @throws ConcordError INVALID */
@@ -27,7 +27,7 @@ export function checkMessageCount(name: string, value: number | null | undefined
 /** @throws ConcordError INVALID */
 export function checkInteger(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  return invalid(`${name} must be an integer from ${min} to ${max}, got ${shown(value)}`);
+  return throwInvalid(`${name} must be an integer from ${min} to ${max}, got ${describeValue(value)}`);
 }
 
 /** @throws ConcordError INVALID */

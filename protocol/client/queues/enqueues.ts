@@ -7,8 +7,8 @@ import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import { PRIORITY, QUEUES } from '../../services/queues.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { rejecter } from '../session/failing.js';
-import { numberIn, valueIn } from '../session/receipts.js';
+import { createRejecter } from '../session/failing.js';
+import { responseNumber, responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 
 /** Most messages, and most bytes of them, in one command. Larger ones gain nothing by it. */
@@ -42,17 +42,17 @@ export class EnqueueBatcher {
 
   /** Puts a message into a queue: its id. A call with options goes by itself. @throws ConcordError */
   add(target: Destination, body: Buffer, options: CallOptions | undefined): Promise<number> {
-    const { alarms } = this.#connection;
-    if (options !== undefined || body.length > BATCH_BYTES_MAX || alarms.now() < this.#unbatchedUntil_ms)
+    const { timers } = this.#connection;
+    if (options !== undefined || body.length > BATCH_BYTES_MAX || timers.now() < this.#unbatchedUntil_ms)
       return this.#sendSingle(target, body, options);
-    this.#connection.check(undefined);
+    this.#connection.checkCall(undefined);
     const batch = this.#batchFor(target, body.length);
     batch.bytes += body.length;
     return new Promise((resolve) => batch.pending.push({ body, resolve }));
   }
 
   #sendSingle(target: Destination, body: Buffer, options: CallOptions | undefined): Promise<number> {
-    return this.#connection.runAt(target, 'queue.enqueue', [body], options, numberIn);
+    return this.#connection.runAt(target, 'queue.enqueue', [body], options, responseNumber);
   }
 
   #batchFor(target: Destination, bytes: number): EnqueueBatch {
@@ -64,7 +64,7 @@ export class EnqueueBatcher {
     )
       return current;
     const batch: EnqueueBatch = { target, pending: [], bytes: 0 };
-    this.#connection.lane(target.group).gather(target.name, () => this.#send(batch));
+    this.#connection.lane(target.group).startBatch(target.name, () => this.#send(batch));
     this.#batches.set(target.name, batch);
     return batch;
   }
@@ -74,10 +74,10 @@ export class EnqueueBatcher {
     if (this.#batches.get(target.name) === batch) this.#batches.delete(target.name);
     const [first, second] = pending;
     if (first !== undefined && second === undefined) {
-      this.#sendSingle(target, first.body, undefined).then(first.resolve, rejecter(first.resolve));
+      this.#sendSingle(target, first.body, undefined).then(first.resolve, createRejecter(first.resolve));
       return;
     }
-    const start_ms = this.#connection.alarms.now();
+    const start_ms = this.#connection.timers.now();
     if (this.#connection.links.all.some((link) => link.isUp && link.hasFeature('batches')))
       this.#sendIndependent(batch, start_ms);
     else this.#sendAtomic(batch, start_ms);
@@ -87,12 +87,12 @@ export class EnqueueBatcher {
   #sendIndependent(batch: EnqueueBatch, start_ms: number): void {
     const { target, pending } = batch;
     const bodies = pending.map(({ body }) => body);
-    this.#connection.runAt(target, 'queue.batch', [bodies], undefined, valueIn<ResultOf<'queue.batch'>>).then(
+    this.#connection.runAt(target, 'queue.batch', [bodies], undefined, responseValue<ResultOf<'queue.batch'>>).then(
       (ids) => {
         for (const [i, { resolve }] of pending.entries()) {
           const id = ids[i] as number;
           if (id > 0) resolve(id);
-          else rejecter(resolve)(queueFullError(target.name));
+          else createRejecter(resolve)(queueFullError(target.name));
         }
       },
       (error) => this.#onBatchError(batch, error, start_ms, false),
@@ -111,10 +111,10 @@ export class EnqueueBatcher {
       'queue.produce',
       [messages, 0],
       undefined,
-      valueIn<ResultOf<'queue.produce'>>,
+      responseValue<ResultOf<'queue.produce'>>,
     );
     let isLast = true;
-    const cancel = this.#connection.lane(target.group).beforeNext(target.name, () => {
+    const cancel = this.#connection.lane(target.group).beforeNextCommand(target.name, () => {
       isLast = false;
     });
     sent.then(
@@ -130,11 +130,11 @@ export class EnqueueBatcher {
   }
 
   #onBatchError({ target, pending }: EnqueueBatch, error: ConcordError, start_ms: number, retriesEach: boolean): void {
-    const { alarms, settings } = this.#connection;
-    if (isUnknownCommand(error)) this.#unbatchedUntil_ms = alarms.now() + BATCHING_RETRY_MS;
-    const timeout_ms = Math.max(1, settings.timeout_ms - (alarms.now() - start_ms));
+    const { timers, settings } = this.#connection;
+    if (isUnknownCommand(error)) this.#unbatchedUntil_ms = timers.now() + BATCHING_RETRY_MS;
+    const timeout_ms = Math.max(1, settings.timeout_ms - (timers.now() - start_ms));
     for (const { body, resolve } of pending) {
-      const reject = rejecter(resolve);
+      const reject = createRejecter(resolve);
       if (retriesEach || isUnknownCommand(error)) this.#sendSingle(target, body, { timeout_ms }).then(resolve, reject);
       // An error of its own for each: it shows who called.
       else reject(new ConcordError(error.code, error.message, error));

@@ -9,10 +9,10 @@ import { QUEUES } from '../../services/queues.js';
 import { callListener } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
-import { needFunction, optionsOf, timeWithWait, waitOf } from '../session/arguments.js';
+import { checkFunction, checkOptions, checkWait, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { givenUp } from '../session/ending.js';
-import { valueIn } from '../session/receipts.js';
+import { abandonedQueryError } from '../session/ending.js';
+import { responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import { decodeResult } from './results.js';
 import type { JobEvent, JobStatus } from './types.js';
@@ -69,7 +69,7 @@ export class JobEventSubscription {
 
   /** Calls `listener` with all that happens from when this resolves on. Returns a function that removes the listener. */
   async listen(listener: JobListener, id = ALL_JOBS): Promise<() => void> {
-    needFunction('the listener', listener);
+    checkFunction('the listener', listener);
     // The same function may listen twice.
     const wrapper = (event: JobEvent) => listener(event);
     const listeners = this.#listeners.get(id) ?? new Set();
@@ -94,9 +94,9 @@ export class JobEventSubscription {
     id: number,
     rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
   ): Promise<JobStatus | undefined> {
-    const { wait_ms, ...options } = optionsOf(rawOptions);
-    const wait = waitOf(wait_ms, 0);
-    const { signal } = this.#connection.check(options);
+    const { wait_ms, ...options } = checkOptions(rawOptions);
+    const wait = checkWait(wait_ms, 0);
+    const { signal } = this.#connection.checkCall(options);
     const initial = await this.#lookUpJob(id, options);
     if (wait === 0 || isFinalStatus(initial.status)) return initial.status;
     let settle = (_: JobStatus | ConcordError | undefined) => {};
@@ -117,8 +117,8 @@ export class JobEventSubscription {
       else if (event.kind === 'dead') void recheck(event);
       else if (isFinalStatus(event)) settle(event);
     }, id);
-    const removeAbortListener = onAbort(signal, () => settle(givenUp('CANCELLED', true)));
-    this.#connection.alarms.set(waitTimer, wait);
+    const removeAbortListener = onAbort(signal, () => settle(abandonedQueryError('CANCELLED', true)));
+    this.#connection.timers.set(waitTimer, wait);
     // It may have ended before anybody listened.
     void recheck();
     try {
@@ -126,19 +126,19 @@ export class JobEventSubscription {
       if (outcome instanceof ConcordError) throw outcome;
       return outcome ?? (await this.#lookUpJob(id, options)).status;
     } finally {
-      this.#connection.alarms.clear(waitTimer);
+      this.#connection.timers.clear(waitTimer);
       removeAbortListener();
       unlisten();
     }
   }
 
   #lookUpJob(id: number, options: CallOptions): Promise<JobLookup> {
-    const current = this.#connection.askAt(this.#target, 'queue.report', [id], options, ({ value }) => {
+    const current = this.#connection.readAt(this.#target, 'queue.report', [id], options, ({ value }) => {
       const [hasEnded, found] = value as ResultOf<'queue.report'>;
       return { hasEnded, status: found === null ? undefined : decodeJobStatus([id, ...found]) };
     });
     return withFallback(current, () =>
-      this.#connection.askAt(this.#target, 'queue.recall', [id], options, ({ value }) => {
+      this.#connection.readAt(this.#target, 'queue.recall', [id], options, ({ value }) => {
         const found = value as ResultOf<'queue.recall'>;
         const status = found === null ? undefined : decodeJobStatus([id, ...found]);
         return { hasEnded: isFinalStatus(status), status };
@@ -163,7 +163,7 @@ export class JobEventSubscription {
 
   /** Asks for news until nobody listens any more. What is lost on the way is asked for again: so each event is heard once. */
   async #pollLoop(signal: AbortSignal): Promise<void> {
-    const { alarms, random } = this.#connection;
+    const { timers, random } = this.#connection;
     const backoff = new Backoff(random, BACKOFF_MS.first, BACKOFF_MS.last);
     while (!signal.aborted)
       try {
@@ -189,15 +189,15 @@ export class JobEventSubscription {
           this.#close();
           return;
         }
-        await new Promise<void>((resolve) => alarms.set(new CallbackTimer(resolve), backoff.next()));
+        await new Promise<void>((resolve) => timers.set(new CallbackTimer(resolve), backoff.next()));
       }
   }
 
   #poll(after: number | null, wait_ms: number, signal: AbortSignal): Promise<EventsResponse> {
-    const timeout_ms = timeWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
+    const timeout_ms = timeoutWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
     const argument: ArgumentOf<'queue.listen'> = [after, EVENTS_PER_POLL_MAX, wait_ms];
     const run = (name: 'queue.events' | 'queue.listen') =>
-      this.#connection.runAt(this.#target, name, argument, { timeout_ms, signal }, valueIn<EventsResponse>);
+      this.#connection.runAt(this.#target, name, argument, { timeout_ms, signal }, responseValue<EventsResponse>);
     return withFallback(run('queue.events'), async () => {
       const response = await run('queue.listen');
       const [last, missed, events] = response;

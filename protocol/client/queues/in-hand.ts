@@ -4,8 +4,8 @@ import { encode } from '../../codec.js';
 import type { ConcordError } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import { OPERATIONS } from '../../operations.js';
-import { ANSWERS_MS, type ClusterConnection, type Service } from '../session/connection.js';
-import { same } from '../session/receipts.js';
+import { type ClientService, type ClusterConnection, DRAIN_TIMEOUT_MS } from '../session/connection.js';
+import { fullResponse } from '../session/receipts.js';
 
 /** [id, delivery] of a message. */
 export type DeliveryKey = readonly [id: number, delivery: number];
@@ -23,7 +23,7 @@ export interface WorkerHooks {
   close(): void;
 }
 
-export class InFlightMessages implements Service {
+export class InFlightMessages implements ClientService {
   readonly connection: ClusterConnection;
   readonly workers = new Set<WorkerHooks>();
   /** Acknowledgements that wait until others are answered. */
@@ -46,30 +46,30 @@ export class InFlightMessages implements Service {
     this.#messages.delete(key);
   }
 
-  sessionInDanger(): void {
-    this.sessionLost();
+  onSessionSuspended(): void {
+    this.onSessionLost();
   }
 
-  userRemoved(error: ConcordError): void {
+  onUserRemoved(error: ConcordError): void {
     for (const worker of this.workers) worker.abortHandlers(error);
   }
 
-  sessionLost(): void {
+  onSessionLost(): void {
     for (const worker of this.workers) worker.sessionLost();
   }
 
-  closing(): void {
+  onClosing(): void {
     for (const worker of [...this.workers]) worker.close();
   }
 
   /** Gives back the messages in hand before the session ends: its end would count as a failure of theirs. */
-  leaving(): void {
+  onDraining(): void {
     for (const acks of this.unsentAcks) acks.flush();
     if (!this.connection.session.isOpen) return;
     for (const [[id, delivery], { group, name }] of this.#messages) {
       const body = encode([id, delivery, null, true]);
-      const task = { operation: OPERATIONS['queue.nack'].number, name, body, fence: '', take: same };
-      this.connection.lane(group).submitOwn(task, ANSWERS_MS, () => {});
+      const task = { operation: OPERATIONS['queue.nack'].number, name, body, fence: '', toResult: fullResponse };
+      this.connection.lane(group).submitInternal(task, DRAIN_TIMEOUT_MS, () => {});
     }
     this.#messages.clear();
   }

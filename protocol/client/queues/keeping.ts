@@ -3,7 +3,7 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { valueIn } from '../session/receipts.js';
+import { responseValue } from '../session/receipts.js';
 import { decodeSummary } from './upkeep.js';
 
 /** For how long an answer counts, ms. */
@@ -21,9 +21,9 @@ export class RetentionCheck {
   }
 
   isEnabled(): Promise<boolean> {
-    const { alarms } = this.#connection;
-    if (alarms.now() >= this.#cachedUntil_ms) {
-      this.#cachedUntil_ms = alarms.now() + CACHE_TTL_MS.off;
+    const { timers } = this.#connection;
+    if (timers.now() >= this.#cachedUntil_ms) {
+      this.#cachedUntil_ms = timers.now() + CACHE_TTL_MS.off;
       this.#cached = this.#fetchSetting();
     }
     return this.#cached;
@@ -31,15 +31,15 @@ export class RetentionCheck {
 
   async #fetchSetting(): Promise<boolean> {
     try {
-      const summary = await this.#connection.askAt(
+      const summary = await this.#connection.readAt(
         this.#target,
         'queue.find',
         [],
         undefined,
-        valueIn<ResultOf<'queue.find'>>,
+        responseValue<ResultOf<'queue.find'>>,
       );
       const isEnabled = decodeSummary(summary).settings.keep_ms > 0;
-      if (isEnabled) this.#cachedUntil_ms = this.#connection.alarms.now() + CACHE_TTL_MS.on;
+      if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + CACHE_TTL_MS.on;
       return isEnabled;
     } catch (error) {
       // A node of an earlier release keeps nothing. When the answer was lost, results are sent, and the queue keeps them or not.

@@ -9,8 +9,8 @@ import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
 import { emitErrorWarning } from '../callbacks.js';
-import { invalid, nameOf, optionsOf, promised, spanOf } from '../session/arguments.js';
-import { type Manner, SAYING } from '../session/call.js';
+import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
+import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './acks.js';
@@ -82,14 +82,14 @@ export class Delivery<Job> implements Message<Job> {
   ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
     if (rawOptions === undefined) return this.#ackInBatch();
     return this.#settleOrWarn('ack', 'done', () => {
-      const { produce, result, ...options } = optionsOf(QUEUE_OPTIONS.ack.check(rawOptions));
+      const { produce, result, ...options } = checkOptions(QUEUE_OPTIONS.ack.check(rawOptions));
       const followUps = (produce ?? []).map(encodeFollowUp);
       if (result !== undefined) {
-        if (followUps.length > 0) invalid('ack() accepts either `result` or `produce`, not both');
+        if (followUps.length > 0) throwInvalid('ack() accepts either `result` or `produce`, not both');
         return this.#sendResult(checkJobValueSize('result', encodeValue(result)), options);
       }
       // The cluster may refuse what is to be produced. Then the program has to decide again.
-      const policy = followUps.length === 0 ? SAYING : {};
+      const policy = followUps.length === 0 ? ACK_POLICY : {};
       return this.#run('queue.ack', [[[...this.#key]], followUps], options, policy, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
       );
@@ -98,26 +98,26 @@ export class Delivery<Job> implements Message<Job> {
 
   nack(rawOptions?: NackOptions): Promise<NackResult> {
     return this.#settleOrWarn('nack', 'back', async () => {
-      const { delay_ms, release, error, ...options } = optionsOf(QUEUE_OPTIONS.nack.check(rawOptions));
-      const delay = delay_ms === undefined || delay_ms === null ? null : spanOf('delay_ms', delay_ms);
+      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTIONS.nack.check(rawOptions));
+      const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
       const decode = (value: unknown) => {
         const [state, again_ms] = value as FieldValue<QueueOperations['queue.nack']['result']>;
         this.outcome = { state, again_ms };
         return this.outcome;
       };
       const nack = () =>
-        this.#run('queue.nack', [this.id, this.deliveries, delay, release === true], options, SAYING, decode);
+        this.#run('queue.nack', [this.id, this.deliveries, delay, release === true], options, ACK_POLICY, decode);
       if (error === undefined || error === null || release === true) return await nack();
       const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
       // Release 0.1.0 stores no failure reason.
-      return await withFallback(this.#run('queue.fail', argument, options, SAYING, decode), nack);
+      return await withFallback(this.#run('queue.fail', argument, options, ACK_POLICY, decode), nack);
     });
   }
 
   extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
     return this.warnIfIgnored(
       'extend',
-      promised(() => this.extendVisibility(visibility_ms, QUEUE_OPTIONS.extend.check(options))),
+      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTIONS.extend.check(options))),
     );
   }
 
@@ -128,7 +128,7 @@ export class Delivery<Job> implements Message<Job> {
         this.deliveries,
         clipText(String(reason), REASON_LENGTH_MAX),
       ];
-      return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), SAYING, () => {
+      return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), ACK_POLICY, () => {
         this.outcome = { state: 'dead', again_ms: 0 };
       });
     });
@@ -205,7 +205,7 @@ export class Delivery<Job> implements Message<Job> {
 
   #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
     const argument: ArgumentOf<'queue.finish'> = [...this.#key, result];
-    return this.#run('queue.finish', argument, options, SAYING, (value) =>
+    return this.#run('queue.finish', argument, options, ACK_POLICY, (value) =>
       this.#checkAckResult(value as AckResults[number]),
     );
   }
@@ -230,7 +230,7 @@ export class Delivery<Job> implements Message<Job> {
 
   async #runTracked<T>(run: () => Promise<T>): Promise<T> {
     try {
-      return await promised(run);
+      return await tryAsync(run);
     } catch (error) {
       this.#onError(error);
       throw error;
@@ -256,7 +256,7 @@ export class Delivery<Job> implements Message<Job> {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    policy: Manner,
+    policy: CommandPolicy,
     decode: (value: unknown) => T,
   ): Promise<T> {
     const { connection, target } = this.#context;
@@ -269,7 +269,7 @@ export class Delivery<Job> implements Message<Job> {
       ({ value }: CallResponse) => decode(value),
       policy,
     );
-    if (policy.lasting) this.#markDecided();
+    if (policy.spansSessions) this.#markDecided();
     return response;
   }
 
@@ -281,7 +281,12 @@ export class Delivery<Job> implements Message<Job> {
 
 function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, number] {
   const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.followUp.check(followUp);
-  return [nameOf('the queue name', queue), encodeValue(body), spanOf('delay_ms', delay_ms), checkPriority(priority)];
+  return [
+    checkName('the queue name', queue),
+    encodeValue(body),
+    checkDuration('delay_ms', delay_ms),
+    checkPriority(priority),
+  ];
 }
 
 /** The message and the stack trace of any thrown value, truncated to their limits. */

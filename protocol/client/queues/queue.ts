@@ -6,17 +6,17 @@ import { type Destination, routeQueue } from '../../groups.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../operations.js';
 import { encodeValue } from '../../user-value.js';
 import {
-  invalid,
-  nameOf,
-  needFunction,
-  optionsOf,
-  promised,
-  spanOf,
-  timeWithWait,
-  waitOf,
+  checkDuration,
+  checkFunction,
+  checkName,
+  checkOptions,
+  checkWait,
+  throwInvalid,
+  timeoutWithWait,
+  tryAsync,
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { numberIn, valueIn } from '../session/receipts.js';
+import { responseNumber, responseValue } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './acks.js';
 import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
@@ -84,7 +84,7 @@ export class QueueService {
   /** The group that keeps a queue. '' stands for the queue `default`. @throws ConcordError INVALID */
   targetOf(name: string): Destination {
     if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
-    return routeQueue(nameOf('the queue name', name), this.connection.links.shards);
+    return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 
   /** Takes the first message. It is lent until this client has confirmed it. Nodes of an earlier release give it for good at once. */
@@ -94,16 +94,16 @@ export class QueueService {
     options: CallOptions | undefined,
     decode: (response: CallResponse) => T,
   ): Promise<T> {
-    const { alarms, settings } = this.connection;
-    const start_ms = alarms.now();
+    const { timers, settings } = this.connection;
+    const start_ms = timers.now();
     if (start_ms < this.#legacyUntil_ms)
       return await this.connection.runAt(target, 'queue.dequeue', argument, options, decode);
     try {
       return await this.connection.runAt(target, 'queue.take', argument, options, decode);
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
-      this.#legacyUntil_ms = alarms.now() + TAKE_RETRY_MS;
-      const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (alarms.now() - start_ms));
+      this.#legacyUntil_ms = timers.now() + TAKE_RETRY_MS;
+      const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (timers.now() - start_ms));
       return await this.connection.runAt(target, 'queue.dequeue', argument, { ...options, timeout_ms }, decode);
     }
   }
@@ -132,19 +132,19 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    promised(() => this.#queues.enqueues.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
+    tryAsync(() => this.#queues.enqueues.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
 
   readonly dequeue = (
     rawOptions?: CallOptions & { readonly wait_ms?: number },
   ): Promise<{ id: number; body: Job } | undefined> =>
-    promised(() => {
+    tryAsync(() => {
       const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTIONS.dequeue.check(rawOptions));
       return this.#queues.dequeue(this.#target(), [wait_ms], options, decodeDequeued<Job>);
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
-    promised(() =>
-      this.#connection.askAt(this.#target(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), numberIn),
+    tryAsync(() =>
+      this.#connection.readAt(this.#target(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), responseNumber),
     );
 
   readonly produce = async (
@@ -153,8 +153,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     extraArgument?: unknown,
   ): Promise<ProduceResult> => {
     if (extraArgument !== undefined)
-      invalid('queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body');
-    const { dedup = '' } = optionsOf(QUEUE_OPTIONS.produce.check(options));
+      throwInvalid(
+        'queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body',
+      );
+    const { dedup = '' } = checkOptions(QUEUE_OPTIONS.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
     if (produced === undefined)
       throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
@@ -165,8 +167,8 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     bodies: Iterable<Job>,
     options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
   ): Promise<ProduceResult[]> => {
-    const { dedup = () => '' } = optionsOf(QUEUE_OPTIONS.produceMany.check(options));
-    needFunction('`dedup` of produceMany()', dedup);
+    const { dedup = () => '' } = checkOptions(QUEUE_OPTIONS.produceMany.check(options));
+    checkFunction('`dedup` of produceMany()', dedup);
     return await this.#produce(
       Array.from(bodies, (body) => [body, dedup(body)] as const),
       options,
@@ -184,12 +186,14 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const context = this.#context();
     const decode = ({ value }: CallResponse) =>
       (value as WireMessage[]).map((wireMessage) => new Delivery<Job>(context, wireMessage));
-    return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, { prompt: true });
+    return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, {
+      confirmsEagerly: true,
+    });
   };
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
-    this.#connection.check(undefined);
-    return await new QueueWorker(this.#context(), handler, optionsOf(QUEUE_OPTIONS.work.check(options))).run();
+    this.#connection.checkCall(undefined);
+    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTIONS.work.check(options))).run();
   };
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
@@ -202,9 +206,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     await this.#connection.runAt(
       this.#target(),
       'queue.unschedule',
-      [nameOf('the schedule name', name)],
+      [checkName('the schedule name', name)],
       QUEUE_OPTIONS.unschedule.check(options),
-      valueIn<boolean>,
+      responseValue<boolean>,
     );
 
   readonly listen = async (listener: (event: JobEvent) => void, unused?: unknown): Promise<() => void> => {
@@ -231,10 +235,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   /** The options of a call that may wait for a message, and `wait_ms`. @throws ConcordError INVALID */
   #parseWaitOptions(rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
-    const options = optionsOf(rawOptions);
-    const wait_ms = waitOf(options.wait_ms, 0);
+    const options = checkOptions(rawOptions);
+    const wait_ms = checkWait(options.wait_ms, 0);
     return [
-      { ...options, timeout_ms: timeWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
+      { ...options, timeout_ms: timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
       wait_ms,
     ];
   }
@@ -245,13 +249,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   ): Promise<ProduceResult[]> {
     if (messages.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', messages.length);
-    const { delay_ms, priority, expire_ms, every_ms, group, ...options } = optionsOf(rawOptions);
+    const { delay_ms, priority, expire_ms, every_ms, group, ...options } = checkOptions(rawOptions);
     const [delay, checkedPriority, expire] = [
-      spanOf('delay_ms', delay_ms),
+      checkDuration('delay_ms', delay_ms),
       checkPriority(priority),
-      spanOf('expire_ms', expire_ms),
+      checkDuration('expire_ms', expire_ms),
     ];
-    const every = spanOf('every_ms', every_ms);
+    const every = checkDuration('every_ms', every_ms);
     const encoded = messages.map(([body, dedup]): ArgumentOf<'queue.produce'>[0][number] => [
       encodeValue(body),
       delay,
@@ -264,10 +268,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     if (group === undefined || group === null)
       return await this.#connection.runAt(this.#target(), 'queue.produce', [encoded, every], options, decode);
     if (delay + every > 0)
-      invalid(
+      throwInvalid(
         '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
       );
-    const argument: ArgumentOf<'queue.line'> = [nameOf('`group`', group), encoded];
+    const argument: ArgumentOf<'queue.line'> = [checkName('`group`', group), encoded];
     return await this.#connection.runAt(this.#target(), 'queue.line', argument, options, decode);
   }
 }

@@ -6,7 +6,7 @@
 import { CallbackTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { QUEUES } from '../../services/queues.js';
-import { valueIn } from '../session/receipts.js';
+import { responseValue } from '../session/receipts.js';
 import type { QueueContext } from './message.js';
 import type { WorkerTask } from './task.js';
 
@@ -34,12 +34,12 @@ export class RemovalPoller<Job> {
   watch(interval_ms = POLL_INTERVAL_MS): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#candidates = [...this.#running];
-    this.#context.connection.alarms.set(this.#timer, interval_ms);
+    this.#context.connection.timers.set(this.#timer, interval_ms);
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#context.connection.alarms.clear(this.#timer);
+    this.#context.connection.timers.clear(this.#timer);
   }
 
   async #poll(): Promise<void> {
@@ -61,7 +61,9 @@ export class RemovalPoller<Job> {
   async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
     const { connection, target } = this.#context;
     const ids = tasks.map(({ id }) => id);
-    const missing = new Set(await connection.askAt(target, 'queue.missing', [ids], undefined, valueIn<number[]>));
+    const missing = new Set(
+      await connection.readAt(target, 'queue.missing', [ids], undefined, responseValue<number[]>),
+    );
     for (const task of tasks)
       if (missing.has(task.id) && this.#isActive(task)) {
         const details = { queue: target.name, id: task.id };

@@ -5,15 +5,15 @@ import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
-import { invalid, nameOf, optionsOf, shown, spanOf } from '../session/arguments.js';
+import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { valueIn } from '../session/receipts.js';
+import { responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import { checkPriority } from './arguments.js';
 import type { Schedule, ScheduleOptions } from './types.js';
 
 type SchedulePage = ResultOf<'queue.schedules'>;
-type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'askAt'>;
+type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'readAt'>;
 
 const PAGE_SIZE = QUEUES.limits.messages_per_command_max.value;
 
@@ -25,19 +25,20 @@ export async function setSchedule(
   body: unknown,
   rawOptions: ScheduleOptions,
 ): Promise<void> {
-  const { cron, timezone, every_ms, missed, priority, ...options } = optionsOf(rawOptions);
-  const every = spanOf('every_ms', every_ms);
-  if (typeof (cron ?? '') !== 'string') invalid(`\`cron\` must be a string such as '0 3 * * *', got ${shown(cron)}`);
-  if (!cron === (every === 0)) invalid('a schedule requires exactly one of `cron` and a positive `every_ms`');
+  const { cron, timezone, every_ms, missed, priority, ...options } = checkOptions(rawOptions);
+  const every = checkDuration('every_ms', every_ms);
+  if (typeof (cron ?? '') !== 'string')
+    throwInvalid(`\`cron\` must be a string such as '0 3 * * *', got ${describeValue(cron)}`);
+  if (!cron === (every === 0)) throwInvalid('a schedule requires exactly one of `cron` and a positive `every_ms`');
   if (![undefined, null, 'once', 'skip'].includes(missed))
-    invalid(`\`missed\` must be "once" or "skip", got ${shown(missed)}`);
-  const expression = cron ? nameOf('`cron`', cron) : '';
-  const zone = timezone ? nameOf('`timezone`', timezone) : '';
+    throwInvalid(`\`missed\` must be "once" or "skip", got ${describeValue(missed)}`);
+  const expression = cron ? checkName('`cron`', cron) : '';
+  const zone = timezone ? checkName('`timezone`', timezone) : '';
   await connection.runAt(
     target,
     'queue.schedule',
     [
-      nameOf('the schedule name', name),
+      checkName('the schedule name', name),
       encodeValue(body),
       checkPriority(priority),
       expression,
@@ -60,7 +61,13 @@ export async function listSchedules<Job>(
   for (;;) {
     // Release 0.2.0 accepted a schedule with an empty name, and '' as a cursor would restart the listing.
     const after = schedules.length === 0 ? '' : schedules.at(-1)?.name || '\0';
-    const page = await connection.askAt(target, 'queue.schedules', [after, PAGE_SIZE], options, valueIn<SchedulePage>);
+    const page = await connection.readAt(
+      target,
+      'queue.schedules',
+      [after, PAGE_SIZE],
+      options,
+      responseValue<SchedulePage>,
+    );
     if (page.length === 0) return schedules;
     schedules.push(...page.map(decodeSchedule<Job>));
   }

@@ -5,7 +5,7 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../operations.js';
 import { QUEUES } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
-import { promised } from '../session/arguments.js';
+import { tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './acks.js';
 import { checkVisibility } from './arguments.js';
@@ -118,7 +118,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       this.#sendProgress(bytes, sendOptions),
     );
     const reporter = this.#reporter;
-    const sent = promised(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
+    const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
     // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
     if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.warnIfIgnored('progress', sent) };
     return this.#lastReport.returned;
@@ -152,7 +152,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     visibility_ms: number | undefined,
     options: CallOptions | undefined,
   ): Promise<number> {
-    const start_ms = this.#context.connection.alarms.now();
+    const start_ms = this.#context.connection.timers.now();
     const requested_ms = checkVisibility(visibility_ms) || this.#limit_ms || VISIBILITY_MS_MAX;
     const limit_ms = Math.max(requested_ms, Math.min(this.#deadline_ms, this.#reservedUntil_ms) - start_ms);
     const extension_ms = Math.min(
@@ -183,7 +183,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** From now on the message is extended in time, and the work ends at its limit. Does nothing when the message is done. */
   scheduleExtension(): void {
     if (!this.#shouldExtend) return;
-    const left_ms = this.#deadline_ms - this.#context.connection.alarms.now();
+    const left_ms = this.#deadline_ms - this.#context.connection.timers.now();
     this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
   }
 
@@ -192,7 +192,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     if (!this.#shouldExtend) return;
     this.#reservedUntil_ms = Math.min(
       this.#reservedUntil_ms,
-      this.#context.connection.alarms.now() + RECONFIRM_TIMEOUT_MS,
+      this.#context.connection.timers.now() + RECONFIRM_TIMEOUT_MS,
     );
     this.#setTimer(0);
   }
@@ -200,7 +200,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** The message is not extended any more. */
   stopExtending(): void {
     this.#reservedUntil_ms = Number.NEGATIVE_INFINITY;
-    this.#context.connection.alarms.clear(this.#timer);
+    this.#context.connection.timers.clear(this.#timer);
   }
 
   get #shouldExtend(): boolean {
@@ -208,12 +208,12 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   #setTimer(ms: number): void {
-    this.#context.connection.alarms.set(this.#timer, ms);
+    this.#context.connection.timers.set(this.#timer, ms);
   }
 
   async #onTimer(): Promise<void> {
     if (!this.#shouldExtend) return;
-    const now_ms = this.#context.connection.alarms.now();
+    const now_ms = this.#context.connection.timers.now();
     if (now_ms >= this.#deadline_ms) {
       const error = new ConcordError(
         'TIMEOUT',
@@ -231,7 +231,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       if (this.finalState === 'lost') this.abort(error);
       if (!this.#shouldExtend) return;
       const isSessionExpired = error instanceof ConcordError && error.code === 'SESSION_EXPIRED';
-      if (this.#context.connection.alarms.now() < this.#reservedUntil_ms)
+      if (this.#context.connection.timers.now() < this.#reservedUntil_ms)
         this.#setTimer(isSessionExpired ? 0 : EXTEND_RETRY_MS);
       else this.abort(this.#staleReceiptError(error));
     }

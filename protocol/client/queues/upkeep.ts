@@ -17,9 +17,9 @@ import {
   toPositional,
 } from '../../services/queue-settings.js';
 import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUES } from '../../services/queues.js';
-import { invalid, optionsOf, shown, spanOf } from '../session/arguments.js';
+import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { valueIn } from '../session/receipts.js';
+import { responseValue } from '../session/receipts.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
 import { QUEUE_OPTIONS } from './options.js';
@@ -39,11 +39,11 @@ const LEGACY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
-  readonly #connection: Pick<ClusterConnection, 'runAt' | 'askAt'>;
+  readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
   readonly #target: () => Destination;
 
   /** `place`: returns where the queue is. @throws ConcordError INVALID */
-  constructor(connection: Pick<ClusterConnection, 'runAt' | 'askAt'>, target: () => Destination) {
+  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => Destination) {
     this.#connection = connection;
     this.#target = target;
   }
@@ -55,31 +55,31 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     (await this.#peekRows(QUEUE_OPTIONS.peek.check(rawOptions))).map(toQueuedMessage<Job>);
 
   readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
-    const options = optionsOf(QUEUE_OPTIONS.dead.check(rawOptions));
+    const options = checkOptions(QUEUE_OPTIONS.dead.check(rawOptions));
     const rows = await this.#peekRows({ ...options, state: 'dead' });
     const stacks = await fetchStacks(
       rows.map(([id]) => id),
-      (ids) => this.#connection.askAt(this.#target(), 'queue.stacks', ids, options, valueIn<string[]>),
+      (ids) => this.#connection.readAt(this.#target(), 'queue.stacks', ids, options, responseValue<string[]>),
     );
     return rows.map((row, i) => ({ ...toQueuedMessage<Job>(row), stack: stacks[i] ?? '' }));
   };
 
   readonly redrive = async (rawOptions?: CallOptions & { readonly n?: number }): Promise<number> => {
-    const { n, ...options } = optionsOf(QUEUE_OPTIONS.redrive.check(rawOptions));
+    const { n, ...options } = checkOptions(QUEUE_OPTIONS.redrive.check(rawOptions));
     const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
-      const [moved, remaining] = await this.#run('queue.redrive', [batchLimit], options, valueIn<BulkResult>);
+      const [moved, remaining] = await this.#run('queue.redrive', [batchLimit], options, responseValue<BulkResult>);
       count += moved;
       if (moved === 0 || remaining === 0 || count >= limit) return count;
     }
   };
 
   readonly purge = async (rawOptions?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
-    const { state, ...options } = optionsOf(rawOptions);
+    const { state, ...options } = checkOptions(rawOptions);
     // Under whatever key a state is given, ignoring it would purge live jobs.
     const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
-    if (key !== undefined && !state) invalid(`queue.purge has no option ${shown(key)}: use state`);
+    if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
     QUEUE_OPTIONS.purge.check(rawOptions);
     const checkedState = checkState(state);
     return await withFallback(this.#clear(checkedState, options), () => this.#purgeLegacy(checkedState, options));
@@ -87,8 +87,13 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
     await withFallback(
-      this.#run('queue.discard', [checkMessageId(id)], QUEUE_OPTIONS.remove.check(options), valueIn<MessageState>),
-      () => this.#run('queue.remove', [id], options, valueIn<MessageState>),
+      this.#run(
+        'queue.discard',
+        [checkMessageId(id)],
+        QUEUE_OPTIONS.remove.check(options),
+        responseValue<MessageState>,
+      ),
+      () => this.#run('queue.remove', [id], options, responseValue<MessageState>),
     );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
@@ -98,7 +103,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     await this.#run('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
 
   readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const requested = optionsOf(QUEUE_OPTIONS.settingsChange.check(rawOptions));
+    const requested = checkOptions(QUEUE_OPTIONS.settingsChange.check(rawOptions));
     QUEUE_OPTIONS.settings.check(options);
     const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
       const value = requested[name];
@@ -106,8 +111,8 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     });
     const request =
       changes.length === 0
-        ? this.#connection.askAt(this.#target(), 'queue.settings', [], options, valueIn<NamedSettings>)
-        : this.#run('queue.configure', [changes], options, valueIn<NamedSettings>);
+        ? this.#connection.readAt(this.#target(), 'queue.settings', [], options, responseValue<NamedSettings>)
+        : this.#run('queue.configure', [changes], options, responseValue<NamedSettings>);
     const stored = await withFallback<SettingsChange>(request.then(Object.fromEntries), () =>
       this.#settingsLegacy(Object.fromEntries(changes), options),
     );
@@ -131,7 +136,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
 
   async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
     for (let count = 0, below = 0; ; ) {
-      const [removed, next] = await this.#run('queue.clear', [state, below], options, valueIn<BulkResult>);
+      const [removed, next] = await this.#run('queue.clear', [state, below], options, responseValue<BulkResult>);
       count += removed;
       if (next === 0) return count;
       below = next;
@@ -142,7 +147,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
     if (state === 'blocked') return 0;
     for (let count = 0; ; ) {
-      const [moved, remaining] = await this.#run('queue.purge', [state], options, valueIn<BulkResult>);
+      const [moved, remaining] = await this.#run('queue.purge', [state], options, responseValue<BulkResult>);
       count += moved;
       if (moved === 0 || remaining === 0) return count;
     }
@@ -171,15 +176,15 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   #fetchSummary(options: CallOptions | undefined): Promise<WireQueueSummary> {
     const { group, name } = this.#target();
     return withFallback(
-      this.#connection.askAt({ group, name }, 'queue.find', [], options, valueIn<WireQueueSummary>),
+      this.#connection.readAt({ group, name }, 'queue.find', [], options, responseValue<WireQueueSummary>),
       async () => {
         const shard = { group, name: '' };
-        const rows = await this.#connection.askAt(
+        const rows = await this.#connection.readAt(
           shard,
           'queue.list',
           [name, '', PAGE_SIZE],
           options,
-          valueIn<QueueListRow[]>,
+          responseValue<QueueListRow[]>,
         );
         const [, ...summary] = rows.find(([queue]) => queue === name) ?? [
           name,
@@ -198,14 +203,14 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
 
   /** Large messages come one by one: an answer may hold fewer than there are. */
   async #peekRows(rawOptions: PeekOptions | undefined): Promise<PeekedRow[]> {
-    const { state, n, after, ...options } = optionsOf(rawOptions);
+    const { state, n, after, ...options } = checkOptions(rawOptions);
     const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
     const rows: PeekedRow[] = [];
     let [priority, id] = after === undefined || after === null ? [PRIORITY.highest, 0] : [after.priority, after.id];
     for (;;) {
       const argument: ArgumentOf<'queue.peek'> = [checkState(state), priority, id, limit - rows.length];
       const page = await peekPage(argument, (name) =>
-        this.#connection.askAt(this.#target(), name, argument, options, valueIn<PeekedRow[]>),
+        this.#connection.readAt(this.#target(), name, argument, options, responseValue<PeekedRow[]>),
       );
       rows.push(...page);
       const last = page.at(-1);
@@ -280,14 +285,16 @@ function toQueuedMessage<Job>([
 /** Converts a caller's value to the one that a shard stores. @throws ConcordError INVALID */
 function encodeSetting(name: string, setting: Setting, value: SettingValue): SettingValue {
   if (setting.type === 'flag')
-    return typeof value === 'boolean' ? value : invalid(`\`${name}\` must be a boolean, got ${shown(value)}`);
+    return typeof value === 'boolean'
+      ? value
+      : throwInvalid(`\`${name}\` must be a boolean, got ${describeValue(value)}`);
   const { type, min, max, off } = setting;
-  const number = type === 'duration' ? spanOf(name, value as number, max) : (value as number);
+  const number = type === 'duration' ? checkDuration(name, value as number, max) : (value as number);
   return number === 0 && off !== undefined ? off.value : checkInteger(`\`${name}\``, number, min, max);
 }
 
 /** @throws ConcordError INVALID */
 function checkState(state: MessageState | null | undefined): MessageState | '' {
   if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? '';
-  return invalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${shown(state)}`);
+  return throwInvalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${describeValue(state)}`);
 }

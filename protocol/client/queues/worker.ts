@@ -5,8 +5,15 @@ import { QUEUES } from '../../services/queues.js';
 import { callListener, emitErrorWarning } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
-import { invalid, needFunction, shown, spanOf, termsOf, timeWithWait } from '../session/arguments.js';
-import type { Manner } from '../session/call.js';
+import {
+  checkDuration,
+  checkFunction,
+  describeValue,
+  resolveOptions,
+  throwInvalid,
+  timeoutWithWait,
+} from '../session/arguments.js';
+import type { CommandPolicy } from '../session/call.js';
 import type { CallResponse } from '../session/types.js';
 import { AckBatcher } from './acks.js';
 import { checkMessageCount } from './arguments.js';
@@ -28,7 +35,7 @@ const LIMIT_MS_MIN = 1000;
 /** How long an acknowledgement may take, ms: as long as a timer can wait. */
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 /** Messages are confirmed before a handler gets them: it may compute from then on, and send nothing. */
-const CONFIRM_FIRST: Manner = { prompt: true };
+const CONFIRM_FIRST: CommandPolicy = { confirmsEagerly: true };
 /** After these errors no second attempt helps. UNKNOWN_COMMAND is none of them: the cluster may just be being updated. */
 const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
@@ -65,25 +72,27 @@ export class QueueWorker<Job> {
 
   /** @throws ConcordError INVALID */
   constructor(context: QueueContext, handler: Handler<Job>, options: Partial<WorkOptions<Job>>) {
-    needFunction('the job handler', handler);
+    checkFunction('the job handler', handler);
     for (const name of ['onProgress', 'onFailure'] as const)
-      if (options[name] !== undefined && options[name] !== null) needFunction(`\`${name}\``, options[name]);
+      if (options[name] !== undefined && options[name] !== null) checkFunction(`\`${name}\``, options[name]);
     this.#context = context;
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
-    this.#limit_ms = spanOf('limit_ms', options.limit_ms, QUEUES.limits.visibility_ms_max.value);
+    this.#limit_ms = checkDuration('limit_ms', options.limit_ms, QUEUES.limits.visibility_ms_max.value);
     if (this.#limit_ms > 0 && this.#limit_ms < LIMIT_MS_MIN)
-      invalid(`\`limit_ms\` must be 0 (no limit) or at least ${LIMIT_MS_MIN}, got ${shown(options.limit_ms)}`);
+      throwInvalid(
+        `\`limit_ms\` must be 0 (no limit) or at least ${LIMIT_MS_MIN}, got ${describeValue(options.limit_ms)}`,
+      );
     this.#acks = new AckBatcher(context.inFlight, context.target, false, { timeout_ms: ACK_TIMEOUT_MS });
-    this.#drain_ms = spanOf('drain_ms', options.drain_ms ?? DEFAULT_DRAIN_MS);
+    this.#drain_ms = checkDuration('drain_ms', options.drain_ms ?? DEFAULT_DRAIN_MS);
     if (typeof (options.signals ?? true) !== 'boolean')
-      invalid(`\`signals\` must be a boolean, got ${shown(options.signals)}`);
+      throwInvalid(`\`signals\` must be a boolean, got ${describeValue(options.signals)}`);
     this.#handlesSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
     this.#removals = new RemovalPoller(context, this.#running);
     this.#backoff = new Backoff(context.connection.random, BACKOFF_MS.first, BACKOFF_MS.last);
-    const { signal } = termsOf(options.signal === undefined ? {} : { signal: options.signal }, 1);
+    const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
     if (signal?.aborted) this.stop();
   }
@@ -106,8 +115,8 @@ export class QueueWorker<Job> {
   stop(): void {
     if (this.#fetchAbort.signal.aborted) return;
     this.#fetchAbort.abort();
-    this.#context.connection.alarms.clear(this.#backoffTimer);
-    this.#context.connection.alarms.set(this.#drainTimer, this.#drain_ms);
+    this.#context.connection.timers.clear(this.#backoffTimer);
+    this.#context.connection.timers.set(this.#drainTimer, this.#drain_ms);
     this.#advance();
   }
 
@@ -154,7 +163,7 @@ export class QueueWorker<Job> {
   #scheduleAdvance(): void {
     if (this.#isAdvanceScheduled) return;
     this.#isAdvanceScheduled = true;
-    this.#context.connection.alarms.defer(() => {
+    this.#context.connection.timers.defer(() => {
       this.#isAdvanceScheduled = false;
       this.#advance();
     });
@@ -162,15 +171,15 @@ export class QueueWorker<Job> {
 
   async #fetchMessages(limit: number): Promise<void> {
     const { connection, target } = this.#context;
-    const { alarms, settings } = connection;
+    const { timers, settings } = connection;
     try {
       const options = {
-        timeout_ms: timeWithWait(undefined, settings.timeout_ms, LONG_POLL_MS),
+        timeout_ms: timeoutWithWait(undefined, settings.timeout_ms, LONG_POLL_MS),
         signal: this.#fetchAbort.signal,
       };
       const argument: [number, number, number, boolean] = [limit, LONG_POLL_MS, visibilityFor(this.#limit_ms), false];
       const decode = ({ value }: CallResponse) => {
-        const now_ms = alarms.now();
+        const now_ms = timers.now();
         const toTask = (message: WireMessage) =>
           new WorkerTask<Job>(this.#context, this.#acks, message, this.#limit_ms, now_ms);
         return (value as WireMessage[]).map(toTask);
@@ -181,7 +190,7 @@ export class QueueWorker<Job> {
       else {
         for (const task of tasks) void this.#handle(task);
         // Many handlers end at once, and their messages need not be extended.
-        alarms.defer(() => {
+        timers.defer(() => {
           for (const task of tasks) task.scheduleExtension();
           this.#removals.watch();
         });
@@ -201,7 +210,7 @@ export class QueueWorker<Job> {
       this.stop();
       return;
     }
-    this.#context.connection.alarms.set(this.#backoffTimer, this.#backoff.next());
+    this.#context.connection.timers.set(this.#backoffTimer, this.#backoff.next());
     this.#reportFailure({ error });
   }
 
@@ -298,8 +307,8 @@ export class QueueWorker<Job> {
 
   #end(): void {
     this.#removals.stop();
-    this.#context.connection.alarms.clear(this.#drainTimer);
-    this.#context.connection.alarms.clear(this.#backoffTimer);
+    this.#context.connection.timers.clear(this.#drainTimer);
+    this.#context.connection.timers.clear(this.#backoffTimer);
     this.#removeListeners();
     this.#resolveRun?.();
   }

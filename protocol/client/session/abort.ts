@@ -2,31 +2,31 @@
 import { ConcordError } from '../../errors.js';
 
 /** All that is to be called when one signal is aborted. */
-class Audience {
-  readonly members = new Set<() => void>();
-  readonly tell = () => {
-    for (const member of [...this.members]) member();
+class AbortCallbacks {
+  readonly callbacks = new Set<() => void>();
+  readonly dispatch = () => {
+    for (const entry of [...this.callbacks]) entry();
   };
 }
 
-const audiences = new WeakMap<AbortSignal, Audience>();
+const callbacksBySignal = new WeakMap<AbortSignal, AbortCallbacks>();
 
 /** Calls `told` once `signal` is aborted, if there is one. Returns a function that stops listening: a call that ends in another way has to call it. */
-export function onAbort(signal: AbortSignal | undefined, told: () => void): () => void {
+export function onAbort(signal: AbortSignal | undefined, callback: () => void): () => void {
   if (signal === undefined) return () => {};
-  const audience = audiences.get(signal) ?? new Audience();
-  audiences.set(signal, audience);
-  if (audience.members.size === 0) signal.addEventListener('abort', audience.tell, { once: true });
+  const group = callbacksBySignal.get(signal) ?? new AbortCallbacks();
+  callbacksBySignal.set(signal, group);
+  if (group.callbacks.size === 0) signal.addEventListener('abort', group.dispatch, { once: true });
   // The same function may listen twice.
-  const member = () => told();
-  audience.members.add(member);
+  const entry = () => callback();
+  group.callbacks.add(entry);
   return () => {
-    if (audience.members.delete(member) && audience.members.size === 0)
-      signal.removeEventListener('abort', audience.tell);
+    if (group.callbacks.delete(entry) && group.callbacks.size === 0)
+      signal.removeEventListener('abort', group.dispatch);
   };
 }
 
 /** The error for a call that was aborted before it had any effect. */
-export function cancelled(message: string): ConcordError {
+export function cancelledError(message: string): ConcordError {
   return new ConcordError('CANCELLED', message, { definite: true });
 }

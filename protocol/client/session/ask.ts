@@ -8,60 +8,63 @@ import { Backoff } from '../links/backoff.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
 import { subjectOf } from './call.js';
-import { about, givenUp, toldOf } from './ending.js';
-import type { Hops } from './hops.js';
-import { failureError, treatmentOf } from './treatment.js';
+import { abandonedQueryError, formatCallError, withSubject } from './ending.js';
+import type { HopTracer } from './hops.js';
+import { errorFromFailure, retryActionFor } from './treatment.js';
 
 /** Pauses after every node that could be asked has been asked, ms. */
-const PAUSE_FIRST_MS = 25;
-const PAUSE_LAST_MS = 1000;
+const BACKOFF_MS_MIN = 25;
+const BACKOFF_MS_MAX = 1000;
 /**
  * How long a question that is to be done once is sent again, ms, sleep of the machine included. The process that was asked may forget it a quarter of a
  * minute later (node/cache/writers.ts).
  */
-const AGAIN_MS_MAX = 45_000;
+const AT_MOST_ONCE_RETRY_MS = 45_000;
 /** Longest deadline that messages can carry, ms. */
 const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
 /** What is asked, which nodes may answer, and who hears the answer. */
-export interface Question {
+export interface QuerySpec {
   /** The node that has to answer, or '' for any. */
   readonly node: string;
   /** The group that the question is put to, or ''. */
   readonly group: string;
   /** Only the leader of that group can answer. */
-  readonly leader: boolean;
+  readonly needsLeader: boolean;
   /** Ask again elsewhere or later when a node refuses. false: the refusal is the answer. */
   readonly follow: boolean;
   /** The question changes something. If its answer is lost, nobody knows whether it did. */
-  readonly effect: boolean;
+  readonly hasEffect: boolean;
   /** To be done once: when an attempt is not answered, only the process that was asked is asked again, for it knows whether it has done it. */
-  readonly once?: boolean;
-  message(correlation: number, deadline_ms: number): Message;
+  readonly atMostOnce?: boolean;
+  buildMessage(correlation: number, deadline_ms: number): Message;
   /** Notes which nodes were asked. */
-  readonly hops?: Hops | undefined;
+  readonly tracer?: HopTracer | undefined;
   /** `sent_ms`: when the attempt that was answered was sent. */
-  answered(answer: MessageOf<'reply'> | MessageOf<'answer'>, link: Link, sent_ms: number): void;
-  failed(error: ConcordError): void;
+  onResponse(response: MessageOf<'reply'> | MessageOf<'answer'>, link: Link, sent_ms: number): void;
+  onFailure(error: ConcordError): void;
 }
 
 /** The questions of a client, and the links on which they are asked. */
-export class Questions {
-  readonly alarms: TimerHeap;
+export class Queries {
+  readonly timers: TimerHeap;
   readonly random: Random;
   readonly links: LinkPool;
-  readonly underWay = new Set<Ask>();
+  readonly inFlight = new Set<Query>();
 
   /** `patience`: as for `Link`. */
-  constructor(env: Env, settings: { readonly cluster: string; readonly clientId: string; readonly patience?: number }) {
-    this.alarms = new TimerHeap(env.scheduler);
+  constructor(
+    env: Env,
+    settings: { readonly cluster: string; readonly clientId: string; readonly idleChecks_max?: number },
+  ) {
+    this.timers = new TimerHeap(env.scheduler);
     this.random = env.random;
-    this.links = new LinkPool(env, this.alarms, settings);
+    this.links = new LinkPool(env, this.timers, settings);
     this.links.watch(this);
   }
 
   onLinksChanged(): void {
-    for (const ask of [...this.underWay]) ask.wake();
+    for (const query of [...this.inFlight]) query.wake();
   }
 
   /** A node that nobody can reach any more may be the only one that could have answered. */
@@ -70,253 +73,262 @@ export class Questions {
   }
 
   /** The client closes: every question ends. */
-  abandon(): void {
-    for (const ask of [...this.underWay]) ask.abandon('CLOSED');
+  abandonAll(): void {
+    for (const query of [...this.inFlight]) query.abandon('CLOSED');
   }
 
   /** Closes the links, and lets no alarm ring any more. */
   stop(): void {
     this.links.stop();
-    this.alarms.stop();
+    this.timers.stop();
   }
 }
 
 /** A question under way. */
-export class Ask implements HeapTimer, LinkRequest {
+export class Query implements HeapTimer, LinkRequest {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace = false;
-  readonly #questions: Questions;
-  readonly #question: Question;
+  readonly #queries: Queries;
+  readonly #spec: QuerySpec;
   readonly #backoff: Backoff;
-  readonly #pause = new CallbackTimer(() => {
-    this.#askRound = true;
-    this.#go();
-    this.#askRound = false;
+  readonly #backoffTimer = new CallbackTimer(() => {
+    this.#canProbe = true;
+    this.#trySend();
+    this.#canProbe = false;
   });
   /** A link has room again. Meanwhile this question may have been asked elsewhere, or have ended. */
-  readonly #room = () => {
-    if (this.#correlation === 0 && this.#questions.underWay.has(this)) this.#go();
+  readonly #onDrain = () => {
+    if (this.#correlation === 0 && this.#queries.inFlight.has(this)) this.#trySend();
   };
   readonly #started_ms: number;
   /** Nodes that have been asked since the last pause. */
   readonly #tried = new Set<Link>();
   /** A pause has just ended: while no leader is known, any node may be asked. */
-  #askRound = false;
+  #canProbe = false;
   /** The node that a refusal named. */
-  #hint = '';
+  #leaderHint = '';
   #link: Link | undefined;
   /** Names the process that was asked last. */
-  #life = '';
+  #instanceId = '';
   #correlation = 0;
   /** What the link had handed on when this was sent. */
-  #handed = 0;
+  #flushCountAtSend = 0;
   /** The last attempt, where it is noted. */
   #hop: TraceHop | undefined;
   #sent_ms = 0;
   /** When the first attempt without an answer was sent. */
-  #doubtSince_ms = 0;
-  #refusal: ConcordError | undefined;
+  #inDoubtSince_ms = 0;
+  #lastRejection: ConcordError | undefined;
   /** Some attempt was lost without an answer. */
-  #doubt = false;
+  #isInDoubt = false;
 
   /** Asks the first node at once. */
-  constructor(questions: Questions, question: Question, timeout_ms: number) {
-    this.#questions = questions;
-    this.#question = question;
-    this.#backoff = new Backoff(questions.random, PAUSE_FIRST_MS, PAUSE_LAST_MS);
-    this.#started_ms = questions.alarms.now();
-    questions.underWay.add(this);
-    questions.alarms.set(this, timeout_ms);
-    this.#go();
+  constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
+    this.#queries = queries;
+    this.#spec = spec;
+    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#started_ms = queries.timers.now();
+    queries.inFlight.add(this);
+    queries.timers.set(this, timeout_ms);
+    this.#trySend();
   }
 
   /** True when a new leader of `group` may help this question on. */
-  concerns(group: string): boolean {
-    return this.#question.group === group || this.#question.group === '';
+  dependsOnGroup(group: string): boolean {
+    return this.#spec.group === group || this.#spec.group === '';
   }
 
   /** It may change something. */
   get hasEffect(): boolean {
-    return this.#question.effect;
+    return this.#spec.hasEffect;
   }
 
   /** It changes nothing, and is not about the session: only its caller needs the answer. */
-  get isRead(): boolean {
-    return !this.#question.effect && !this.#question.leader;
+  get isPlainRead(): boolean {
+    return !this.#spec.hasEffect && !this.#spec.needsLeader;
   }
 
   /** A link or a leader has changed. */
   wake(): void {
-    const { group } = this.#question;
+    const { group } = this.#spec;
     if (this.#correlation === 0) {
-      this.#go();
+      this.#trySend();
       return;
     }
-    if (!this.#question.leader) return;
-    const leader = this.#questions.links.leaderLink(group);
+    if (!this.#spec.needsLeader) return;
+    const leader = this.#queries.links.leaderLink(group);
     if (leader === undefined || leader === this.#link) return;
     // The node that was asked leads no more, and may never answer.
-    this.#withdraw();
+    this.#abandonAttempt();
     this.#tried.clear();
-    this.#go();
+    this.#trySend();
   }
 
   /** Ends the question: its caller gave up, or the client was closed. Does nothing when it has ended already. */
-  abandon(why: 'CANCELLED' | 'CLOSED'): void {
-    if (this.#questions.underWay.has(this)) this.#giveUp(givenUp(why, this.#never));
+  abandon(reason: 'CANCELLED' | 'CLOSED'): void {
+    if (this.#queries.inFlight.has(this)) this.#fail(abandonedQueryError(reason, this.#isDefinite));
   }
 
   /** True when the question has had no effect, and will have none. */
-  get #never(): boolean {
-    return !this.#question.effect || (!this.#doubt && this.#correlation === 0);
+  get #isDefinite(): boolean {
+    return !this.#spec.hasEffect || (!this.#isInDoubt && this.#correlation === 0);
   }
 
   /** Ends the question with `error`, which is definite unless the question may have had an effect. */
-  #giveUp(error: ConcordError): void {
+  #fail(error: ConcordError): void {
     const { code, message, details } = error;
-    const definite = this.#never;
+    const definite = this.#isDefinite;
     this.#end();
-    this.#question.failed(new ConcordError(code, message, { definite, details }));
+    this.#spec.onFailure(new ConcordError(code, message, { definite, details }));
   }
 
   fire(): void {
-    const { node } = this.#question;
-    const ms = Math.round(this.#questions.alarms.now() - this.#started_ms);
-    const what = `no response${node === '' ? '' : ` from ${node}`} within ${ms} ms`;
-    const subject = subjectOfQuestion(this.#question.message(0, 0));
-    if (!this.#never)
-      this.#giveUp(new ConcordError('TIMEOUT', toldOf({ subject, never: false, returns: false }, what)));
-    else this.#giveUp(this.#refusal ?? this.#obstacle() ?? new ConcordError('DEADLINE', about(subject, what)));
+    const { node } = this.#spec;
+    const elapsed_ms = Math.round(this.#queries.timers.now() - this.#started_ms);
+    const problem = `no response${node === '' ? '' : ` from ${node}`} within ${elapsed_ms} ms`;
+    const subject = subjectOfQuery(this.#spec.buildMessage(0, 0));
+    if (!this.#isDefinite)
+      this.#fail(
+        new ConcordError(
+          'TIMEOUT',
+          formatCallError({ subject, isDefinite: false, releasesLateResult: false }, problem),
+        ),
+      );
+    else
+      this.#fail(
+        this.#lastRejection ?? this.#routingError() ?? new ConcordError('DEADLINE', withSubject(subject, problem)),
+      );
   }
 
-  onResponse(answer: NodeResponse, link: Link): void {
+  onResponse(response: NodeResponse, link: Link): void {
     this.#correlation = 0;
-    this.#question.hops?.answered(this.#hop, answer);
-    switch (answer.kind) {
+    this.#spec.tracer?.recordResponse(this.#hop, response);
+    switch (response.kind) {
       case 'reply':
       case 'answer':
         this.#end();
-        this.#question.answered(answer, link, this.#sent_ms);
+        this.#spec.onResponse(response, link, this.#sent_ms);
         return;
       case 'failure':
-        this.#refused(failureError(answer), link);
+        this.#onRejected(errorFromFailure(response), link);
         return;
       case 'pending':
-        this.#giveUp(
+        this.#fail(
           new ConcordError('INTERNAL', `node ${link.node} responded with PENDING to a request that cannot wait`),
         );
         return;
       default:
-        answer satisfies never;
+        response satisfies never;
     }
   }
 
-  onLost(_link: Link, handed: number): void {
+  onLost(_link: Link, flushCount: number): void {
     this.#correlation = 0;
-    this.#question.hops?.lost(this.#hop);
+    this.#spec.tracer?.recordLoss(this.#hop);
     // What has never left can be asked elsewhere.
-    if (handed !== this.#handed) this.#doubt = true;
-    const { effect, node } = this.#question;
-    if (effect && node !== '' && this.#question.once !== true)
-      this.#giveUp(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));
-    else this.#go();
+    if (flushCount !== this.#flushCountAtSend) this.#isInDoubt = true;
+    const { hasEffect, node } = this.#spec;
+    if (hasEffect && node !== '' && this.#spec.atMostOnce !== true)
+      this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));
+    else this.#trySend();
   }
 
-  #refused(error: ConcordError, link: Link): void {
-    const treatment = treatmentOf(error.code);
-    if (!error.definite) this.#doubt = true;
-    const isStuck = treatment === 'elsewhere' && (!this.#question.follow || this.#isAnothersToAnswer(error));
+  #onRejected(error: ConcordError, link: Link): void {
+    const action = retryActionFor(error.code);
+    if (!error.definite) this.#isInDoubt = true;
+    const cannotRedirect = action === 'elsewhere' && (!this.#spec.follow || this.#isPinnedToWrongNode(error));
     // The process that was asked knows whether it has done it, and will always say the same.
-    const isFinal = this.#question.once === true && !error.definite;
-    if (isFinal || isStuck || (treatment !== 'elsewhere' && treatment !== 'again')) {
+    const isFinal = this.#spec.atMostOnce === true && !error.definite;
+    if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
       const { code, message, details } = error;
-      this.#giveUp(new ConcordError(code, message, { details }));
+      this.#fail(new ConcordError(code, message, { details }));
       return;
     }
-    this.#refusal = error;
-    const { group } = this.#question;
+    this.#lastRejection = error;
+    const { group } = this.#spec;
     const { leader } = error.details;
-    if (typeof leader === 'string') this.#hint = leader;
-    if ((this.#question.leader && treatment === 'elsewhere') || (group !== '' && error.code === 'MOVED'))
-      this.#questions.links.recordRedirect(group, link, error);
-    this.#go();
+    if (typeof leader === 'string') this.#leaderHint = leader;
+    if ((this.#spec.needsLeader && action === 'elsewhere') || (group !== '' && error.code === 'MOVED'))
+      this.#queries.links.recordRedirect(group, link, error);
+    this.#trySend();
   }
 
   /** Only one node may be asked, and another one would have to answer. No pause helps. */
-  #isAnothersToAnswer({ code }: ConcordError): boolean {
-    return this.#question.node !== '' && (code === 'MOVED' || code === 'NOT_LEADER');
+  #isPinnedToWrongNode({ code }: ConcordError): boolean {
+    return this.#spec.node !== '' && (code === 'MOVED' || code === 'NOT_LEADER');
   }
 
   /** Asks the next node, or waits for one. */
-  #go(): void {
-    const { alarms } = this.#questions;
-    const lost = this.#isBound() ? this.#whyLost() : '';
-    if (lost !== '') {
-      this.#giveUp(new ConcordError('TIMEOUT', `${lost}; the call may have taken effect`));
+  #trySend(): void {
+    const { timers } = this.#queries;
+    const lostReason = this.#isBoundToInstance() ? this.#outcomeLostReason() : '';
+    if (lostReason !== '') {
+      this.#fail(new ConcordError('TIMEOUT', `${lostReason}; the call may have taken effect`));
       return;
     }
-    const link = this.#choose();
+    const link = this.#chooseLink();
     if (link === undefined) {
       this.#tried.clear();
-      const obstacle = this.#question.follow ? undefined : this.#obstacle();
-      if (obstacle !== undefined) {
-        this.#giveUp(obstacle);
+      const blocker = this.#spec.follow ? undefined : this.#routingError();
+      if (blocker !== undefined) {
+        this.#fail(blocker);
         return;
       }
-      if (this.#pause.slot === UNSET_SLOT) alarms.set(this.#pause, this.#backoff.next());
+      if (this.#backoffTimer.slot === UNSET_SLOT) timers.set(this.#backoffTimer, this.#backoff.next());
       return;
     }
-    alarms.clear(this.#pause);
-    if (!link.hasCapacity(this.#room)) return;
-    const { group, leader } = this.#question;
+    timers.clear(this.#backoffTimer);
+    if (!link.hasCapacity(this.#onDrain)) return;
+    const { group, needsLeader } = this.#spec;
     this.#tried.add(link);
     this.#link = link;
-    this.#life = link.instanceId;
-    this.#sent_ms = alarms.now();
-    if (!this.#doubt) this.#doubtSince_ms = this.#sent_ms;
+    this.#instanceId = link.instanceId;
+    this.#sent_ms = timers.now();
+    if (!this.#isInDoubt) this.#inDoubtSince_ms = this.#sent_ms;
     this.#correlation = link.register(this);
-    this.#handed = link.flushCount;
-    this.#hop = this.#question.hops?.sent(link, this.#correlation, leader ? group : '');
-    const left_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
-    link.send(this.#question.message(this.#correlation, left_ms));
+    this.#flushCountAtSend = link.flushCount;
+    this.#hop = this.#spec.tracer?.recordSend(link, this.#correlation, needsLeader ? group : '');
+    const remaining_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
+    link.send(this.#spec.buildMessage(this.#correlation, remaining_ms));
   }
 
   /** Only the process that was asked can tell what became of it. */
-  #isBound(): boolean {
-    return this.#question.once === true && this.#doubt;
+  #isBoundToInstance(): boolean {
+    return this.#spec.atMostOnce === true && this.#isInDoubt;
   }
 
   /** Why nobody can tell any more what became of the question; '' while the process that was asked can. */
-  #whyLost(): string {
+  #outcomeLostReason(): string {
     const node = this.#link?.node ?? '';
-    if (this.#link?.isUp && this.#link.instanceId !== this.#life) return `node ${node} restarted before it responded`;
+    if (this.#link?.isUp && this.#link.instanceId !== this.#instanceId)
+      return `node ${node} restarted before it responded`;
     if (this.#link?.failure?.isPortClosed) return `lost the connection to ${node}, which no longer accepts connections`;
-    const isForgotten = this.#questions.alarms.now() - this.#doubtSince_ms >= AGAIN_MS_MAX;
-    return isForgotten ? `no response from ${node} within ${AGAIN_MS_MAX / 1000} s` : '';
+    const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_MS;
+    return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_MS / 1000} s` : '';
   }
 
-  #choose(): Link | undefined {
-    const { links } = this.#questions;
-    const { node, group } = this.#question;
-    const fresh = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
-    if (this.#isBound()) return fresh(this.#link?.isUp ? this.#link : undefined);
-    if (node !== '') return fresh(links.get(node));
-    if (!this.#question.leader) {
-      const known = fresh(links.get(this.#hint)) ?? fresh(links.readLink(group));
-      return known ?? links.firstAvailable(this.#tried);
+  #chooseLink(): Link | undefined {
+    const { links } = this.#queries;
+    const { node, group } = this.#spec;
+    const ifUntried = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
+    if (this.#isBoundToInstance()) return ifUntried(this.#link?.isUp ? this.#link : undefined);
+    if (node !== '') return ifUntried(links.get(node));
+    if (!this.#spec.needsLeader) {
+      const preferred = ifUntried(links.get(this.#leaderHint)) ?? ifUntried(links.readLink(group));
+      return preferred ?? links.firstAvailable(this.#tried);
     }
     const leader = links.leaderLink(group);
-    return leader === undefined && this.#askRound ? links.nextAfter(this.#link) : fresh(leader);
+    return leader === undefined && this.#canProbe ? links.nextAfter(this.#link) : ifUntried(leader);
   }
 
   /** Why nobody can be asked at the moment, or undefined. */
-  #obstacle(): ConcordError | undefined {
-    const { links } = this.#questions;
-    const { node, group } = this.#question;
-    if (this.#question.leader) {
-      const obstacle = links.sendBlockerFor(group);
-      return obstacle && new ConcordError(obstacle.code, obstacle.message, { details: obstacle.details });
+  #routingError(): ConcordError | undefined {
+    const { links } = this.#queries;
+    const { node, group } = this.#spec;
+    if (this.#spec.needsLeader) {
+      const blocker = links.sendBlockerFor(group);
+      return blocker && new ConcordError(blocker.code, blocker.message, { details: blocker.details });
     }
     if (node !== '' && links.get(node) === undefined)
       return new ConcordError('UNREACHABLE', `no connection to ${node}`);
@@ -325,23 +337,23 @@ export class Ask implements HeapTimer, LinkRequest {
     return new ConcordError('UNREACHABLE', `no node of the cluster could be reached${text}`, { details });
   }
 
-  #withdraw(): void {
+  #abandonAttempt(): void {
     if (this.#correlation === 0) return;
     this.#link?.forget(this.#correlation);
     this.#correlation = 0;
-    this.#doubt = true;
+    this.#isInDoubt = true;
   }
 
   #end(): void {
-    this.#withdraw();
-    this.#questions.alarms.clear(this);
-    this.#questions.alarms.clear(this.#pause);
-    this.#questions.underWay.delete(this);
+    this.#abandonAttempt();
+    this.#queries.timers.clear(this);
+    this.#queries.timers.clear(this.#backoffTimer);
+    this.#queries.inFlight.delete(this);
   }
 }
 
 /** What a question is about, for errors: `queue jobs` for instance; '' when that has no name. */
-function subjectOfQuestion(message: Message): string {
+function subjectOfQuery(message: Message): string {
   if (message.kind === 'read') return subjectOf(message);
   return message.kind === 'cache_read' || message.kind === 'cache_write' ? `key ${message.key}` : '';
 }

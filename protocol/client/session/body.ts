@@ -7,22 +7,22 @@ import { OPERATIONS, type OperationName } from '../../operations.js';
 import { bytesSize, MsgpackWriter } from '../../writer.js';
 
 /** The encoded argument of an operation. @throws ConcordError INVALID, TOO_BIG */
-export function bodyOf(name: OperationName, form: 'command' | 'read', given: unknown): Buffer {
-  const argument = Array.isArray(given) ? given.map(asBuffer) : given;
+export function encodeRequestBody(name: OperationName, form: 'command' | 'read', rawArgument: unknown): Buffer {
+  const argument = Array.isArray(rawArgument) ? rawArgument.map(asBuffer) : rawArgument;
   const operation: { form: string; argument: Field<unknown> } | undefined = OPERATIONS[name];
   if (operation?.form !== form)
     throw new ConcordError(
       'INVALID',
       `operation ${name} is not a ${form}: call it with cluster.${form === 'read' ? 'command' : 'read'}()`,
     );
-  if (isBytes(argument)) checkLength(name, argument[0].length);
+  if (isSingleBuffer(argument)) checkLength(name, argument[0].length);
   try {
     operation.argument.check(argument);
   } catch (error) {
     const code = requestCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
-  const body = isBytes(argument) ? encodeBytes(argument[0]) : encode(argument);
+  const body = isSingleBuffer(argument) ? encodeSingleBuffer(argument[0]) : encode(argument);
   checkLength(name, body.length);
   return body;
 }
@@ -36,11 +36,11 @@ function checkLength(name: OperationName, length: number): void {
 }
 
 /** True for the argument of an enqueue, the most frequent command. */
-function isBytes(argument: unknown): argument is readonly [Buffer] {
+function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
   return Array.isArray(argument) && argument.length === 1 && Buffer.isBuffer(argument[0]);
 }
 
 /** The same as `encode([bytes])`, but faster. */
-function encodeBytes(bytes: Buffer): Buffer {
+function encodeSingleBuffer(bytes: Buffer): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
 }

@@ -11,26 +11,26 @@ import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../operations.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, LinksWatcher } from '../links/links.js';
-import { promised, type Terms, termsOf } from './arguments.js';
-import { type Question, Questions } from './ask.js';
-import { bodyOf } from './body.js';
-import type { Manner, Task } from './call.js';
-import type { Deputy } from './deputy/deputy.js';
-import { rejecter } from './failing.js';
+import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
+import { Queries, type QuerySpec } from './ask.js';
+import { encodeRequestBody } from './body.js';
+import type { CommandPolicy, CommandSpec } from './call.js';
+import type { KeepaliveThread } from './deputy/deputy.js';
+import { createRejecter } from './failing.js';
 import { Lane } from './lane.js';
-import { type Kind, question } from './question.js';
-import { same, telling } from './receipts.js';
+import { type QueryKind, runQuery } from './question.js';
+import { fullResponse, withOnReceipt } from './receipts.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** How long `close` waits for answers to what was asked, ms: a group that has lost its leader has the next one by then. */
-export const ANSWERS_MS = 3000;
+export const DRAIN_TIMEOUT_MS = 3000;
 /** How often `close` looks whether questions are answered, ms. */
-const LOOK_MS = 5;
+const DRAIN_POLL_INTERVAL_MS = 5;
 /** How long `close` waits until the end of the session is confirmed, ms. */
-const CLOSE_MS = 1000;
+const SESSION_CLOSE_TIMEOUT_MS = 1000;
 /** What these operations give to a program is lost with the session. */
-const GIVING: ReadonlySet<OperationName> = new Set([
+const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.take',
   'queue.dequeue',
   'queue.consume',
@@ -38,7 +38,7 @@ const GIVING: ReadonlySet<OperationName> = new Set([
   'sem.acquire',
 ]);
 /** A node that refuses a connection for one of these reasons will always refuse it. */
-const FATAL: ReadonlySet<ErrorCode> = new Set([
+const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
   'VERSION',
   'WRONG_CLUSTER',
   'NOT_ALLOWED',
@@ -49,7 +49,7 @@ const FATAL: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /** Settings of a client, complete. */
-export interface Settings extends SessionSettings {
+export interface ClientSettings extends SessionSettings {
   /** Addresses to begin with. */
   readonly nodes: readonly string[];
   readonly cluster: string;
@@ -58,50 +58,50 @@ export interface Settings extends SessionSettings {
 }
 
 /** What a service hears of its connection. Each service has the methods that it needs. */
-export interface Service extends LinksWatcher, SessionWatcher {
+export interface ClientService extends LinksWatcher, SessionWatcher {
   /** The cluster has removed the user of this client, and has taken back all that the client held. */
-  userRemoved?(error: ConcordError): void;
+  onUserRemoved?(error: ConcordError): void;
   /** The client closes: what waits for something ends now. `close` waits for the promise. */
-  closing?(): void | Promise<void>;
+  onClosing?(): void | Promise<void>;
   /** Nothing waits any more. What the cluster has yet to be told is said now. */
-  leaving?(): void;
+  onDraining?(): void;
   /** The session is over, and no news comes any more. */
-  closed?(): void;
+  onClosed?(): void;
 }
 
 export class ClusterConnection implements LinksWatcher, SessionWatcher {
-  readonly settings: Settings;
+  readonly settings: ClientSettings;
   readonly env: Env;
-  readonly questions: Questions;
-  readonly alarms: TimerHeap;
+  readonly queries: Queries;
+  readonly timers: TimerHeap;
   readonly random: Random;
   readonly links: LinkPool;
   readonly session: Session;
   readonly #lanes = new Map<string, Lane>();
-  readonly #services: Service[] = [];
+  readonly #services: ClientService[] = [];
   /** The terms of calls without options. */
-  readonly #standard: Terms;
+  readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
   #closing: Promise<void> | undefined;
   /** The client has closed: not even what has become of messages is told any more. */
-  #hasLeft = false;
+  #isClosed = false;
 
   /** `deputy`: renews the session while the event loop is busy. */
-  constructor(settings: Settings, env: Env, deputy?: Deputy) {
+  constructor(settings: ClientSettings, env: Env, keepaliveThread?: KeepaliveThread) {
     this.settings = settings;
     this.env = env;
-    this.#standard = termsOf({}, settings.timeout_ms);
-    this.questions = new Questions(env, settings);
-    this.alarms = this.questions.alarms;
-    this.random = this.questions.random;
-    this.links = this.questions.links;
+    this.#defaultOptions = resolveOptions({}, settings.timeout_ms);
+    this.queries = new Queries(env, settings);
+    this.timers = this.queries.timers;
+    this.random = this.queries.random;
+    this.links = this.queries.links;
     this.links.watch(this);
-    this.session = new Session(this.questions, settings, deputy);
+    this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
   }
 
   /** Services are told in the order in which they came, after the lanes. */
-  watch(service: Service): void {
+  watch(service: ClientService): void {
     this.links.watch(service);
     this.session.watch(service);
     this.#services.push(service);
@@ -109,11 +109,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Resolves when the first node has welcomed the client, and has told who the members are and how many shards there are. */
   async connect(): Promise<void> {
-    const late = new CallbackTimer(() => this.#connecting?.reject(this.#unreachable()), false);
+    const timeoutTimer = new CallbackTimer(() => this.#connecting?.reject(this.#unreachableError()), false);
     try {
       await new Promise<void>((resolve) => {
-        this.#connecting = { resolve, reject: rejecter(resolve) };
-        this.alarms.set(late, this.settings.timeout_ms);
+        this.#connecting = { resolve, reject: createRejecter(resolve) };
+        this.timers.set(timeoutTimer, this.settings.timeout_ms);
         this.links.start(this.settings.nodes);
       });
     } catch (error) {
@@ -121,7 +121,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       throw error;
     } finally {
       this.#connecting = undefined;
-      this.alarms.clear(late);
+      this.timers.clear(timeoutTimer);
     }
   }
 
@@ -130,90 +130,98 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
-    manner?: Manner,
+    toResult: (response: CallResponse) => T,
+    policy?: CommandPolicy,
   ): Promise<T> {
-    return this.runAt(COORDINATION_DESTINATION, name, argument, options, take, manner);
+    return this.runAt(COORDINATION_DESTINATION, name, argument, options, toResult, policy);
   }
 
   /** Runs an operation in the lane of its group: a command, or a read that has to go through the log. */
   runAt<T, N extends OperationName>(
-    place: Destination,
+    destination: Destination,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
-    manner?: Manner,
+    toResult: (response: CallResponse) => T,
+    policy?: CommandPolicy,
     form: 'command' | 'read' = 'command',
   ): Promise<T> {
-    return promised(() => {
-      const terms = this.check(options, manner?.lasting);
-      const body = bodyOf(name, form, argument);
-      if (GIVING.has(name)) this.session.kept.need();
+    return tryAsync(() => {
+      const resolved = this.checkCall(options, policy?.spansSessions);
+      const body = encodeRequestBody(name, form, argument);
+      if (ACQUIRING_OPERATIONS.has(name)) this.session.keepaliveBridge.activate();
       // Field by field: V8 builds an object with a spread in its middle the slow way.
-      const task: Task = {
+      const spec: CommandSpec = {
         operation: OPERATIONS[name].number,
-        name: place.name,
+        name: destination.name,
         body,
-        fence: terms.fence,
-        late: manner?.late,
-        steadfast: manner?.steadfast,
-        prompt: manner?.prompt,
-        lasting: manner?.lasting,
-        onReceipt: terms.onReceipt,
-        take,
-        hops: terms.hops,
+        fence: resolved.fence,
+        onLateResult: policy?.onLateResult,
+        mustRun: policy?.mustRun,
+        confirmsEagerly: policy?.confirmsEagerly,
+        spansSessions: policy?.spansSessions,
+        onReceipt: resolved.onReceipt,
+        toResult,
+        tracer: resolved.tracer,
       };
-      return this.lane(place.group).submit(task, terms) as Promise<T>;
+      return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });
   }
 
   /** Answers a read, which changes nothing. */
-  askAt<T, N extends OperationName>(
-    place: Destination,
+  readAt<T, N extends OperationName>(
+    destination: Destination,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
-    take: (receipt: CallResponse) => T,
+    toResult: (response: CallResponse) => T,
   ): Promise<T> {
     // A group promises to refuse older tokens from now on, and only an entry of the log can promise that.
-    if (options?.fence !== undefined) return this.runAt(place, name, argument, options, take, undefined, 'read');
-    return promised(() => {
-      const terms = this.check(options);
-      const body = bodyOf(name, 'read', argument);
+    if (options?.fence !== undefined)
+      return this.runAt(destination, name, argument, options, toResult, undefined, 'read');
+    return tryAsync(() => {
+      const resolved = this.checkCall(options);
+      const body = encodeRequestBody(name, 'read', argument);
       const operation = OPERATIONS[name].number;
-      const kind = { effect: false, answers: 'reply', group: place.group } as const;
-      const message: Question['message'] = (correlation, deadline_ms) => ({
+      const kind = { hasEffect: false, responseKind: 'reply', group: destination.group } as const;
+      const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
         kind: 'read',
         correlation,
         deadline_ms,
-        group: place.group,
-        name: place.name,
+        group: destination.group,
+        name: destination.name,
         fence: '',
         operation,
         body,
       });
-      return this.ask(terms, kind, message, take);
+      return this.query(resolved, kind, buildMessage, toResult);
     });
   }
 
   /** Puts a question to one node at a time. `take` makes the caller's result of a receipt. */
-  ask<T>(terms: Terms, kind: Kind, message: Question['message'], take: (receipt: CallResponse) => T): Promise<T> {
-    return question(this.questions, terms, kind, this.settings.follow, message).then(telling(terms, take));
+  query<T>(
+    resolved: ResolvedOptions,
+    kind: QueryKind,
+    buildMessage: QuerySpec['buildMessage'],
+    toResult: (response: CallResponse) => T,
+  ): Promise<T> {
+    return runQuery(this.queries, resolved, kind, this.settings.follow, buildMessage).then(
+      withOnReceipt(resolved, toResult),
+    );
   }
 
   /**
    * Checks what every call has in common, before anything is registered. `isSaying`: the call tells what has become of something that this client was
    * given. That is allowed until the client has left. @throws ConcordError
    */
-  check(options: CallOptions | null | undefined, isSaying = false): Terms {
-    if (this.#hasLeft || (this.#closing !== undefined && !isSaying))
+  checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
+    if (this.#isClosed || (this.#closing !== undefined && !isAck))
       throw new ConcordError('CLOSED', 'the client is closed', { definite: true });
-    if (options === undefined || options === null) return this.#standard;
-    const terms = termsOf(options, this.settings.timeout_ms);
-    if (terms.node !== '' && !this.links.isMember(terms.node))
-      throw new ConcordError('UNKNOWN_NODE', `unknown node ${terms.node}`);
-    return terms;
+    if (options === undefined || options === null) return this.#defaultOptions;
+    const resolved = resolveOptions(options, this.settings.timeout_ms);
+    if (resolved.node !== '' && !this.links.isMember(resolved.node))
+      throw new ConcordError('UNKNOWN_NODE', `unknown node ${resolved.node}`);
+    return resolved;
   }
 
   /** The lane of `group`, for commands of the library itself. */
@@ -222,7 +230,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     if (lane === undefined) {
       lane = new Lane(group, this.session);
       this.#lanes.set(group, lane);
-      if (this.session.isOpen) lane.begin(this.session.info.id);
+      if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }
     return lane;
   }
@@ -230,8 +238,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   /** Ends a session: the present one, or one that a former process has left. */
   closeSession(session: number, timeout_ms: number, done: () => void): void {
     const operation = OPERATIONS['session.close'].number;
-    const task: Task = { operation, name: '', body: encode([session]), fence: '', take: same };
-    this.lane(COORDINATION_GROUP).submitOwn(task, timeout_ms, done);
+    const spec: CommandSpec = { operation, name: '', body: encode([session]), fence: '', toResult: fullResponse };
+    this.lane(COORDINATION_GROUP).submitInternal(spec, timeout_ms, done);
   }
 
   /**
@@ -244,47 +252,47 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   /** Every call and every question ends: nobody will answer it. */
-  abandon(why: string): void {
-    for (const lane of this.#lanes.values()) lane.end('CLOSED', why);
-    this.questions.abandon();
+  abandonAll(message: string): void {
+    for (const lane of this.#lanes.values()) lane.failAll('CLOSED', message);
+    this.queries.abandonAll();
   }
 
   needsSession(): boolean {
-    for (const lane of this.#lanes.values()) if (lane.waiting > 0) return true;
+    for (const lane of this.#lanes.values()) if (lane.unsentCount > 0) return true;
     return false;
   }
 
-  sessionOpened(session: number): void {
-    for (const lane of this.#lanes.values()) lane.begin(session);
+  onSessionOpened(session: number): void {
+    for (const lane of this.#lanes.values()) lane.beginSession(session);
   }
 
-  sessionRefused(error: ConcordError): void {
-    for (const lane of this.#lanes.values()) lane.refuseWaiting(error);
+  onSessionRejected(error: ConcordError): void {
+    for (const lane of this.#lanes.values()) lane.rejectUnsent(error);
   }
 
-  sessionReady(): void {
+  onSessionReady(): void {
     for (const lane of this.#lanes.values()) lane.wake();
   }
 
-  sessionLost(session: number): void {
-    for (const lane of this.#lanes.values()) lane.expire(`session ${session} has ended`);
+  onSessionLost(session: number): void {
+    for (const lane of this.#lanes.values()) lane.endSession(`session ${session} has ended`);
   }
 
   onLinkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
     // The removal of a user has ended their sessions, and this client can no longer log in to learn that.
     // A session's id is its index in the log of `c`. A later one belongs to a user who was created again.
     if (reason.error?.code === 'LOGIN_FAILED' && this.session.info.id <= Number(reason.error.details['removedAt'])) {
-      this.session.ended(this.session.info.id);
-      for (const service of this.#services) service.userRemoved?.(reason.error);
+      this.session.markEnded(this.session.info.id);
+      for (const service of this.#services) service.onUserRemoved?.(reason.error);
     }
-    const failures = this.links.all.map((one) => one.failure?.error?.code);
-    if (failures.every((code) => code !== undefined && FATAL.has(code)))
+    const failureCodes = this.links.all.map((link) => link.failure?.error?.code);
+    if (failureCodes.every((code) => code !== undefined && FATAL_CONNECT_CODES.has(code)))
       this.#connecting?.reject(reason.error ?? new ConcordError('UNREACHABLE', reason.message));
   }
 
-  onPush(link: Link, news: PushMessage): void {
-    if (news.kind === 'outcome') this.#lanes.get(news.group)?.outcome(news, link);
-    else if (news.kind === 'leaders' && this.links.shards > 0) this.#connecting?.resolve();
+  onPush(link: Link, push: PushMessage): void {
+    if (push.kind === 'outcome') this.#lanes.get(push.group)?.onOutcome(push, link);
+    else if (push.kind === 'leaders' && this.links.shards > 0) this.#connecting?.resolve();
   }
 
   onLinksChanged(): void {
@@ -292,50 +300,51 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   onLeaderChanged(group: string): void {
-    for (const ask of [...this.questions.underWay]) if (ask.concerns(group)) ask.wake();
+    for (const query of [...this.queries.inFlight]) if (query.dependsOnGroup(group)) query.wake();
     this.#lanes.get(group)?.wake();
   }
 
   async #close(): Promise<void> {
-    const closed = this.#services.map((service) => service.closing?.());
-    for (const lane of this.#lanes.values()) lane.stopAsking('CLOSED');
-    for (const ask of [...this.questions.underWay]) if (ask.isRead) ask.abandon('CLOSED');
-    for (const service of this.#services) service.leaving?.();
-    await this.#answers();
+    const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
+    for (const lane of this.#lanes.values()) lane.abandonAcquisitions('CLOSED');
+    for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
+    for (const service of this.#services) service.onDraining?.();
+    await this.#drain();
     // A session that cannot be closed expires.
     if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
-      await new Promise<void>((resolve) => this.closeSession(this.session.info.id, CLOSE_MS, resolve));
-    this.#hasLeft = true;
+      await new Promise<void>((resolve) => this.closeSession(this.session.info.id, SESSION_CLOSE_TIMEOUT_MS, resolve));
+    this.#isClosed = true;
     this.session.close();
-    this.abandon('the client was closed');
-    await Promise.all(closed);
-    for (const service of this.#services) service.closed?.();
-    this.questions.stop();
+    this.abandonAll('the client was closed');
+    await Promise.all(serviceShutdowns);
+    for (const service of this.#services) service.onClosed?.();
+    this.queries.stop();
   }
 
   /** Resolves when all that was asked is answered, or when no answer has come for too long. Also confirms what callers have received: it is theirs. */
-  async #answers(): Promise<void> {
+  async #drain(): Promise<void> {
     await new Promise<void>((resolve) => {
-      const late = new CallbackTimer(resolve);
-      this.alarms.set(late, ANSWERS_MS);
-      const asked = new Promise<void>((answered) => {
-        const look = new CallbackTimer(() => {
-          if ([...this.questions.underWay].some(({ hasEffect }) => hasEffect)) this.alarms.set(look, LOOK_MS);
-          else answered();
+      const timeoutTimer = new CallbackTimer(resolve);
+      this.timers.set(timeoutTimer, DRAIN_TIMEOUT_MS);
+      const queriesDone = new Promise<void>((onQueriesDone) => {
+        const pollTimer = new CallbackTimer(() => {
+          if ([...this.queries.inFlight].some(({ hasEffect }) => hasEffect))
+            this.timers.set(pollTimer, DRAIN_POLL_INTERVAL_MS);
+          else onQueriesDone();
         });
-        look.fire();
+        pollTimer.fire();
       });
-      void Promise.all([asked, ...[...this.#lanes.values()].map((lane) => lane.settled())]).then(() => {
-        this.alarms.clear(late);
+      void Promise.all([queriesDone, ...[...this.#lanes.values()].map((lane) => lane.drain())]).then(() => {
+        this.timers.clear(timeoutTimer);
         resolve();
       });
     });
   }
 
-  #unreachable(): ConcordError {
+  #unreachableError(): ConcordError {
     const { nodes, timeout_ms } = this.settings;
     const { text, details } = this.links.unreachableReason;
-    const whom = text === '' ? nodes.join(', ') : 'any node';
-    return new ConcordError('UNREACHABLE', `no response from ${whom} within ${timeout_ms} ms${text}`, { details });
+    const target = text === '' ? nodes.join(', ') : 'any node';
+    return new ConcordError('UNREACHABLE', `no response from ${target} within ${timeout_ms} ms${text}`, { details });
   }
 }

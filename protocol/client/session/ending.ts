@@ -1,51 +1,61 @@
 /** Errors of calls that end without an answer: with which code, and whether the command has surely not happened. */
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import type { SendBlocker } from '../links/links.js';
-import type { Call, GivenUp } from './call.js';
+import type { AbandonReason, Call } from './call.js';
 
 /** The error of `call`, given up `ms` after it was made. `obstacle`: what stood in its way if it was never sent. */
-export function endingOf(call: Call, why: GivenUp, ms: number, obstacle: SendBlocker | undefined): ConcordError {
-  const definite = call.never;
+export function abandonedCallError(
+  call: Call,
+  reason: AbandonReason,
+  elapsed_ms: number,
+  blocker: SendBlocker | undefined,
+): ConcordError {
+  const definite = call.isDefinite;
   // The error names a refusal even if an earlier attempt may have run.
-  const details = call.verdict === undefined ? lentTo(call) : { refused: call.verdict.code };
-  if (why !== 'DEADLINE') return new ConcordError(why, toldOf(call, WHY[why]), { definite, details });
-  const within = `within ${Math.round(ms)} ms`;
-  const missing =
-    call.unsure === undefined
+  const details = call.rejection === undefined ? withheldDetails(call) : { refused: call.rejection.code };
+  if (reason !== 'DEADLINE')
+    return new ConcordError(reason, formatCallError(call, ABANDON_MESSAGES[reason]), { definite, details });
+  const within = `within ${Math.round(elapsed_ms)} ms`;
+  const problem =
+    call.withheldMessage === undefined
       ? 'no response'
       : 'the client received a message but did not return it, because it could not renew its session';
-  if (!definite) return new ConcordError('TIMEOUT', toldOf(call, `${missing} ${within}`), { details });
-  if (obstacle === undefined) return new ConcordError('DEADLINE', toldOf(call, `the call was not started ${within}`));
-  const message = `${obstacle.message}; retried for ${Math.round(ms)} ms`;
-  return new ConcordError(obstacle.code, toldOf(call, message), { details: obstacle.details });
+  if (!definite) return new ConcordError('TIMEOUT', formatCallError(call, `${problem} ${within}`), { details });
+  if (blocker === undefined)
+    return new ConcordError('DEADLINE', formatCallError(call, `the call was not started ${within}`));
+  const message = `${blocker.message}; retried for ${Math.round(elapsed_ms)} ms`;
+  return new ConcordError(blocker.code, formatCallError(call, message), { details: blocker.details });
 }
 
 /** The message of an error: what the call was about, what happened, and whether it took effect. */
-export function toldOf({ subject, never, returns }: Pick<Call, 'subject' | 'never' | 'returns'>, what: string): string {
-  return `${about(subject, what)}; ${effectOf(never, returns)}`;
+export function formatCallError(
+  { subject, isDefinite, releasesLateResult }: Pick<Call, 'subject' | 'isDefinite' | 'releasesLateResult'>,
+  problem: string,
+): string {
+  return `${withSubject(subject, problem)}; ${describeEffect(isDefinite, releasesLateResult)}`;
 }
 
 /** The message, if any, that the call was lent and has not given its caller. Somebody else gets it, or has it already. */
-export function lentTo({ unsure }: Pick<Call, 'unsure'>): ErrorDetails {
-  return unsure === undefined ? {} : { message: unsure };
+export function withheldDetails({ withheldMessage }: Pick<Call, 'withheldMessage'>): ErrorDetails {
+  return withheldMessage === undefined ? {} : { message: withheldMessage };
 }
 
 /** What happened, and to what: `queue jobs: no answer`. */
-export function about(subject: string, what: string): string {
-  return subject === '' ? what : `${subject}: ${what}`;
+export function withSubject(subject: string, problem: string): string {
+  return subject === '' ? problem : `${subject}: ${problem}`;
 }
 
 /** The error of a question that its caller gave up, or that ended with its client. */
-export function givenUp(why: keyof typeof WHY, definite: boolean): ConcordError {
-  return new ConcordError(why, `${WHY[why]}; ${effectOf(definite, false)}`, { definite });
+export function abandonedQueryError(reason: keyof typeof ABANDON_MESSAGES, definite: boolean): ConcordError {
+  return new ConcordError(reason, `${ABANDON_MESSAGES[reason]}; ${describeEffect(definite, false)}`, { definite });
 }
 
-const WHY = {
+const ABANDON_MESSAGES = {
   CANCELLED: 'the call was cancelled',
   CLOSED: 'the client was closed before the response arrived',
 } as const;
 
-function effectOf(definite: boolean, returns: boolean): string {
+function describeEffect(definite: boolean, releasesLateResult: boolean): string {
   if (definite) return 'it did not take effect';
-  return returns ? 'any message, lock or permit that arrives later is released' : 'it may have taken effect';
+  return releasesLateResult ? 'any message, lock or permit that arrives later is released' : 'it may have taken effect';
 }

@@ -5,16 +5,16 @@ import { ConcordError } from '../../errors.js';
  * Returns a function that rejects the promise of `resolve`. It takes the stack of a ConcordError in a reaction that the promise waits for: from there V8 can
  * follow the promise to the code that awaits it. Calls that succeed pay nothing for this.
  */
-export function rejecter(resolve: (value: never) => void): (error: unknown) => void {
+export function createRejecter(resolve: (value: never) => void): (error: unknown) => void {
   return (error) => {
-    const told = Promise.resolve()
-      .then(nothing)
+    const rejection = Promise.resolve()
+      .then(noop)
       .then(() => {
         if (error instanceof ConcordError) Error.captureStackTrace(error);
         throw error;
       });
-    resolve(told as never);
+    resolve(rejection as never);
   };
 }
 
-function nothing(): void {}
+function noop(): void {}

@@ -2,43 +2,43 @@
 import type { CloseReason } from '../../connection.js';
 import type { NodeStateDelta } from '../../node-state.js';
 import type { Link, NodeResponse, PushMessage } from '../links/link.js';
-import { invalid, shown } from './arguments.js';
-import type { ClusterConnection, Service } from './connection.js';
+import { describeValue, throwInvalid } from './arguments.js';
+import type { ClientService, ClusterConnection } from './connection.js';
 import type { NodeEvent } from './types.js';
 
 /** Greatest number of listeners of one client. */
 const LISTENERS_MAX = 1024;
 /** Shortest time between two pushes of a node if the program asks for no other, ms. */
-const INTERVAL_MS = 100;
+const DEFAULT_INTERVAL_MS = 100;
 const INTERVAL_MS_MAX = 2 ** 32 - 1;
 
 /** The option `interval_ms`, as messages carry it. @throws ConcordError INVALID */
-export function intervalOf(ms: number | null | undefined): number {
-  const asked_ms = ms ?? INTERVAL_MS;
-  if (typeof asked_ms === 'number' && asked_ms <= INTERVAL_MS_MAX) return Math.max(1, Math.floor(asked_ms));
-  return invalid(`\`interval_ms\` must be a number of at most ${INTERVAL_MS_MAX}, got ${shown(ms)}`);
+export function checkInterval(ms: number | null | undefined): number {
+  const requested_ms = ms ?? DEFAULT_INTERVAL_MS;
+  if (typeof requested_ms === 'number' && requested_ms <= INTERVAL_MS_MAX) return Math.max(1, Math.floor(requested_ms));
+  return throwInvalid(`\`interval_ms\` must be a number of at most ${INTERVAL_MS_MAX}, got ${describeValue(ms)}`);
 }
 
-interface Listener {
-  readonly tell: (news: NodeEvent) => void;
+interface NodeListener {
+  readonly callback: (event: NodeEvent) => void;
   readonly interval_ms: number;
   /** The listener has been told what was known before it came. */
-  started: boolean;
+  isStarted: boolean;
 }
 
-interface Known {
+interface ObservedNode {
   address: string;
   /** Why the node is down; '' while it is up. */
-  down: string;
+  downReason: string;
   state: NodeStateDelta | undefined;
 }
 
 /** The listeners of one client. */
-export class Observers implements Service {
+export class NodeObservers implements ClientService {
   readonly #connection: ClusterConnection;
-  readonly #listeners = new Set<Listener>();
+  readonly #listeners = new Set<NodeListener>();
   /** By name of the node: as many as there are members. */
-  readonly #nodes = new Map<string, Known>();
+  readonly #nodes = new Map<string, ObservedNode>();
   /** The interval that the nodes were asked for; 0 while nobody listens. */
   #interval_ms = 0;
 
@@ -48,126 +48,126 @@ export class Observers implements Service {
   }
 
   /** Adds a listener, which is soon told what is known already. Returns a function that removes it. */
-  add(tell: (news: NodeEvent) => void, interval_ms: number): () => void {
+  add(callback: (event: NodeEvent) => void, interval_ms: number): () => void {
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an observe listener: the maximum is ${LISTENERS_MAX} per client`);
-    const listener: Listener = { tell, interval_ms, started: false };
+    const listener: NodeListener = { callback, interval_ms, isStarted: false };
     this.#listeners.add(listener);
-    this.#subscribe();
-    this.#connection.alarms.defer(() => this.#start(listener));
+    this.#updateSubscriptions();
+    this.#connection.timers.defer(() => this.#replayCachedState(listener));
     return () => {
       this.#listeners.delete(listener);
-      this.#subscribe();
+      this.#updateSubscriptions();
     };
   }
 
   onLinkUp(link: Link): void {
-    const known = this.#known(link);
-    known.down = '';
-    if (this.#interval_ms > 0) this.#ask(link, this.#interval_ms);
-    this.#tell({ kind: 'up', node: link.node, address: link.address });
+    const observed = this.#getOrAddNode(link);
+    observed.downReason = '';
+    if (this.#interval_ms > 0) this.#subscribe(link, this.#interval_ms);
+    this.#emit({ kind: 'up', node: link.node, address: link.address });
   }
 
   /** Tells listeners once each time that a node goes down. */
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (link.node === '' || !(wasUp || link.failure !== undefined)) return;
-    const known = this.#known(link);
-    if (known.down !== '') return;
-    known.down = reason.message || 'closed';
-    this.#tell({ kind: 'down', node: link.node, address: link.address, reason: known.down });
+    const observed = this.#getOrAddNode(link);
+    if (observed.downReason !== '') return;
+    observed.downReason = reason.message || 'closed';
+    this.#emit({ kind: 'down', node: link.node, address: link.address, reason: observed.downReason });
   }
 
   onMemberRemoved(node: string): void {
-    if (this.#nodes.delete(node)) this.#tell({ kind: 'gone', node });
+    if (this.#nodes.delete(node)) this.#emit({ kind: 'gone', node });
   }
 
-  onPush(link: Link, news: PushMessage): void {
-    if (news.kind !== 'status') return;
-    const { state, whole } = news;
-    if (!isDelta(state)) {
+  onPush(link: Link, push: PushMessage): void {
+    if (push.kind !== 'status') return;
+    const { state, whole } = push;
+    if (!isStateDelta(state)) {
       link.drop('the node sent a malformed status update');
       return;
     }
-    const known = this.#known(link);
+    const observed = this.#getOrAddNode(link);
     if ('revoked' in state) {
-      known.state = undefined;
-      this.#refused(link, String(state.revoked));
+      observed.state = undefined;
+      this.#onForbidden(link, String(state.revoked));
       return;
     }
-    const before = whole ? undefined : known.state;
-    const groups = Object.entries({ ...before?.groups, ...state.groups }).filter(([, group]) => group !== null);
-    known.state = { ...before, ...state, groups: Object.fromEntries(groups) };
-    this.#tell({ kind: 'status', node: link.node, whole, state });
+    const previous = whole ? undefined : observed.state;
+    const groups = Object.entries({ ...previous?.groups, ...state.groups }).filter(([, group]) => group !== null);
+    observed.state = { ...previous, ...state, groups: Object.fromEntries(groups) };
+    this.#emit({ kind: 'status', node: link.node, whole, state });
   }
 
-  closed(): void {
+  onClosed(): void {
     this.#listeners.clear();
   }
 
   /** Asks all nodes for the shortest interval that any listener wants, if that has changed. */
-  #subscribe(): void {
-    let wanted = Number.POSITIVE_INFINITY;
-    for (const listener of this.#listeners) wanted = Math.min(wanted, listener.interval_ms);
-    if (wanted === Number.POSITIVE_INFINITY) wanted = 0;
-    if (wanted === this.#interval_ms) return;
-    this.#interval_ms = wanted;
-    for (const link of this.#connection.links.all) if (link.isUp) this.#ask(link, wanted);
+  #updateSubscriptions(): void {
+    let shortest_ms = Number.POSITIVE_INFINITY;
+    for (const listener of this.#listeners) shortest_ms = Math.min(shortest_ms, listener.interval_ms);
+    if (shortest_ms === Number.POSITIVE_INFINITY) shortest_ms = 0;
+    if (shortest_ms === this.#interval_ms) return;
+    this.#interval_ms = shortest_ms;
+    for (const link of this.#connection.links.all) if (link.isUp) this.#subscribe(link, shortest_ms);
   }
 
-  #ask(link: Link, interval_ms: number): void {
-    const answered = (answer: NodeResponse) => {
-      if (answer.kind === 'failure' && answer.code === 'FORBIDDEN') this.#refused(link, answer.message);
+  #subscribe(link: Link, interval_ms: number): void {
+    const onResponse = (response: NodeResponse) => {
+      if (response.kind === 'failure' && response.code === 'FORBIDDEN') this.#onForbidden(link, response.message);
     };
-    link.send({ kind: 'subscribe', correlation: link.register({ onResponse: answered, onLost() {} }), interval_ms });
+    link.send({ kind: 'subscribe', correlation: link.register({ onResponse, onLost() {} }), interval_ms });
   }
 
   /** A node that tells this user nothing of itself is as good as down to whoever watches. */
-  #refused(link: Link, reason: string): void {
-    const known = this.#known(link);
-    if (known.down !== '') return;
-    known.down = reason;
-    this.#tell({ kind: 'down', node: link.node, address: link.address, reason });
+  #onForbidden(link: Link, reason: string): void {
+    const observed = this.#getOrAddNode(link);
+    if (observed.downReason !== '') return;
+    observed.downReason = reason;
+    this.#emit({ kind: 'down', node: link.node, address: link.address, reason });
   }
 
-  #start(listener: Listener): void {
-    listener.started = true;
-    for (const [node, { address, down, state }] of this.#nodes) {
+  #replayCachedState(listener: NodeListener): void {
+    listener.isStarted = true;
+    for (const [node, { address, downReason, state }] of this.#nodes) {
       if (!this.#listeners.has(listener)) return;
-      this.#tellOne(
+      this.#emitTo(
         listener,
-        down === '' ? { kind: 'up', node, address } : { kind: 'down', node, address, reason: down },
+        downReason === '' ? { kind: 'up', node, address } : { kind: 'down', node, address, reason: downReason },
       );
-      if (state !== undefined) this.#tellOne(listener, { kind: 'status', node, whole: true, state });
+      if (state !== undefined) this.#emitTo(listener, { kind: 'status', node, whole: true, state });
     }
   }
 
-  #tell(news: NodeEvent): void {
-    for (const listener of this.#listeners) if (listener.started) this.#tellOne(listener, news);
+  #emit(event: NodeEvent): void {
+    for (const listener of this.#listeners) if (listener.isStarted) this.#emitTo(listener, event);
   }
 
   /** A listener may throw. The error is thrown later, and not while a frame is being read. */
-  #tellOne(listener: Listener, news: NodeEvent): void {
+  #emitTo(listener: NodeListener, event: NodeEvent): void {
     try {
-      listener.tell(news);
+      listener.callback(event);
     } catch (error) {
-      this.#connection.alarms.defer(() => {
+      this.#connection.timers.defer(() => {
         throw error;
       });
     }
   }
 
-  #known(link: Link): Known {
-    let known = this.#nodes.get(link.node);
-    if (known === undefined) {
-      known = { address: link.address, down: '', state: undefined };
-      this.#nodes.set(link.node, known);
+  #getOrAddNode(link: Link): ObservedNode {
+    let observed = this.#nodes.get(link.node);
+    if (observed === undefined) {
+      observed = { address: link.address, downReason: '', state: undefined };
+      this.#nodes.set(link.node, observed);
     }
-    known.address = link.address;
-    return known;
+    observed.address = link.address;
+    return observed;
   }
 }
 
 /** Checks the outside only: a node is trusted with the fields. */
-function isDelta(state: unknown): state is NodeStateDelta {
+function isStateDelta(state: unknown): state is NodeStateDelta {
   return typeof state === 'object' && state !== null && !Array.isArray(state) && !Buffer.isBuffer(state);
 }

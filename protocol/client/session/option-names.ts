@@ -4,7 +4,7 @@
  * applications that pass a larger object keep running.
  */
 import { editDistance } from '../../edit-distance.js';
-import { invalid, optionsOf, shown } from './arguments.js';
+import { checkOptions, describeValue, throwInvalid } from './arguments.js';
 import type { CallOptions } from './types.js';
 
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
@@ -32,68 +32,69 @@ const keysOfAllCalls = new Set<string>();
 
 /** The option names of one call of the library. */
 export class OptionNames {
-  readonly #call: string;
+  readonly #callName: string;
   readonly #keys: ReadonlySet<string>;
   /** The advice for a name of another library, by its normalized form. */
   readonly #aliases = new Map<string, string>();
-  readonly #warned = new Set<string>();
+  readonly #warnedKeys = new Set<string>();
 
   /**
    * `aliases` maps a name that other libraries use to the option of this call. If this call has no such option, it maps
    * the name to what the caller can use instead, for example `settings({ rate })`.
    */
-  constructor(call: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
-    this.#call = call;
+  constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
+    this.#callName = callName;
     this.#keys = new Set(Object.keys(keys));
     for (const key of this.#keys) keysOfAllCalls.add(key);
-    const common = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
-    for (const [alias, meant] of [...common, ...Object.entries(aliases)]) this.#aliases.set(normalized(alias), meant);
+    const commonAliases = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
+    for (const [alias, intended] of [...commonAliases, ...Object.entries(aliases)])
+      this.#aliases.set(normalizeKey(alias), intended);
   }
 
   /** Returns `given` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
-  check<T extends object | null | undefined>(given: T): T {
-    if (given === undefined || given === null) return given;
-    const options = optionsOf(given as Readonly<Record<string, unknown>>);
+  check<T extends object | null | undefined>(input: T): T {
+    if (input === undefined || input === null) return input;
+    const options = checkOptions(input as Readonly<Record<string, unknown>>);
     let ignored: string[] | undefined;
     for (const key of Object.keys(options)) {
       if (this.#keys.has(key) || isAbsent(options[key])) continue;
-      const meant = this.#meantBy(key);
+      const intended = this.#findIntendedOption(key);
       // If the caller also sets the right option, the call does what was intended.
-      if (meant !== undefined && isAbsent(options[meant]))
-        invalid(`${this.#call} has no option ${shown(key)}: use ${meant}`);
-      if (this.#warned.has(key) || this.#warned.size >= WARNED_KEYS_MAX) continue;
+      if (intended !== undefined && isAbsent(options[intended]))
+        throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
+      if (this.#warnedKeys.has(key) || this.#warnedKeys.size >= WARNED_KEYS_MAX) continue;
       ignored ??= [];
       ignored.push(key);
-      this.#warned.add(key);
+      this.#warnedKeys.add(key);
     }
     if (ignored !== undefined) this.#warn(ignored);
-    return given;
+    return input;
   }
 
   /** Checks the argument after the last parameter of a call that has no options. `Array.map` passes an index there. */
-  checkUnused(given: unknown): void {
-    if (typeof given === 'object') this.check(given);
+  checkUnused(input: unknown): void {
+    if (typeof input === 'object') this.check(input);
   }
 
-  #meantBy(key: string): string | undefined {
+  #findIntendedOption(key: string): string | undefined {
     if (key.length > KEY_LENGTH_MAX) return undefined;
-    const typed = normalized(key);
+    const typed = normalizeKey(key);
     const alias = this.#aliases.get(typed);
     if (alias !== undefined || keysOfAllCalls.has(key)) return alias;
     const keys = [...this.#keys];
-    return keys.find((one) => normalized(one) === typed) ?? keys.find((one) => isTypo(typed, normalized(one)));
+    return keys.find((name) => normalizeKey(name) === typed) ?? keys.find((name) => isTypo(typed, normalizeKey(name)));
   }
 
   #warn(keys: readonly string[]): void {
-    const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(shown).join(', ')}`;
-    const text = `${this.#call} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ') || 'no options'}`;
+    const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(describeValue).join(', ')}`;
+    const text = `${this.#callName} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ') || 'no options'}`;
     process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
   }
 }
 
 /** The names of a call that accepts only the options of every request. */
-export function callOptionNames(call: string, aliases?: Readonly<Record<string, string>>): OptionNames {
-  return new OptionNames(call, CALL_KEYS, aliases);
+export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {
+  return new OptionNames(callName, CALL_KEYS, aliases);
 }
 
 function isAbsent(value: unknown): boolean {
@@ -101,7 +102,7 @@ function isAbsent(value: unknown): boolean {
 }
 
 /** Removes case, separators and a unit of time: `delay_ms`, `delayMs`, `delaySeconds` and `delay` all give `delay`. */
-function normalized(key: string): string {
+function normalizeKey(key: string): string {
   const words = key.replace(/([a-z])([A-Z])/g, '$1_$2').toLowerCase();
   return words.replace(/[_-](in[_-])?(ms|millis|milliseconds|s|secs?|seconds|minutes)$/, '').replace(/[_\- ]/g, '');
 }

@@ -2,80 +2,82 @@
 import { ConcordError } from '../../errors.js';
 import type { MessageOf } from '../../messages.js';
 import type { Link } from '../links/link.js';
-import { cancelled, onAbort } from './abort.js';
-import type { Terms } from './arguments.js';
-import { Ask, type Question, type Questions } from './ask.js';
-import { rejecter } from './failing.js';
-import { readReply } from './treatment.js';
+import { cancelledError, onAbort } from './abort.js';
+import type { ResolvedOptions } from './arguments.js';
+import { type Queries, Query, type QuerySpec } from './ask.js';
+import { createRejecter } from './failing.js';
+import { decodeReply } from './treatment.js';
 import type { CallResponse } from './types.js';
-import { WAITING_CALLS_MAX } from './waiting.js';
+import { QUEUED_CALLS_MAX } from './waiting.js';
 
 /** What kind of question it is, and which of the two kinds of answers fits. */
-export type Kind = Pick<Question, 'effect' | 'group' | 'once'> & { readonly answers: 'reply' | 'answer' };
+export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce'> & {
+  readonly responseKind: 'reply' | 'answer';
+};
 
 /** Asks a node and waits for an answer that fits. @throws ConcordError OVERLOADED, and what an `Ask` ends in */
-export function question(
-  questions: Questions,
-  { node, signal, timeout_ms, hops }: Terms,
-  kind: Kind,
+export function runQuery(
+  queries: Queries,
+  { node, signal, timeout_ms, tracer }: ResolvedOptions,
+  kind: QueryKind,
   follow: boolean,
-  message: Question['message'],
+  buildMessage: QuerySpec['buildMessage'],
 ): Promise<CallResponse> {
-  if (signal?.aborted === true) return Promise.reject(cancelled('the call was cancelled before it was sent'));
-  if (questions.underWay.size >= WAITING_CALLS_MAX)
+  if (signal?.aborted === true) return Promise.reject(cancelledError('the call was cancelled before it was sent'));
+  if (queries.inFlight.size >= QUEUED_CALLS_MAX)
     return Promise.reject(
       new ConcordError(
         'OVERLOADED',
-        `this client has reached its limit of ${WAITING_CALLS_MAX} reads and node requests in flight`,
+        `this client has reached its limit of ${QUEUED_CALLS_MAX} reads and node requests in flight`,
       ),
     );
-  const started_ms = questions.alarms.now();
+  const started_ms = queries.timers.now();
   let abort = () => {};
-  const asked = new Promise<CallResponse>((resolve) => {
-    const reject = rejecter(resolve);
-    const ask = new Ask(
-      questions,
+  const promise = new Promise<CallResponse>((resolve) => {
+    const reject = createRejecter(resolve);
+    const query = new Query(
+      queries,
       {
         node,
         group: kind.group,
-        leader: false,
+        needsLeader: false,
         follow,
-        effect: kind.effect,
-        once: kind.once === true,
-        message,
-        answered: (answer, link) => {
-          if (answer.kind === kind.answers)
-            receiptOf(answer, link, questions.alarms.now() - started_ms, resolve, reject);
+        hasEffect: kind.hasEffect,
+        atMostOnce: kind.atMostOnce === true,
+        buildMessage,
+        onResponse: (response, link) => {
+          if (response.kind === kind.responseKind)
+            settleQuery(response, link, queries.timers.now() - started_ms, resolve, reject);
           else
             reject(
-              new ConcordError('INTERNAL', `node ${link.node} sent an unexpected response of kind ${answer.kind}`),
+              new ConcordError('INTERNAL', `node ${link.node} sent an unexpected response of kind ${response.kind}`),
             );
         },
-        failed: reject,
-        hops,
+        onFailure: reject,
+        tracer,
       },
       timeout_ms,
     );
-    abort = () => ask.abandon('CANCELLED');
+    abort = () => query.abandon('CANCELLED');
   });
-  if (signal === undefined) return asked;
-  return asked.finally(onAbort(signal, abort));
+  if (signal === undefined) return promise;
+  return promise.finally(onAbort(signal, abort));
 }
 
 /** Resolves with the value in an answer, or rejects with the refusal in it. */
-function receiptOf(
-  answer: MessageOf<'reply'> | MessageOf<'answer'>,
+function settleQuery(
+  response: MessageOf<'reply'> | MessageOf<'answer'>,
   { node }: Link,
   ms: number,
-  resolve: (receipt: CallResponse) => void,
+  resolve: (result: CallResponse) => void,
   reject: (error: ConcordError) => void,
 ): void {
-  if (answer.kind === 'answer') {
-    resolve({ value: answer.value, node, group: '', term: 0, index: 0, ms });
+  if (response.kind === 'answer') {
+    resolve({ value: response.value, node, group: '', term: 0, index: 0, ms });
     return;
   }
-  const value = readReply(answer, node);
-  const { group, term, index } = answer;
+  const value = decodeReply(response, node);
+  const { group, term, index } = response;
   if (value instanceof ConcordError) reject(value);
   else resolve({ value, node, group, term, index, ms });
 }

@@ -7,37 +7,37 @@ import type { Call } from './call.js';
 import type { Session } from './session.js';
 
 /** Pauses before refused commands are sent again, ms. News of a leader ends a pause at once. */
-const PAUSE_FIRST_MS = 25;
-const PAUSE_LAST_MS = 1000;
+const BACKOFF_MS_MIN = 25;
+const BACKOFF_MS_MAX = 1000;
 
 /** The route of one lane. */
-export class Route {
+export class LeaderRoute {
   readonly #group: string;
   readonly #links: LinkPool;
-  readonly #alarms: TimerHeap;
+  readonly #timers: TimerHeap;
   readonly #follow: boolean;
   readonly #backoff: Backoff;
-  readonly #reminder: CallbackTimer;
+  readonly #backoffTimer: CallbackTimer;
   #leader: Link | undefined;
   #epoch = 0;
-  #refusals = 0;
+  #consecutiveRejections = 0;
   /** A pause has ended, and no leader is known yet: the next node may be asked. */
-  #askRound = false;
+  #canProbe = false;
   /** How many nodes may still be asked before the next pause. */
-  #left = 0;
-  #asked: Link | undefined;
+  #probesLeft = 0;
+  #lastProbed: Link | undefined;
 
   /** `ready` is called at the end of each pause. */
-  constructor(group: string, { questions, follow }: Session, ready: () => void) {
+  constructor(group: string, { queries, follow }: Session, onBackoffEnd: () => void) {
     this.#group = group;
-    this.#links = questions.links;
-    this.#alarms = questions.alarms;
+    this.#links = queries.links;
+    this.#timers = queries.timers;
     this.#follow = follow;
-    this.#backoff = new Backoff(questions.random, PAUSE_FIRST_MS, PAUSE_LAST_MS);
-    this.#reminder = new CallbackTimer(() => {
-      this.#askRound = true;
-      this.#left = this.#links.all.length;
-      ready();
+    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#backoffTimer = new CallbackTimer(() => {
+      this.#canProbe = true;
+      this.#probesLeft = this.#links.all.length;
+      onBackoffEnd();
     });
   }
 
@@ -47,64 +47,64 @@ export class Route {
   }
 
   /** True during a pause. */
-  get paused(): boolean {
-    return this.#reminder.slot >= 0;
+  get isBackingOff(): boolean {
+    return this.#backoffTimer.slot >= 0;
   }
 
   /** Looks for a new leader. Returns true if there is one: then a pause ends, and commands have to be sent again. */
-  refresh(): boolean {
+  refreshLeader(): boolean {
     const leader = this.#links.leaderLink(this.#group);
     const epoch = this.#links.epoch(this.#group);
-    const moved = leader !== undefined && (leader !== this.#leader || epoch !== this.#epoch);
+    const hasChanged = leader !== undefined && (leader !== this.#leader || epoch !== this.#epoch);
     this.#leader = leader;
-    if (!moved) return false;
+    if (!hasChanged) return false;
     this.#epoch = epoch;
-    this.#alarms.clear(this.#reminder);
+    this.#timers.clear(this.#backoffTimer);
     return true;
   }
 
   /** The link on which `call` can be sent now, or undefined. */
-  choose(call: Call): Link | undefined {
-    if (!call.own) {
-      const named =
+  chooseLink(call: Call): Link | undefined {
+    if (!call.isLibraryOwned) {
+      const chosen =
         call.node !== '' ? this.#links.get(call.node) : this.#follow ? undefined : this.#links.firstAvailable();
-      if (named !== undefined || !this.#follow) return named;
+      if (chosen !== undefined || !this.#follow) return chosen;
     }
-    if (this.#leader !== undefined || !this.#askRound) return this.#leader;
-    this.#askRound = false;
-    this.#left--;
-    this.#asked = this.#links.nextAfter(this.#asked);
-    return this.#asked;
+    if (this.#leader !== undefined || !this.#canProbe) return this.#leader;
+    this.#canProbe = false;
+    this.#probesLeft--;
+    this.#lastProbed = this.#links.nextAfter(this.#lastProbed);
+    return this.#lastProbed;
   }
 
   /** A command was answered on `link`: so that is the way to the leader. */
-  passed(link: Link, term: number): void {
-    this.#refusals = 0;
+  recordSuccess(link: Link, term: number): void {
+    this.#consecutiveRejections = 0;
     this.#backoff.reset();
     if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
   }
 
   /** A command was refused. After the first refusal the next attempt comes at once, after further ones there is a pause. */
-  again(): void {
-    if (this.paused) return;
-    if (this.#refusals++ > 0) this.pause();
-    else this.#alarms.set(this.#reminder, 0);
+  scheduleRetry(): void {
+    if (this.isBackingOff) return;
+    if (this.#consecutiveRejections++ > 0) this.backOff();
+    else this.#timers.set(this.#backoffTimer, 0);
   }
 
   /** The node that was asked has no part in the group, and knows no leader. The next node is asked at once, until all have been. */
-  onwards(): void {
-    this.refresh();
-    if (this.#left > 0) this.#askRound = true;
-    else this.pause();
+  probeNextNode(): void {
+    this.refreshLeader();
+    if (this.#probesLeft > 0) this.#canProbe = true;
+    else this.backOff();
   }
 
   /** Begins a pause, unless there is one. */
-  pause(): void {
-    if (!this.paused) this.#alarms.set(this.#reminder, this.#backoff.next());
+  backOff(): void {
+    if (!this.isBackingOff) this.#timers.set(this.#backoffTimer, this.#backoff.next());
   }
 
   /** Ends a pause, and does not call `ready`. */
-  stop(): void {
-    this.#alarms.clear(this.#reminder);
+  cancelBackoff(): void {
+    this.#timers.clear(this.#backoffTimer);
   }
 }

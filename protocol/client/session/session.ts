@@ -8,19 +8,19 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../groups.js';
 import type { MessageOf } from '../../messages.js';
 import { OPERATIONS } from '../../operations.js';
-import { Ask, type Questions } from './ask.js';
-import type { Deputy } from './deputy/deputy.js';
-import { KeptSession } from './deputy/kept-session.js';
-import type { Hops } from './hops.js';
-import { readReply, treatmentOf } from './treatment.js';
+import { type Queries, Query } from './ask.js';
+import type { KeepaliveThread } from './deputy/deputy.js';
+import { KeepaliveBridge } from './deputy/kept-session.js';
+import type { HopTracer } from './hops.js';
+import { decodeReply, retryActionFor } from './treatment.js';
 import type { SessionInfo } from './types.js';
 
 /** Keepalives within one TTL. */
-const KEEPALIVES = 3;
+const KEEPALIVES_PER_TTL = 3;
 /** Time for one attempt to open a session, ms. While a session is needed another attempt follows. */
-const OPEN_MS = 5000;
+const OPEN_TIMEOUT_MS = 5000;
 /** How long commands are held back, ms, while the cluster is asked whether the session has ended. */
-const CHECK_MS = 500;
+const EXPIRY_CHECK_TIMEOUT_MS = 500;
 
 /** How a session is opened. */
 export interface SessionSettings {
@@ -35,44 +35,44 @@ export interface SessionSettings {
 export interface SessionWatcher {
   /** Something of this watcher waits for a session. */
   needsSession?(): boolean;
-  sessionOpened?(session: number): void;
+  onSessionOpened?(session: number): void;
   /** The cluster refuses to open a session: what waits for one fails with this error. */
-  sessionRefused?(error: ConcordError): void;
+  onSessionRejected?(error: ConcordError): void;
   /** By the clock of this process the cluster may have ended the session. */
-  sessionInDanger?(): void;
+  onSessionSuspended?(): void;
   /** The session is out of danger: the cluster keeps it for a while longer. */
-  sessionRenewed?(): void;
+  onSessionRenewed?(): void;
   /** Commands may go out again. */
-  sessionReady?(): void;
+  onSessionReady?(): void;
   /** The session has ended, whoever said so. */
-  sessionLost?(session: number): void;
+  onSessionLost?(session: number): void;
 }
 
 /** The session of a client. After the end of one, the same object stands for the next. */
 export class Session {
-  readonly questions: Questions;
+  readonly queries: Queries;
   readonly follow: boolean;
-  readonly kept: KeptSession;
+  readonly keepaliveBridge: KeepaliveBridge;
   readonly #settings: SessionSettings;
-  readonly #alarms: TimerHeap;
+  readonly #timers: TimerHeap;
   readonly #watchers: SessionWatcher[] = [];
-  readonly #keepalive = new CallbackTimer(() => this.#keepAlive());
+  readonly #keepaliveTimer = new CallbackTimer(() => this.#onKeepaliveTimer());
   /** Rings when the session may have ended. It does not wait until input is read: locks have to be given up at this moment. */
-  #danger: Timer | undefined;
+  #leaseTimer: Timer | undefined;
   #id = 0;
   /** Until this time, by the clock of this process, the cluster cannot have ended the session. */
-  #sureUntil_ms = 0;
+  #leaseEnd_ms = 0;
   #state: SessionInfo['state'] = 'none';
   /** Whether the cluster has been asked if the session has ended, since it came in danger. */
-  #check: 'none' | 'asked' | 'unanswered' = 'none';
+  #expiryCheck: 'none' | 'asked' | 'unanswered' = 'none';
 
   /** `deputy`: renews the session while the event loop is busy. */
-  constructor(questions: Questions, settings: SessionSettings, deputy?: Deputy) {
-    this.questions = questions;
+  constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
+    this.queries = queries;
     this.follow = settings.follow;
-    this.kept = new KeptSession(deputy, questions, settings.ttl_ms);
+    this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms);
     this.#settings = settings;
-    this.#alarms = questions.alarms;
+    this.#timers = queries.timers;
   }
 
   /** Watchers are told in the order in which they came. */
@@ -90,17 +90,17 @@ export class Session {
   }
 
   get info(): SessionInfo {
-    return { id: this.#id, state: this.#overdue ? 'suspended' : this.#state };
+    return { id: this.#id, state: this.#isLeaseOverdue ? 'suspended' : this.#state };
   }
 
   /** Remaining time in which the cluster cannot let the session expire, ms. Negative once that time has passed. */
-  get sureFor_ms(): number {
-    return Math.max(this.#sureUntil_ms, this.#keptUntil_ms) - this.#alarms.now();
+  get leaseRemaining_ms(): number {
+    return Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms) - this.#timers.now();
   }
 
   /** True while the cluster cannot have ended the session. `now_ms`: the present time, if the caller knows it. */
-  sure(now_ms = this.#alarms.now()): boolean {
-    if (this.#state === 'open' && now_ms >= this.#sureUntil_ms) this.#runOut(now_ms);
+  hasValidLease(now_ms = this.#timers.now()): boolean {
+    if (this.#state === 'open' && now_ms >= this.#leaseEnd_ms) this.#onLeaseEnd(now_ms);
     return this.#state === 'open';
   }
 
@@ -108,95 +108,95 @@ export class Session {
    * True when commands may go out. Once the session may have ended, the cluster is asked first, so that nothing is sent in vain. Where nobody can be asked,
    * commands go out all the same: queues need no leader of `c`.
    */
-  ready(now_ms?: number): boolean {
-    if (this.sure(now_ms) || this.#check === 'unanswered') return true;
-    if (this.#check === 'asked') return false;
-    if (this.questions.links.leaderLink(COORDINATION_GROUP) === undefined) return true;
-    this.#check = 'asked';
-    this.#ask(CHECK_MS, () => {
-      if (this.#check !== 'asked') return;
-      this.#check = 'unanswered';
-      for (const watcher of this.#watchers) watcher.sessionReady?.();
+  canSend(now_ms?: number): boolean {
+    if (this.hasValidLease(now_ms) || this.#expiryCheck === 'unanswered') return true;
+    if (this.#expiryCheck === 'asked') return false;
+    if (this.queries.links.leaderLink(COORDINATION_GROUP) === undefined) return true;
+    this.#expiryCheck = 'asked';
+    this.#sendKeepalive(EXPIRY_CHECK_TIMEOUT_MS, () => {
+      if (this.#expiryCheck !== 'asked') return;
+      this.#expiryCheck = 'unanswered';
+      for (const watcher of this.#watchers) watcher.onSessionReady?.();
     });
     return false;
   }
 
   /** Opens a session unless there is one, or one is being opened. `hops`: of the call that needs it. */
-  ensure(hops?: Hops): void {
+  ensureOpen(tracer?: HopTracer): void {
     if (this.#state !== 'none' && this.#state !== 'ended') return;
     this.#state = 'opening';
-    this.#open(hops);
+    this.#open(tracer);
   }
 
   /** The cluster says that `session` has ended. Does nothing when that is an earlier session. */
-  ended(session: number): void {
+  markEnded(session: number): void {
     if (session !== this.#id || (this.#state !== 'open' && this.#state !== 'suspended')) return;
     this.#state = 'ended';
-    this.stop();
-    for (const watcher of this.#watchers) watcher.sessionLost?.(session);
-    if (this.#isNeeded) this.ensure();
+    this.stopRenewing();
+    for (const watcher of this.#watchers) watcher.onSessionLost?.(session);
+    if (this.#isNeeded) this.ensureOpen();
   }
 
   /** Ends the session for this client. No other follows. */
   close(): void {
-    this.stop();
+    this.stopRenewing();
     if (this.#state !== 'none') this.#state = 'ended';
   }
 
   /** Renews the session no longer. */
-  stop(): void {
-    this.#alarms.clear(this.#keepalive);
-    this.#danger?.cancel();
-    this.kept.end();
+  stopRenewing(): void {
+    this.#timers.clear(this.#keepaliveTimer);
+    this.#leaseTimer?.cancel();
+    this.keepaliveBridge.endSession();
   }
 
   /** The cluster may have ended the session, and no timer has told so yet: timers may be late, above all in a process that slept. */
-  get #overdue(): boolean {
-    return this.#state === 'open' && this.#alarms.now() >= Math.max(this.#sureUntil_ms, this.#keptUntil_ms);
+  get #isLeaseOverdue(): boolean {
+    return this.#state === 'open' && this.#timers.now() >= Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
   }
 
   /** As `#sureUntil_ms`, but by the keepalives of the deputy. */
-  get #keptUntil_ms(): number {
-    return this.kept.renewed_ms + this.#sure_ms;
+  get #threadLeaseEnd_ms(): number {
+    return this.keepaliveBridge.threadRenewed_ms + this.#leaseDuration_ms;
   }
 
   /** How long the session is sure after a keepalive was sent. The leader counts from its arrival. */
-  get #sure_ms(): number {
+  get #leaseDuration_ms(): number {
     return discountClockDrift(this.#settings.ttl_ms);
   }
 
   /** If an answer is lost a second session may be opened. The first one expires. */
-  #open(hops?: Hops): void {
+  #open(tracer?: HopTracer): void {
     const { clientId, ttl_ms, follow, purpose: name = '' } = this.#settings;
     const body = encode([clientId, ttl_ms]);
     const operation = OPERATIONS['session.open'].number;
-    const principal = this.questions.links.identity?.user ?? '';
-    const place = { group: COORDINATION_GROUP, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
-    new Ask(
-      this.questions,
+    const principal = this.queries.links.identity?.user ?? '';
+    const header = { group: COORDINATION_GROUP, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
+    new Query(
+      this.queries,
       {
         node: '',
         group: COORDINATION_GROUP,
-        leader: true,
+        needsLeader: true,
         follow,
-        effect: false,
-        message: (correlation, deadline_ms) => ({
+        hasEffect: false,
+        buildMessage: (correlation, deadline_ms) => ({
           kind: 'command',
           correlation,
-          envelope: encodeEnvelope({ ...place, deadline_ms, operation, body }),
+          envelope: encodeEnvelope({ ...header, deadline_ms, operation, body }),
         }),
-        answered: (answer, link, sent_ms) => this.#opened(answer, link.node, sent_ms),
-        failed: (error) => this.#notOpened(error),
-        hops,
+        onResponse: (response, link, sent_ms) => this.#onOpenResponse(response, link.node, sent_ms),
+        onFailure: (error) => this.#onOpenFailed(error),
+        tracer,
       },
-      OPEN_MS,
+      OPEN_TIMEOUT_MS,
     );
   }
 
-  #opened(answer: MessageOf<'reply'> | MessageOf<'answer'>, node: string, sent_ms: number): void {
-    const session = answer.kind === 'reply' ? readReply(answer, node) : undefined;
+  #onOpenResponse(response: MessageOf<'reply'> | MessageOf<'answer'>, node: string, sent_ms: number): void {
+    const session = response.kind === 'reply' ? decodeReply(response, node) : undefined;
     if (typeof session !== 'number') {
-      this.#refused(
+      this.#onOpenRejected(
         session instanceof ConcordError
           ? session
           : new ConcordError('INTERNAL', `node ${node} opened a session but returned no session id`),
@@ -204,101 +204,101 @@ export class Session {
       return;
     }
     this.#id = session;
-    this.#sureUntil_ms = 0;
+    this.#leaseEnd_ms = 0;
     this.#state = 'suspended';
-    this.#check = 'none';
-    this.kept.begin(session, sent_ms);
-    this.#renewed(sent_ms);
-    this.#alarms.set(this.#keepalive, this.#settings.ttl_ms / KEEPALIVES);
-    for (const watcher of this.#watchers) watcher.sessionOpened?.(session);
+    this.#expiryCheck = 'none';
+    this.keepaliveBridge.beginSession(session, sent_ms);
+    this.#extendLease(sent_ms);
+    this.#timers.set(this.#keepaliveTimer, this.#settings.ttl_ms / KEEPALIVES_PER_TTL);
+    for (const watcher of this.#watchers) watcher.onSessionOpened?.(session);
   }
 
-  #notOpened(error: ConcordError): void {
-    if (!this.follow || !isPassing(error.code)) {
-      this.#refused(error);
+  #onOpenFailed(error: ConcordError): void {
+    if (!this.follow || !isTransient(error.code)) {
+      this.#onOpenRejected(error);
       return;
     }
     if (this.#isNeeded) this.#open();
     else this.#state = 'none';
   }
 
-  #refused(error: ConcordError): void {
+  #onOpenRejected(error: ConcordError): void {
     this.#state = 'none';
-    for (const watcher of this.#watchers) watcher.sessionRefused?.(error);
+    for (const watcher of this.#watchers) watcher.onSessionRejected?.(error);
   }
 
   /** Sends a keepalive, to each new leader of `c` too, until it is time for the next one. */
-  #keepAlive(): void {
-    const round_ms = this.#settings.ttl_ms / KEEPALIVES;
-    this.#alarms.set(this.#keepalive, round_ms);
-    this.#ask(round_ms, () => {});
+  #onKeepaliveTimer(): void {
+    const interval_ms = this.#settings.ttl_ms / KEEPALIVES_PER_TTL;
+    this.#timers.set(this.#keepaliveTimer, interval_ms);
+    this.#sendKeepalive(interval_ms, () => {});
   }
 
   /** Asks the leader of `c` to keep the session for another TTL. `unsure` is called if the session is still in danger afterwards. */
-  #ask(timeout_ms: number, unsure: () => void): void {
+  #sendKeepalive(timeout_ms: number, onUnconfirmed: () => void): void {
     const session = this.#id;
-    new Ask(
-      this.questions,
+    new Query(
+      this.queries,
       {
         node: '',
         group: COORDINATION_GROUP,
-        leader: true,
+        needsLeader: true,
         follow: true,
-        effect: false,
-        message: (correlation) => ({ kind: 'keepalive', correlation, session }),
-        answered: (answer, _link, sent_ms) => {
-          if (session === this.#id && answer.kind === 'answer' && answer.value === true) {
-            this.kept.renewed(sent_ms);
-            this.#renewed(sent_ms);
+        hasEffect: false,
+        buildMessage: (correlation) => ({ kind: 'keepalive', correlation, session }),
+        onResponse: (response, _link, sent_ms) => {
+          if (session === this.#id && response.kind === 'answer' && response.value === true) {
+            this.keepaliveBridge.recordRenewal(sent_ms);
+            this.#extendLease(sent_ms);
           }
-          if (this.#state === 'suspended') unsure();
+          if (this.#state === 'suspended') onUnconfirmed();
         },
-        failed: (error) => {
-          if (error.code === 'SESSION_EXPIRED') this.ended(session);
-          else unsure();
+        onFailure: (error) => {
+          if (error.code === 'SESSION_EXPIRED') this.markEnded(session);
+          else onUnconfirmed();
         },
       },
       timeout_ms,
     );
   }
 
-  #renewed(sent_ms: number): void {
+  #extendLease(sent_ms: number): void {
     if (this.#state !== 'open' && this.#state !== 'suspended') return;
-    const now_ms = this.#alarms.now();
-    this.#sureUntil_ms = Math.max(this.#sureUntil_ms, sent_ms + this.#sure_ms);
-    if (this.#sureUntil_ms <= now_ms) return;
-    const wasInDanger = this.#state === 'suspended';
+    const now_ms = this.#timers.now();
+    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, sent_ms + this.#leaseDuration_ms);
+    if (this.#leaseEnd_ms <= now_ms) return;
+    const wasSuspended = this.#state === 'suspended';
     this.#state = 'open';
-    this.#guard(now_ms);
-    if (!wasInDanger) return;
-    this.#check = 'none';
-    for (const watcher of this.#watchers) watcher.sessionRenewed?.();
-    for (const watcher of this.#watchers) watcher.sessionReady?.();
+    this.#setLeaseTimer(now_ms);
+    if (!wasSuspended) return;
+    this.#expiryCheck = 'none';
+    for (const watcher of this.#watchers) watcher.onSessionRenewed?.();
+    for (const watcher of this.#watchers) watcher.onSessionReady?.();
   }
 
-  #guard(now_ms: number): void {
-    this.#danger?.cancel();
-    const left_ms = this.#sureUntil_ms - now_ms;
-    this.#danger = this.#alarms.setStrict(left_ms, () => this.#runOut(this.#alarms.now()));
+  #setLeaseTimer(now_ms: number): void {
+    this.#leaseTimer?.cancel();
+    const remaining_ms = this.#leaseEnd_ms - now_ms;
+    this.#leaseTimer = this.#timers.setStrict(remaining_ms, () => this.#onLeaseEnd(this.#timers.now()));
   }
 
   /** This loop has not renewed the session in time. The deputy may have. */
-  #runOut(now_ms: number): void {
-    this.#sureUntil_ms = Math.max(this.#sureUntil_ms, this.#keptUntil_ms);
-    if (this.#sureUntil_ms > now_ms) this.#guard(now_ms);
+  #onLeaseEnd(now_ms: number): void {
+    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
+    if (this.#leaseEnd_ms > now_ms) this.#setLeaseTimer(now_ms);
     else this.#suspend();
   }
 
   #suspend(): void {
     this.#state = 'suspended';
-    this.#check = 'none';
-    this.#danger?.cancel();
-    for (const watcher of this.#watchers) watcher.sessionInDanger?.();
+    this.#expiryCheck = 'none';
+    this.#leaseTimer?.cancel();
+    for (const watcher of this.#watchers) watcher.onSessionSuspended?.();
   }
 }
 
 /** True when another attempt may open a session. Calls that wait for it have deadlines of their own. */
-function isPassing(code: ErrorCode): boolean {
-  const treatment = treatmentOf(code);
-  return code === 'DEADLINE' || code === 'UNREACHABLE' || treatment === 'elsewhere' || treatment === 'again';
+function isTransient(code: ErrorCode): boolean {
+  const action = retryActionFor(code);
+  return code === 'DEADLINE' || code === 'UNREACHABLE' || action === 'elsewhere' || action === 'again';
 }

@@ -3,7 +3,7 @@ import { LIMITS } from '../../limits.js';
 import type { Call } from './call.js';
 
 /** A window over the numbers of a lane. */
-export class Window {
+export class SendWindow {
   readonly #ring: (Call | undefined)[] = new Array<Call | undefined>(LIMITS.window_max).fill(undefined);
   #first = 1;
   #next = 1;
@@ -20,7 +20,7 @@ export class Window {
   }
 
   /** Every number up to this one has been answered. */
-  get confirmed(): number {
+  get confirmedUpTo(): number {
     return this.#first - 1;
   }
 
@@ -28,7 +28,7 @@ export class Window {
     return this.#first === this.#next;
   }
 
-  get full(): boolean {
+  get isFull(): boolean {
     return this.#next - this.#first >= LIMITS.window_max;
   }
 
@@ -38,29 +38,29 @@ export class Window {
   }
 
   /** The call with this number, while it is not answered. */
-  at(number: number): Call | undefined {
-    return number >= this.#first && number < this.#next ? this.#ring[number % LIMITS.window_max] : undefined;
+  at(sequence: number): Call | undefined {
+    return sequence >= this.#first && sequence < this.#next ? this.#ring[sequence % LIMITS.window_max] : undefined;
   }
 
   /** Gives `call` the next number. Only while the window is not full. */
   add(call: Call): void {
-    call.number = this.#next++;
+    call.sequence = this.#next++;
     call.stage = 'numbered';
-    this.#ring[call.number % LIMITS.window_max] = call;
+    this.#ring[call.sequence % LIMITS.window_max] = call;
     this.#bytes += call.body.length;
   }
 
   /** `call` has been answered. */
   remove(call: Call): void {
-    if (this.at(call.number) !== call) return;
-    this.#ring[call.number % LIMITS.window_max] = undefined;
+    if (this.at(call.sequence) !== call) return;
+    this.#ring[call.sequence % LIMITS.window_max] = undefined;
     this.#bytes -= call.body.length;
     while (this.#first < this.#next && this.#ring[this.#first % LIMITS.window_max] === undefined) this.#first++;
   }
 
   /** Takes back the number of a call that has surely not run. Returns false when a later number has been given. */
   retract(call: Call): boolean {
-    if (call.number !== this.#next - 1) return false;
+    if (call.sequence !== this.#next - 1) return false;
     this.remove(call);
     this.#next--;
     if (this.#first > this.#next) this.#first = this.#next;
@@ -68,17 +68,17 @@ export class Window {
   }
 
   /** Turns `call` into a `lane.void` with the same number. */
-  giveUp(call: Call): void {
-    const kept = call.body.length;
-    call.giveUp();
-    if (this.at(call.number) === call) this.#bytes += call.body.length - kept;
+  voidCall(call: Call): void {
+    const previousBytes = call.body.length;
+    call.convertToVoid();
+    if (this.at(call.sequence) === call) this.#bytes += call.body.length - previousBytes;
   }
 
   /** Takes out all calls, in order. Numbers begin with 1 again. */
   clear(): Call[] {
     const calls: Call[] = [];
-    for (let number = this.#first; number < this.#next; number++) {
-      const call = this.at(number);
+    for (let sequence = this.#first; sequence < this.#next; sequence++) {
+      const call = this.at(sequence);
       if (call !== undefined) calls.push(call);
     }
     this.#ring.fill(undefined);

@@ -3,8 +3,8 @@ import { COORDINATION_GROUP } from '../../groups.js';
 import type { EntryTimings, TraceHop } from '../../told.js';
 import { describeWait, type WaitInterval } from '../../waits.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { Hops } from '../session/hops.js';
-import { same } from '../session/receipts.js';
+import { HopTracer } from '../session/hops.js';
+import { fullResponse } from '../session/receipts.js';
 import type { Trace, TraceReport } from '../session/types.js';
 import { type Entry, type Part, pathOf } from './path.js';
 
@@ -23,11 +23,11 @@ interface LogRow {
   readonly command: string;
 }
 
-export class CallTrace extends Hops implements Trace {
+export class CallTrace extends HopTracer implements Trace {
   readonly #connection: ClusterConnection;
 
   constructor(connection: ClusterConnection) {
-    super(() => connection.alarms.now(), true);
+    super(() => connection.timers.now(), true);
     this.#connection = connection;
   }
 
@@ -36,7 +36,7 @@ export class CallTrace extends Hops implements Trace {
     await this.#told();
     const entries = new Map<string, Entry>();
     await Promise.all(
-      asked(this.all).map(async ({ node, group, index, endedBy }) => {
+      asked(this.hops).map(async ({ node, group, index, endedBy }) => {
         const [ran, gave] = await Promise.all([
           this.#entry(node, group, index),
           endedBy > 0 ? this.#entry(node, group, endedBy, index) : undefined,
@@ -45,18 +45,20 @@ export class CallTrace extends Hops implements Trace {
         if (gave !== undefined) entries.set(`${group} ${endedBy}`, gave);
       }),
     );
-    const { began, leaderless } = this;
+    const { started_ms, leaderlessGroup } = this;
     return reportOf(
-      pathOf(this.all, { began, ended, leaderless }, (group, index) => entries.get(`${group} ${index}`)),
-      began,
+      pathOf(this.hops, { began: started_ms, ended, leaderless: leaderlessGroup }, (group, index) =>
+        entries.get(`${group} ${index}`),
+      ),
+      started_ms,
     );
   }
 
   /** Resolves when each node has told of its requests, or does not do so in time. */
   #told(): Promise<void> {
     return new Promise((resolve) => {
-      const late = this.#connection.alarms.setStrict(ASK_MS, resolve);
-      this.whole(() => {
+      const late = this.#connection.timers.setStrict(ASK_MS, resolve);
+      this.whenComplete(() => {
         late.cancel();
         resolve();
       });
@@ -68,7 +70,7 @@ export class CallTrace extends Hops implements Trace {
     const sender = behind === undefined ? '' : this.#sender(leader, group, index, behind);
     let times: EntryTimings | undefined;
     for (const pause_ms of PAUSES_MS) {
-      if (pause_ms > 0) await new Promise<void>((resolve) => this.#connection.alarms.setStrict(pause_ms, resolve));
+      if (pause_ms > 0) await new Promise<void>((resolve) => this.#connection.timers.setStrict(pause_ms, resolve));
       times = await this.#ask<EntryTimings>(leader, 'trace', { group, index });
       if (times?.members.every(([, left, answered]) => left === null || answered !== null) !== false) break;
     }
@@ -115,8 +117,8 @@ export class CallTrace extends Hops implements Trace {
     const message = (correlation: number, deadline_ms: number) =>
       ({ kind: 'admin', correlation, deadline_ms, word, argument }) as const;
     try {
-      const kind = { effect: false, answers: 'answer', group: '' } as const;
-      return (await this.#connection.ask(terms, kind, message, same)).value as T;
+      const kind = { hasEffect: false, responseKind: 'answer', group: '' } as const;
+      return (await this.#connection.query(terms, kind, message, fullResponse)).value as T;
     } catch {
       return undefined;
     }

@@ -5,13 +5,13 @@ import type osModule from 'node:os';
 import type { MessagePort } from 'node:worker_threads';
 import { createResolver } from '../../../resolver.js';
 import { anchorPem, createDialer, type Dial } from '../../../tls/dialer.js';
-import { deputy, type Kept, type Order } from './deputy.js';
+import { createRenewer, type KeepaliveSession, type SessionRenewer } from './deputy.js';
 
 /** A message to the thread: the session that a client with this number wants renewed, or null. */
-export type Told = readonly [number: number, kept: Kept | null];
+export type KeepaliveMessage = readonly [clientNumber: number, session: KeepaliveSession | null];
 
 /** What the program of the thread imports for `begin`. */
-interface Handed {
+interface ThreadImports {
   readonly net: typeof netModule;
   readonly dns: typeof dnsModule;
   readonly createResolver: typeof createResolver;
@@ -22,7 +22,10 @@ interface Handed {
 }
 
 /** The thread gets this function as text, so it uses nothing but its arguments. */
-function begin(appoint: typeof deputy, { net, dns, createResolver, dial, os, process, port }: Handed): void {
+function threadMain(
+  makeRenewer: typeof createRenewer,
+  { net, dns, createResolver, dial, os, process, port }: ThreadImports,
+): void {
   /** The same as `machineTime` in clock.ts. */
   const now = () =>
     process.platform === 'linux' ? os.uptime() * 1000 : Number(process.hrtime.bigint() / 1000n) / 1000;
@@ -36,18 +39,18 @@ function begin(appoint: typeof deputy, { net, dns, createResolver, dial, os, pro
     after,
     random: Math.random,
   });
-  const placeOf = (address: string) => {
+  const parseAddress = (address: string) => {
     const colon = address.lastIndexOf(':');
     return { host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
   };
-  const order: Order = appoint({
+  const renew: SessionRenewer = makeRenewer({
     scheduler: { now, after },
     network: {
       connect(address, handlers, { trust = null } = {}) {
-        const place = resolver.destination(placeOf(address));
+        const destination = resolver.destination(parseAddress(address));
         let socket: netModule.Socket | undefined;
         let cancel = () => {};
-        const adopt = (connected: netModule.Socket) => {
+        const attachSocket = (connected: netModule.Socket) => {
           let failure: Error | null = null;
           socket = connected.setNoDelay(true);
           socket.on('data', (chunk) => handlers.data(chunk));
@@ -56,11 +59,11 @@ function begin(appoint: typeof deputy, { net, dns, createResolver, dial, os, pro
           });
           socket.once('close', () => handlers.close(failure));
         };
-        if (trust === null) adopt(net.connect(place, () => handlers.open()));
+        if (trust === null) attachSocket(net.connect(destination, () => handlers.open()));
         else
-          cancel = dial(place, trust, {
+          cancel = dial(destination, trust, {
             open(connected, secret) {
-              adopt(connected);
+              attachSocket(connected);
               handlers.open(secret === undefined ? undefined : Buffer.from(secret));
             },
             failed: (error) => handlers.close(error),
@@ -77,13 +80,13 @@ function begin(appoint: typeof deputy, { net, dns, createResolver, dial, os, pro
       },
     },
   });
-  port.on('message', ([number, kept]: Told) => {
+  port.on('message', ([clientNumber, session]: KeepaliveMessage) => {
     // When a keepalive is due, half a TTL is left, which can be less than a slow resolver takes.
-    for (const { address } of kept?.ways ?? []) {
-      const { host } = placeOf(address);
+    for (const { address } of session?.ways ?? []) {
+      const { host } = parseAddress(address);
       if (net.isIP(host) === 0) resolver.prefetch(host);
     }
-    order(number, kept);
+    renew(clientNumber, session);
   });
 }
 
@@ -98,6 +101,6 @@ export function programOfThread(): string {
     "import tls from 'node:tls';",
     "import { parentPort as port } from 'node:worker_threads';",
     `const dial = (${createDialer})({ tls, X509Certificate, createHash, anchorPem: ${anchorPem} });`,
-    `(${begin})(${deputy}, { net, dns, createResolver: ${createResolver}, dial, os, process, port });`,
+    `(${threadMain})(${createRenewer}, { net, dns, createResolver: ${createResolver}, dial, os, process, port });`,
   ].join('\n');
 }

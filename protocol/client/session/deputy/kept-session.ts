@@ -4,111 +4,118 @@ import { FrameWriter } from '../../../frame.js';
 import { COORDINATION_GROUP } from '../../../groups.js';
 import type { Message } from '../../../messages.js';
 import { addMessage } from '../../../wire.js';
-import type { Questions } from '../ask.js';
-import type { Deputy, Kept, Way } from './deputy.js';
+import type { Queries } from '../ask.js';
+import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from './deputy.js';
 
 /** The clocks of the loop and the deputy advance in steps of this length, ms. To be safe, a keepalive of the deputy counts as sent one step earlier. */
-const STEP_MS = 10;
+const CLOCK_RESOLUTION_MS = 10;
 /** Correlation id of the deputy: each of its connections carries a single question. */
-const CORRELATION = 1;
+const CORRELATION_ID = 1;
 /** Minimum interval between two reads of the secret for the deputy, ms. */
-const SECRET_REFRESH_MS = 10_000;
+const SECRET_REFRESH_INTERVAL_MS = 10_000;
 
-export class KeptSession {
-  readonly #deputy: Deputy | undefined;
-  readonly #questions: Questions;
+export class KeepaliveBridge {
+  readonly #thread: KeepaliveThread | undefined;
+  readonly #queries: Queries;
   readonly #ttl_ms: number;
   /** The program was given something that it would lose with the session. */
-  #isNeeded = false;
+  #isActive = false;
   #session = 0;
-  #renewed: Kept['renewed'] | undefined;
+  #renewalTimes: KeepaliveSession['renewed'] | undefined;
   /** How far the clock of the deputy is ahead of that of the loop, ms. */
-  #ahead_ms = 0;
-  #refreshed_ms = 0;
-  #refresh: Timer | undefined;
+  #clockOffset_ms = 0;
+  #secretRefreshed_ms = 0;
+  #secretRefresh: Timer | undefined;
 
   /** Without a `deputy` only the loop renews the session. */
-  constructor(deputy: Deputy | undefined, questions: Questions, ttl_ms: number) {
-    this.#deputy = deputy;
-    this.#questions = questions;
+  constructor(thread: KeepaliveThread | undefined, queries: Queries, ttl_ms: number) {
+    this.#thread = thread;
+    this.#queries = queries;
     this.#ttl_ms = ttl_ms;
-    questions.links.watch(this);
+    queries.links.watch(this);
   }
 
   /** When the deputy sent its last keepalive that was answered, by the clock of the loop, ms. */
-  get renewed_ms(): number {
-    const sent = this.#renewed === undefined ? 0n : Atomics.load(this.#renewed, 1);
-    return sent === 0n ? Number.NEGATIVE_INFINITY : Number(sent) / 1000 - this.#ahead_ms - STEP_MS;
+  get threadRenewed_ms(): number {
+    const sent_us = this.#renewalTimes === undefined ? 0n : Atomics.load(this.#renewalTimes, 1);
+    return sent_us === 0n
+      ? Number.NEGATIVE_INFINITY
+      : Number(sent_us) / 1000 - this.#clockOffset_ms - CLOCK_RESOLUTION_MS;
   }
 
   /** The program is going to be given something that it would lose with the session: from now on the deputy renews it. */
-  need(): void {
-    if (this.#isNeeded || this.#deputy === undefined) return;
-    this.#isNeeded = true;
-    this.#tell();
-    this.#refreshSecret(this.#questions.alarms.now());
+  activate(): void {
+    if (this.#isActive || this.#thread === undefined) return;
+    this.#isActive = true;
+    this.#updateThread();
+    this.#refreshSecret(this.#queries.timers.now());
   }
 
   /** A session was opened. `sent_ms`: when that was asked for. */
-  begin(session: number, sent_ms: number): void {
-    if (this.#deputy === undefined) return;
+  beginSession(session: number, sent_ms: number): void {
+    if (this.#thread === undefined) return;
     this.#session = session;
-    this.#renewed = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
-    this.#ahead_ms = this.#deputy.now() - this.#questions.alarms.now();
-    this.#refreshed_ms = sent_ms;
-    this.renewed(sent_ms);
-    this.#tell();
+    this.#renewalTimes = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
+    this.#clockOffset_ms = this.#thread.now() - this.#queries.timers.now();
+    this.#secretRefreshed_ms = sent_ms;
+    this.recordRenewal(sent_ms);
+    this.#updateThread();
   }
 
   /** The loop has renewed the session by a keepalive that it sent at `sent_ms`. */
-  renewed(sent_ms: number): void {
-    if (this.#renewed !== undefined)
-      Atomics.store(this.#renewed, 0, BigInt(Math.floor((sent_ms + this.#ahead_ms) * 1000)));
+  recordRenewal(sent_ms: number): void {
+    if (this.#renewalTimes !== undefined)
+      Atomics.store(this.#renewalTimes, 0, BigInt(Math.floor((sent_ms + this.#clockOffset_ms) * 1000)));
     this.#refreshSecret(sent_ms);
   }
 
   /** The loop's connections outlive a change of CA, but the deputy connects anew each time and needs the new secret. */
   #refreshSecret(now_ms: number): void {
-    if (!this.#isNeeded || this.#renewed === undefined || now_ms - this.#refreshed_ms < SECRET_REFRESH_MS) return;
-    this.#refreshed_ms = now_ms;
-    this.#refresh?.cancel();
-    this.#refresh = this.#questions.links.identity?.source?.refresh(() => this.#tell());
+    if (
+      !this.#isActive ||
+      this.#renewalTimes === undefined ||
+      now_ms - this.#secretRefreshed_ms < SECRET_REFRESH_INTERVAL_MS
+    )
+      return;
+    this.#secretRefreshed_ms = now_ms;
+    this.#secretRefresh?.cancel();
+    this.#secretRefresh = this.#queries.links.identity?.source?.refresh(() => this.#updateThread());
   }
 
   onLinksChanged(): void {
-    this.#tell();
+    this.#updateThread();
   }
 
   onLeaderChanged(group: string): void {
-    if (group === COORDINATION_GROUP) this.#tell();
+    if (group === COORDINATION_GROUP) this.#updateThread();
   }
 
   /** The session has ended, or is not renewed any more. */
-  end(): void {
-    if (this.#renewed === undefined) return;
-    this.#renewed = undefined;
-    this.#refresh?.cancel();
-    if (this.#isNeeded) this.#deputy?.keep(null);
+  endSession(): void {
+    if (this.#renewalTimes === undefined) return;
+    this.#renewalTimes = undefined;
+    this.#secretRefresh?.cancel();
+    if (this.#isActive) this.#thread?.keep(null);
   }
 
-  #tell(): void {
-    if (!this.#isNeeded || this.#renewed === undefined) return;
-    const ways = this.#questions.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): Way => {
-      return { address, hello: frameOf(hello) };
+  #updateThread(): void {
+    if (!this.#isActive || this.#renewalTimes === undefined) return;
+    const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
+      return { address, hello: encodeFrame(hello) };
     });
-    this.#deputy?.keep({
+    this.#thread?.keep({
       ttl_ms: this.#ttl_ms,
-      renewed: this.#renewed,
+      renewed: this.#renewalTimes,
       ways,
-      trust: this.#questions.links.identity?.trust ?? null,
-      question: frameOf({ kind: 'keepalive', correlation: CORRELATION, session: this.#session }),
-      yes: frameOf({ kind: 'answer', correlation: CORRELATION, value: true }),
+      trust: this.#queries.links.identity?.trust ?? null,
+      question: encodeFrame({ kind: 'keepalive', correlation: CORRELATION_ID, session: this.#session }),
+      yes: encodeFrame({ kind: 'answer', correlation: CORRELATION_ID, value: true }),
     });
   }
 }
 
 /** The frame with `message`, in memory of its own: a message to a thread carries all memory behind its bytes. */
-function frameOf(message: Message): Uint8Array {
+function encodeFrame(message: Message): Uint8Array {
   const writer = new FrameWriter();
   addMessage(writer, message);
   return Uint8Array.from(writer.take() ?? []);
