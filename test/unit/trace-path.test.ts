@@ -1,6 +1,6 @@
 /** The way of a call, put together from durations: nodes whose clocks differ by hours, refusals, waits in line, caches that ask for themselves. */
 import { expect } from 'chai';
-import { type Entry, type Part, pathOf } from '../../protocol/client/trace/path.js';
+import { buildPath, type PathSegment, type TracedEntry } from '../../protocol/client/trace/path.js';
 import type { EntryTimings, RequestTimings, TraceHop } from '../../protocol/told.js';
 
 /** A request to the leader n1 that was answered; what is not said is as in most. */
@@ -24,22 +24,27 @@ const told = (arrived: number, answered: number, more: Partial<RequestTimings> =
 };
 
 /** An entry by the clock of its leader n1: n2 made the majority, n3 came later. */
-const entry = (times: Partial<EntryTimings>, stays: Record<string, number> = {}, sender = ''): Entry => ({
+const entry = (times: Partial<EntryTimings>, stays: Record<string, number> = {}, sender = ''): TracedEntry => ({
   leader: 'n1',
   times: { appended: null, saved: null, committed: null, members: [], ...times },
-  stay: (member) => stays[member],
+  memberDuration: (member) => stays[member],
   sender,
 });
 
 /** `what where who from-to` of what the call waited for. */
-function waitsOf(parts: readonly Part[]): string[] {
+function waitsOf(parts: readonly PathSegment[]): string[] {
   return parts
-    .filter(({ beside }) => beside !== true)
+    .filter(({ isConcurrent }) => isConcurrent !== true)
     .map(({ what, where, who, from, to }) => `${what} ${[where, who].filter(Boolean).join('-')} ${from}-${to}`);
 }
 
-function path(hops: readonly TraceHop[], ended: number, entries: Record<string, Entry> = {}, leaderless = ''): Part[] {
-  return pathOf(hops, { began: 0, ended, leaderless }, (group, index) => entries[`${group} ${index}`]);
+function path(
+  hops: readonly TraceHop[],
+  ended_ms: number,
+  entries: Record<string, TracedEntry> = {},
+  leaderlessGroup = '',
+): PathSegment[] {
+  return buildPath(hops, { started_ms: 0, ended_ms, leaderlessGroup }, (group, index) => entries[`${group} ${index}`]);
 }
 
 describe('critical path of a traced call', () => {
@@ -62,12 +67,9 @@ describe('critical path of a traced call', () => {
       'way client-n1 20-21',
       'work client 21-22',
     ]);
-    expect(parts.filter(({ beside }) => beside).map(({ what, where }) => `${what} ${where}`)).to.deep.equal([
-      'disk n1',
-      'way n1',
-      'disk n3',
-      'way n1',
-    ]);
+    expect(parts.filter(({ isConcurrent }) => isConcurrent).map(({ what, where }) => `${what} ${where}`)).to.deep.equal(
+      ['disk n1', 'way n1', 'disk n3', 'way n1'],
+    );
   });
 
   it("names the leader's disk if the leader's own sync completed the quorum", () => {
@@ -123,7 +125,7 @@ describe('critical path of a traced call', () => {
       'way n2-n1 12-14',
       'work n2 14-20',
     ]);
-    const beside = parts.filter((part) => part.beside);
+    const beside = parts.filter((part) => part.isConcurrent);
     expect(
       beside.every(({ from, to }) => from >= 0 && to <= 20),
       "parallel spans are converted to the client's clock too",
@@ -167,7 +169,7 @@ describe('critical path of a traced call', () => {
         for (const sent of [0, 5]) {
           const asked = hop({ sent, answered: 100, index: 5, told: told(arrived, arrived + stay) });
           const times = { appended: arrived + 1, saved: arrived + 2, committed: arrived + stay / 2 };
-          const parts = path([asked], 110, { 's0 5': entry(times) }).filter(({ beside }) => !beside);
+          const parts = path([asked], 110, { 's0 5': entry(times) }).filter(({ isConcurrent }) => !isConcurrent);
           const sum = parts.reduce((all, { from, to }) => all + to - from, 0);
           expect(sum, `${arrived} ${stay} ${sent}`).to.be.closeTo(110, 0.001);
           expect(parts.every((part, i) => i === 0 || part.from === parts[i - 1]?.to)).to.equal(true);

@@ -6,16 +6,16 @@ import type { ClusterConnection } from '../session/connection.js';
 import { HopTracer } from '../session/hops.js';
 import { fullResponse } from '../session/receipts.js';
 import type { Trace, TraceReport } from '../session/types.js';
-import { type Entry, type Part, pathOf } from './path.js';
+import { buildPath, type PathSegment, type TracedEntry } from './path.js';
 
 /** Time for each question about what has been, ms. */
-const ASK_MS = 1000;
+const QUERY_TIMEOUT_MS = 1000;
 /** A member that nobody waited for may still be writing. The leader is asked again after these pauses, ms. */
-const PAUSES_MS = [0, 20, 80, 250] as const;
+const POLL_DELAYS_MS = [0, 20, 80, 250] as const;
 /** Entries that are looked through for those that gave a waiting command what it wanted. */
-const ROWS_MAX = 100;
+const LOG_ROWS_MAX = 100;
 
-const UNKNOWN: EntryTimings = { appended: null, saved: null, committed: null, members: [] };
+const UNKNOWN_TIMES: EntryTimings = { appended: null, saved: null, committed: null, members: [] };
 
 interface LogRow {
   readonly index: number;
@@ -32,22 +32,22 @@ export class CallTrace extends HopTracer implements Trace {
   }
 
   async report(): Promise<TraceReport> {
-    const ended = this.now();
-    await this.#told();
-    const entries = new Map<string, Entry>();
+    const ended_ms = this.now();
+    await this.#awaitTimings();
+    const entries = new Map<string, TracedEntry>();
     await Promise.all(
-      asked(this.hops).map(async ({ node, group, index, endedBy }) => {
-        const [ran, gave] = await Promise.all([
-          this.#entry(node, group, index),
-          endedBy > 0 ? this.#entry(node, group, endedBy, index) : undefined,
+      commandHops(this.hops).map(async ({ node, group, index, endedBy }) => {
+        const [commandEntry, grantEntry] = await Promise.all([
+          this.#fetchEntry(node, group, index),
+          endedBy > 0 ? this.#fetchEntry(node, group, endedBy, index) : undefined,
         ]);
-        if (ran !== undefined) entries.set(`${group} ${index}`, ran);
-        if (gave !== undefined) entries.set(`${group} ${endedBy}`, gave);
+        if (commandEntry !== undefined) entries.set(`${group} ${index}`, commandEntry);
+        if (grantEntry !== undefined) entries.set(`${group} ${endedBy}`, grantEntry);
       }),
     );
     const { started_ms, leaderlessGroup } = this;
-    return reportOf(
-      pathOf(this.hops, { began: started_ms, ended, leaderless: leaderlessGroup }, (group, index) =>
+    return buildReport(
+      buildPath(this.hops, { started_ms, ended_ms, leaderlessGroup }, (group, index) =>
         entries.get(`${group} ${index}`),
       ),
       started_ms,
@@ -55,70 +55,78 @@ export class CallTrace extends HopTracer implements Trace {
   }
 
   /** Resolves when each node has told of its requests, or does not do so in time. */
-  #told(): Promise<void> {
+  #awaitTimings(): Promise<void> {
     return new Promise((resolve) => {
-      const late = this.#connection.timers.setStrict(ASK_MS, resolve);
+      const timeoutTimer = this.#connection.timers.setStrict(QUERY_TIMEOUT_MS, resolve);
       this.whenComplete(() => {
-        late.cancel();
+        timeoutTimer.cancel();
         resolve();
       });
     });
   }
 
   /** `behind`: the entry of the command that waited for this one. */
-  async #entry(leader: string, group: string, index: number, behind?: number): Promise<Entry | undefined> {
-    const sender = behind === undefined ? '' : this.#sender(leader, group, index, behind);
+  async #fetchEntry(
+    leader: string,
+    group: string,
+    index: number,
+    waiterIndex?: number,
+  ): Promise<TracedEntry | undefined> {
+    const sender = waiterIndex === undefined ? '' : this.#describeSender(leader, group, index, waiterIndex);
     let times: EntryTimings | undefined;
-    for (const pause_ms of PAUSES_MS) {
-      if (pause_ms > 0) await new Promise<void>((resolve) => this.#connection.timers.setStrict(pause_ms, resolve));
-      times = await this.#ask<EntryTimings>(leader, 'trace', { group, index });
-      if (times?.members.every(([, left, answered]) => left === null || answered !== null) !== false) break;
+    for (const delay_ms of POLL_DELAYS_MS) {
+      if (delay_ms > 0) await new Promise<void>((resolve) => this.#connection.timers.setStrict(delay_ms, resolve));
+      times = await this.#queryAdmin<EntryTimings>(leader, 'trace', { group, index });
+      if (times?.members.every(([, sent, answered]) => sent === null || answered !== null) !== false) break;
     }
     // A leader of an earlier release can still tell who sent the entry.
-    if (times === undefined) return { leader, times: UNKNOWN, stay: () => undefined, sender: await sender };
-    const stays = new Map<string, number>();
-    const there = times.members.filter(([, , answered]) => answered !== null);
+    if (times === undefined)
+      return { leader, times: UNKNOWN_TIMES, memberDuration: () => undefined, sender: await sender };
+    const durations = new Map<string, number>();
+    const acknowledged = times.members.filter(([, , answered]) => answered !== null);
     await Promise.all(
-      there.map(async ([member]) => {
+      acknowledged.map(async ([member]) => {
         const { appended = null, saved = null } =
-          (await this.#ask<EntryTimings>(member, 'trace', { group, index })) ?? {};
-        if (appended !== null && saved !== null) stays.set(member, saved - appended);
+          (await this.#queryAdmin<EntryTimings>(member, 'trace', { group, index })) ?? {};
+        if (appended !== null && saved !== null) durations.set(member, saved - appended);
       }),
     );
-    return { leader, times, stay: (member) => stays.get(member), sender: await sender };
+    return { leader, times, memberDuration: (member) => durations.get(member), sender: await sender };
   }
 
   /**
    * Who sent the command that ended a wait, and what it was: `ada (release deploy)`. Whoever did the same since the wait began is named too, for each had a
    * part of what was wanted.
    */
-  async #sender(leader: string, group: string, index: number, behind: number): Promise<string> {
-    const from = Math.max(behind + 1, index - ROWS_MAX + 1);
-    const rows = (await this.#ask<LogRow[]>(leader, 'log', { group, from, count: index - from + 1 })) ?? [];
-    const gave = rows.find((row) => row.index === index);
-    if (gave === undefined || gave.session === null) return '';
-    const gist = gistOf(gave.command);
-    const sessions = new Set(rows.filter(({ command }) => gistOf(command) === gist).map(({ session }) => session ?? 0));
-    const names = await Promise.all([...sessions].map((session) => this.#nameOf(session)));
-    return `${names.join(' and ')} (${gist})`;
+  async #describeSender(leader: string, group: string, index: number, waiterIndex: number): Promise<string> {
+    const from = Math.max(waiterIndex + 1, index - LOG_ROWS_MAX + 1);
+    const rows = (await this.#queryAdmin<LogRow[]>(leader, 'log', { group, from, count: index - from + 1 })) ?? [];
+    const grantRow = rows.find((row) => row.index === index);
+    if (grantRow === undefined || grantRow.session === null) return '';
+    const summary = summarizeCommand(grantRow.command);
+    const sessions = new Set(
+      rows.filter(({ command }) => summarizeCommand(command) === summary).map(({ session }) => session ?? 0),
+    );
+    const names = await Promise.all([...sessions].map((session) => this.#fetchClientName(session)));
+    return `${names.join(' and ')} (${summary})`;
   }
 
-  async #nameOf(session: number): Promise<string> {
+  async #fetchClientName(session: number): Promise<string> {
     const leader = this.#connection.links.leaderOf(COORDINATION_GROUP);
-    const rows = await this.#ask<{ id: number; client: string }[]>(leader, 'sessions', { after: session - 1 });
+    const rows = await this.#queryAdmin<{ id: number; client: string }[]>(leader, 'sessions', { after: session - 1 });
     const [row] = rows ?? [];
     if (row?.id !== session) return `session ${session}`;
     return row.client.replace(/^cache:/, 'the cache of ');
   }
 
   /** What a node answers; undefined when it cannot, may not, or does not know the word. */
-  async #ask<T>(node: string, word: string, argument: object): Promise<T | undefined> {
-    const terms = { timeout_ms: ASK_MS, signal: undefined, node, fence: '', onReceipt: undefined };
-    const message = (correlation: number, deadline_ms: number) =>
+  async #queryAdmin<T>(node: string, word: string, argument: object): Promise<T | undefined> {
+    const options = { timeout_ms: QUERY_TIMEOUT_MS, signal: undefined, node, fence: '', onReceipt: undefined };
+    const buildMessage = (correlation: number, deadline_ms: number) =>
       ({ kind: 'admin', correlation, deadline_ms, word, argument }) as const;
     try {
       const kind = { hasEffect: false, responseKind: 'answer', group: '' } as const;
-      return (await this.#connection.query(terms, kind, message, fullResponse)).value as T;
+      return (await this.#connection.query(options, kind, buildMessage, fullResponse)).value as T;
     } catch {
       return undefined;
     }
@@ -126,46 +134,46 @@ export class CallTrace extends HopTracer implements Trace {
 }
 
 /** Commands among these requests, and among what caches asked for them. */
-function asked(hops: readonly TraceHop[]): TraceHop[] {
+function commandHops(hops: readonly TraceHop[]): TraceHop[] {
   return hops.flatMap((hop) => [
     ...(hop.group !== '' && hop.index > 0 && hop.refused === '' ? [hop] : []),
-    ...asked(hop.told?.hops ?? []),
+    ...commandHops(hop.told?.hops ?? []),
   ]);
 }
 
 /** What a command does to what: `release deploy` of `release deploy x1`. */
-function gistOf(command: string): string {
+function summarizeCommand(command: string): string {
   return command.split(/[ ,]+/).slice(0, 2).join(' ');
 }
 
-function reportOf(parts: readonly Part[], began: number): TraceReport {
-  const spans = parts.map(({ where, what, who, from, to, beside }) => ({
+function buildReport(segments: readonly PathSegment[], started_ms: number): TraceReport {
+  const spans = segments.map(({ where, what, who, from, to, isConcurrent }) => ({
     where,
     what,
     who: who === '' ? null : who,
-    at_us: Math.round((from - began) * 1000),
+    at_us: Math.round((from - started_ms) * 1000),
     us: Math.round((to - from) * 1000),
-    waited: beside !== true,
+    waited: isConcurrent !== true,
   }));
   return {
-    text: sentenceOf(parts.filter(({ beside }) => beside !== true)),
+    text: formatSummary(segments.filter(({ isConcurrent }) => isConcurrent !== true)),
     spans: spans.sort((a, b) => a.at_us - b.at_us),
   };
 }
 
 /** The whole time, and what most of it was spent on. */
-function sentenceOf(waits: readonly WaitInterval[]): string {
+function formatSummary(waits: readonly WaitInterval[]): string {
   const sums = new Map<string, number>();
   for (const wait of waits) sums.set(describeWait(wait), (sums.get(describeWait(wait)) ?? 0) + wait.to - wait.from);
-  const all = [...sums.values()].reduce((sum, ms) => sum + ms, 0);
-  const [first] = [...sums].sort(([, a], [, b]) => b - a);
-  if (first === undefined) return 'no request was sent to any node';
-  const [text, ms] = first;
-  const unit = all >= 1000 ? 's' : 'ms';
-  const spelled = (one: number) => {
-    const value = unit === 's' ? one / 1000 : one;
+  const total_ms = [...sums.values()].reduce((sum, ms) => sum + ms, 0);
+  const [largest] = [...sums].sort(([, a], [, b]) => b - a);
+  if (largest === undefined) return 'no request was sent to any node';
+  const [text, ms] = largest;
+  const unit = total_ms >= 1000 ? 's' : 'ms';
+  const formatDuration = (duration_ms: number) => {
+    const value = unit === 's' ? duration_ms / 1000 : duration_ms;
     return value >= 10 ? String(Math.round(value)) : String(Number(value.toFixed(1)));
   };
-  const most = spelled(ms) === spelled(all) ? 'all' : spelled(ms);
-  return `${spelled(all)} ${unit}, ${most} of them waiting for ${text}`;
+  const share = formatDuration(ms) === formatDuration(total_ms) ? 'all' : formatDuration(ms);
+  return `${formatDuration(total_ms)} ${unit}, ${share} of them waiting for ${text}`;
 }
