@@ -1,6 +1,6 @@
 /** Decides the next run of a cron schedule from its last run and the wall clock, which may have been corrected since. */
-import { whyMisread, whyUnreadable } from '../../protocol/cron/dialect.js';
-import { nextTime } from '../../protocol/cron/search.js';
+import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
+import { nextCronTime } from '../../protocol/cron/search.js';
 import type { Unplanned } from '../services/machine.js';
 import type { CronState } from '../services/queues/schedules.js';
 
@@ -32,14 +32,14 @@ export function planRun({ cron, timezone, last }: Unplanned, wall: number): Next
     const search = searchOf(cron, timezone);
     const timeAfter = (after: number) => {
       if (after < search.after || after >= search.next) {
-        search.next = nextTime(cron, timezone, after) ?? 0;
+        search.next = nextCronTime(cron, timezone, after) ?? 0;
         search.after = after;
       }
       return search.next;
     };
     return { next: chooseRun(timeAfter, last, wall), problem: search.misread, isBlocked: false };
   } catch (error) {
-    const problem = `the schedule is suspended until a leader can compute its times: ${whyUnreadable(cron, error)}`;
+    const problem = `the schedule is suspended until a leader can compute its times: ${describeCronError(cron, error)}`;
     return { next: 0, problem, isBlocked: true };
   }
 }
@@ -71,7 +71,7 @@ function searchOf(cron: string, timezone: string): Search {
   const key = `${timezone.length} ${timezone}${cron}`;
   let search = searches.get(key);
   if (search === undefined) {
-    search = { misread: whyMisread(cron, timezone) ?? '', after: 0, next: 0 };
+    search = { misread: findScheduleAmbiguity(cron, timezone) ?? '', after: 0, next: 0 };
     if (searches.size === CACHED_MAX) searches.clear();
     searches.set(key, search);
   }

@@ -1,5 +1,5 @@
 /** Checks the cron expression of a `queue.schedule` command on the leader. Time zone data differs between nodes, so a state machine cannot. */
-import { isNewSyntax, whyRejected } from '../../protocol/cron/dialect.js';
+import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { Replica } from '../replicas/replica.js';
@@ -9,11 +9,11 @@ import { RULES_V4 } from '../services/rules.js';
 /** Why the command must be rejected; undefined if it can be proposed. */
 export function whyBadCron(shard: Replica, queue: string, argument: ArgumentOf<'queue.schedule'>): string | undefined {
   const [, , , cron, timezone] = argument;
-  const why = whyRejected(cron, timezone, shard.wall);
+  const why = findScheduleProblem(cron, timezone, shard.wall);
   // Programs set their schedules at each start, and must still start after an upgrade or a leader change.
   if (why !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : why;
   const outdated = shard.outdated(RULES_V4);
-  if (outdated === '' || !isNewSyntax(cron)) return undefined;
+  if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
 }
 

@@ -4,13 +4,13 @@
  */
 import type { CronPattern } from 'croner';
 import { isSingleDate, parsePattern } from './pattern.js';
-import { nextTime } from './search.js';
-import { UnknownTimeZone } from './time-zone.js';
+import { nextCronTime } from './search.js';
+import { UnknownTimeZoneError } from './time-zone.js';
 
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const MONTHS = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
 /** Second to weekday. `names` begins at `min`. */
-const FIELDS: readonly { readonly min: number; readonly max: number; readonly names?: readonly string[] }[] = [
+const FIELD_RANGES: readonly { readonly min: number; readonly max: number; readonly names?: readonly string[] }[] = [
   { min: 0, max: 59 },
   { min: 0, max: 59 },
   { min: 0, max: 23 },
@@ -20,9 +20,10 @@ const FIELDS: readonly { readonly min: number; readonly max: number; readonly na
 ];
 /** A month or weekday with more than three letters, as node-cron accepts it. `FRIL` is the last Friday. */
 const FULL_NAME = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
-const DAY = 3;
-const WEEKDAY = 5;
-const SYNTAX = 'the fields are `[second] minute hour day month weekday [year]`, and a year requires the seconds field';
+const DAY_FIELD = 3;
+const WEEKDAY_FIELD = 5;
+const SYNTAX_HINT =
+  'the fields are `[second] minute hour day month weekday [year]`, and a year requires the seconds field';
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** Abbreviations that Intl accepts, but resolves to a zone that many users do not mean: [that zone, alternatives]. */
@@ -41,72 +42,72 @@ const AMBIGUOUS_ZONES: ReadonlyMap<string, readonly [string, string]> = new Map(
 ]);
 
 /** Why a new schedule cannot have this expression and time zone at `wall`, ms since 1970; undefined if it can. */
-export function whyRejected(expression: string, timezone: string, wall: number): string | undefined {
-  const misread = whyMisread(expression, timezone);
-  if (misread !== undefined) return misread;
+export function findScheduleProblem(expression: string, timezone: string, wall_ms: number): string | undefined {
+  const ambiguity = findScheduleAmbiguity(expression, timezone);
+  if (ambiguity !== undefined) return ambiguity;
   try {
-    if (nextTime(expression, timezone, wall) !== null) return undefined;
+    if (nextCronTime(expression, timezone, wall_ms) !== null) return undefined;
     return `cron expression \`${expression}\` matches no future time: check its day, month and year`;
   } catch (error) {
-    return whyUnreadable(expression, error);
+    return describeCronError(expression, error);
   }
 }
 
 /** Why a schedule may run at other times than its author meant; undefined if it is unambiguous. */
-export function whyMisread(expression: string, timezone: string): string | undefined {
-  const [resolved, others] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
+export function findScheduleAmbiguity(expression: string, timezone: string): string | undefined {
+  const [resolved, alternatives] = AMBIGUOUS_ZONES.get(timezone.toUpperCase()) ?? [];
   if (resolved !== undefined)
-    return `time zone ${timezone} is ambiguous and would be read as ${resolved}: write ${resolved} if you mean that zone, or another full name such as ${others}`;
-  const reason = misreadingOf(fieldsOf(expression));
+    return `time zone ${timezone} is ambiguous and would be read as ${resolved}: write ${resolved} if you mean that zone, or another full name such as ${alternatives}`;
+  const reason = findFieldAmbiguity(splitFields(expression));
   return reason && `cron expression \`${expression}\` ${reason}`;
 }
 
 /** Explains an exception of `nextTime`. */
-export function whyUnreadable(expression: string, error: unknown): string {
+export function describeCronError(expression: string, error: unknown): string {
   const { message } = error as Error;
-  if (error instanceof UnknownTimeZone) return message;
+  if (error instanceof UnknownTimeZoneError) return message;
   const detail = message.replace(/^.*Original error: |^Cron\w+: /s, '').replace(/\.$/, '');
-  return `cron expression \`${expression}\` ${foreignSyntaxOf(expression.trim()) ?? `is invalid (${detail}): ${SYNTAX}`}`;
+  return `cron expression \`${expression}\` ${describeOtherDialect(expression.trim()) ?? `is invalid (${detail}): ${SYNTAX_HINT}`}`;
 }
 
 /** True if release 0.2.0 cannot parse this valid expression. A leader of that release would end the schedule. */
-export function isNewSyntax(expression: string): boolean {
-  return !isSingleDate(expression) && tryPattern(expression, false) === undefined;
+export function usesNewCronSyntax(expression: string): boolean {
+  return !isSingleDate(expression) && tryParsePattern(expression, false) === undefined;
 }
 
-function misreadingOf(fields: readonly string[]): string | undefined {
+function findFieldAmbiguity(fields: readonly string[]): string | undefined {
   // AWS requires a `?` as the day or the weekday. With seconds first, it would be the hour or the month.
   if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?'))
-    return `is in the AWS format, which starts with the minute, but Concord reads the first of six fields as seconds: use \`${fromAws(fields)}\``;
+    return `is in the AWS format, which starts with the minute, but Concord reads the first of six fields as seconds: use \`${translateAws(fields)}\``;
   if (fields.length < 5 || fields.length > 7) return undefined;
-  const first = fields.length === 5 ? 1 : 0;
-  const [day = '', weekday = ''] = [fields[DAY - first], fields[WEEKDAY - first]];
+  const fieldOffset = fields.length === 5 ? 1 : 0;
+  const [day = '', weekday = ''] = [fields[DAY_FIELD - fieldOffset], fields[WEEKDAY_FIELD - fieldOffset]];
   if (fields.length > 5 && day === '?' && isQuartzWeekdayDifferent(weekday)) {
     const [quartz, spring] = [1, 0].map((sunday) =>
-      unwrapRanges(fields.with(WEEKDAY, nameWeekdays(weekday, sunday))).join(' '),
+      splitWrappedRanges(fields.with(WEEKDAY_FIELD, nameWeekdays(weekday, sunday))).join(' '),
     );
     return `has an ambiguous weekday number: use \`${quartz}\` (Quartz, 1 is Sunday) or \`${spring}\` (Spring, 1 is Monday)`;
   }
   const isDayStepped = day.startsWith('*/');
   if (!isDayStepped && !weekday.startsWith('*/')) return undefined;
-  const pattern = tryPattern(fields.join(' '));
+  const pattern = tryParsePattern(fields.join(' '));
   if (pattern === undefined || pattern.starDOM || pattern.starDOW || pattern.useAndLogic) return undefined;
   if (pattern.day.every(Boolean) && pattern.dayOfWeek.every(Boolean) && !/[#L]/i.test(weekday)) return undefined;
-  const both = fields.with(WEEKDAY - first, `+${weekday}`);
-  const either = fields
-    .with(DAY - first, day.replace(/^\*/, '1-31'))
-    .with(WEEKDAY - first, weekday.replace(/^\*/, '0-6'));
-  return `is ambiguous, because it restricts both the day and the weekday and uses a step (*/n): use \`${both.join(' ')}\` if both fields must match, as in Vixie cron, or \`${either.join(' ')}\` if one match is enough`;
+  const matchBoth = fields.with(WEEKDAY_FIELD - fieldOffset, `+${weekday}`);
+  const matchEither = fields
+    .with(DAY_FIELD - fieldOffset, day.replace(/^\*/, '1-31'))
+    .with(WEEKDAY_FIELD - fieldOffset, weekday.replace(/^\*/, '0-6'));
+  return `is ambiguous, because it restricts both the day and the weekday and uses a step (*/n): use \`${matchBoth.join(' ')}\` if both fields must match, as in Vixie cron, or \`${matchEither.join(' ')}\` if one match is enough`;
 }
 
 /** Advice for an expression that cannot be parsed, if its dialect is recognizable. */
-function foreignSyntaxOf(expression: string): string | undefined {
+function describeOtherDialect(expression: string): string | undefined {
   const [, zone, rest] = /^(?:CRON_)?TZ=(\S+)\s+(.*)$/i.exec(expression) ?? [];
   if (zone !== undefined) return `has a time zone prefix: use \`${rest}\` with the time zone ${zone}`;
   const [, inner] = /^cron\((.*)\)$/i.exec(expression) ?? [];
   if (inner !== undefined) {
-    const fields = fieldsOf(inner);
-    return `is wrapped in the AWS syntax cron(...), which is not supported: use \`${fields.length === 6 ? fromAws(fields) : inner}\``;
+    const fields = splitFields(inner);
+    return `is wrapped in the AWS syntax cron(...), which is not supported: use \`${fields.length === 6 ? translateAws(fields) : inner}\``;
   }
   const [, date] = /^at\((.*)\)$/i.exec(expression) ?? [];
   if (date !== undefined) return `is wrapped in the AWS syntax at(...), which is not supported: use \`${date}\``;
@@ -120,28 +121,30 @@ function foreignSyntaxOf(expression: string): string | undefined {
     return 'is unknown: use @yearly, @annually, @monthly, @weekly, @daily, @midnight or @hourly';
   if (/(^|[\s,])H(?![a-z])|~/i.test(expression))
     return 'has a hashed or random value (`H` of Jenkins, `~` of OpenBSD): choose a number, such as `7` or `7/15`';
-  const fields = fieldsOf(expression);
+  const fields = splitFields(expression);
   if (fields.length === 6 && /^\d{4}/.test(fields[5] ?? ''))
     return `has a year but no seconds field: use \`0 ${fields.join(' ')}\``;
   const abbreviated = fields.join(' ').replace(FULL_NAME, (_, start: string) => start.toUpperCase());
-  if (tryPattern(abbreviated) !== undefined) return `spells out a month or weekday: use \`${abbreviated}\``;
-  const unwrapped = unwrapRanges(fields).join(' ');
-  return tryPattern(unwrapped) && `has a range that wraps around: use \`${unwrapped}\``;
+  if (tryParsePattern(abbreviated) !== undefined) return `spells out a month or weekday: use \`${abbreviated}\``;
+  const split = splitWrappedRanges(fields).join(' ');
+  return tryParsePattern(split) && `has a range that wraps around: use \`${split}\``;
 }
 
 /** Translates the six fields of AWS, which numbers weekdays like Quartz. */
-function fromAws(fields: readonly string[]): string {
-  const five = fields
+function translateAws(fields: readonly string[]): string {
+  const mainFields = fields
     .slice(0, 5)
     .map((field, i) => (field === '?' ? '*' : i === 4 ? nameWeekdays(field.replace(/^L$/i, '7'), 1) : field));
-  return unwrapRanges(fields[5] === '*' ? five : ['0', ...five, fields[5] ?? '']).join(' ');
+  return splitWrappedRanges(fields[5] === '*' ? mainFields : ['0', ...mainFields, fields[5] ?? '']).join(' ');
 }
 
 /** True if the field is valid in Quartz, which has no weekday 0, and selects other days there. */
 function isQuartzWeekdayDifferent(weekday: string): boolean {
   if (/(^|[,-])0|^\+/.test(weekday) || !/(^|[,-])[1-7]/.test(weekday)) return false;
-  const [ours, theirs] = [weekday, nameWeekdays(weekday, 1)].map((field) => tryPattern(`0 0 * * ${field}`)?.dayOfWeek);
-  return ours === undefined || `${ours}` !== `${theirs}`;
+  const [concordDays, quartzDays] = [weekday, nameWeekdays(weekday, 1)].map(
+    (field) => tryParsePattern(`0 0 * * ${field}`)?.dayOfWeek,
+  );
+  return concordDays === undefined || `${concordDays}` !== `${quartzDays}`;
 }
 
 /** Replaces weekday numbers by names, but not a step or the number after `#`. `sunday`: the number of Sunday. */
@@ -150,27 +153,27 @@ function nameWeekdays(field: string, sunday: number): string {
 }
 
 /** Splits each range such as `22-2` into two. */
-function unwrapRanges(fields: readonly string[]): string[] {
+function splitWrappedRanges(fields: readonly string[]): string[] {
   return fields.map((field, i) => {
-    const { min, max, names = [] } = FIELDS[fields.length === 5 ? i + 1 : i] ?? { min: 0, max: 0 };
+    const { min, max, names = [] } = FIELD_RANGES[fields.length === 5 ? i + 1 : i] ?? { min: 0, max: 0 };
     const numberOf = (text: string) => (/^\d+$/.test(text) ? Number(text) : min + names.indexOf(text.toUpperCase()));
-    const span = (from: number, to: number) => {
+    const formatRange = (from: number, to: number) => {
       const [first, last] = [from, to].map((value) => names[value - min] ?? value);
       return from === to ? `${first}` : `${first}-${last}`;
     };
     return field.replace(/(?<=^|,)(\w+)-(\w+)(?=,|$)/g, (range, first: string, last: string) => {
       const [from, to] = [numberOf(first), numberOf(last)];
-      return to >= min && from > to && from <= max ? `${span(from, max)},${span(min, to)}` : range;
+      return to >= min && from > to && from <= max ? `${formatRange(from, max)},${formatRange(min, to)}` : range;
     });
   });
 }
 
-function fieldsOf(expression: string): string[] {
+function splitFields(expression: string): string[] {
   // The parentheses of a wrapper are no part of a field.
   return expression.includes('(') || expression.includes('=') ? [] : expression.trim().split(/\s+/);
 }
 
-function tryPattern(expression: string, sloppyRanges = true): CronPattern | undefined {
+function tryParsePattern(expression: string, sloppyRanges = true): CronPattern | undefined {
   try {
     return parsePattern(expression, sloppyRanges);
   } catch {

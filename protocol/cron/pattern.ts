@@ -3,10 +3,10 @@ import { CronPattern } from 'croner';
 
 const DAY_MS = 86_400_000;
 /** A cached pattern takes about 4 kB, or 14 kB if it lists years. */
-const CACHED_MAX = 1024;
-const cached = new Map<string, CronPattern>();
+const CACHED_PATTERNS_MAX = 1024;
+const patternCache = new Map<string, CronPattern>();
 /** The years to search if the expression lists none. All such patterns share them. */
-let anyYear: { readonly present: number; readonly years: number[] } | undefined;
+let defaultYears: { readonly startYear: number; readonly years: number[] } | undefined;
 
 /** True for a single date such as 2030-01-01T08:00, which has no fields. */
 export function isSingleDate(expression: string): boolean {
@@ -19,17 +19,17 @@ export function parsePattern(expression: string, sloppyRanges = true): CronPatte
 }
 
 /** The pattern for a search that starts in the year `present`. It must not be modified. @throws as `parsePattern` */
-export function patternToSearch(expression: string, present: number): CronPattern {
-  const key = `${present} ${expression}`;
-  let pattern = cached.get(key);
+export function getSearchPattern(expression: string, startYear: number): CronPattern {
+  const key = `${startYear} ${expression}`;
+  let pattern = patternCache.get(key);
   if (pattern !== undefined) return pattern;
   pattern = parsePattern(expression);
-  if (pattern.starYear && anyYear?.present === present) pattern.year = anyYear.years;
-  else pattern.year = distinctYears(pattern.year, present);
-  if (pattern.starYear) anyYear = { present, years: pattern.year };
+  if (pattern.starYear && defaultYears?.startYear === startYear) pattern.year = defaultYears.years;
+  else pattern.year = selectDistinctYears(pattern.year, startYear);
+  if (pattern.starYear) defaultYears = { startYear, years: pattern.year };
   pattern.starYear = false;
-  if (cached.size === CACHED_MAX) cached.clear();
-  cached.set(key, pattern);
+  if (patternCache.size === CACHED_PATTERNS_MAX) patternCache.clear();
+  patternCache.set(key, pattern);
   return pattern;
 }
 
@@ -37,15 +37,15 @@ export function patternToSearch(expression: string, present: number): CronPatter
  * There are only 14 calendars: a year begins on one of seven weekdays, and is a leap year or not. If a pattern does not
  * match in a year, it does not match in a later year with the same calendar, so such years are left out.
  */
-function distinctYears(listed: readonly number[], present: number): number[] {
+function selectDistinctYears(listed: readonly number[], startYear: number): number[] {
   const years = Uint8Array.from(listed);
   const calendars = new Set<number>();
   // The years around the present one are searched in part only, so they stand for no other year.
-  let year = present + 2;
+  let year = startYear + 2;
   for (; year < years.length && calendars.size < 14; year++) {
     if (years[year] === 0) continue;
-    const first = Date.UTC(year, 0, 1) / DAY_MS;
-    const calendar = 7 * (Date.UTC(year + 1, 0, 1) / DAY_MS - first) + (first % 7);
+    const firstDay = Date.UTC(year, 0, 1) / DAY_MS;
+    const calendar = 7 * (Date.UTC(year + 1, 0, 1) / DAY_MS - firstDay) + (firstDay % 7);
     if (calendars.has(calendar)) years[year] = 0;
     calendars.add(calendar);
   }

@@ -7,7 +7,7 @@
  * most 17 years, and returns the same times.
  */
 import { Cron, CronDate, type CronPattern } from 'croner';
-import { isSingleDate, patternToSearch } from './pattern.js';
+import { getSearchPattern, isSingleDate } from './pattern.js';
 import { TimeZone } from './time-zone.js';
 
 const SECOND_MS = 1000;
@@ -16,15 +16,17 @@ const DAY_MS = 86_400_000;
 const REPEAT_MS_MAX = 3 * 3_600_000;
 
 /** The first time of an expression after `wall`, both ms since 1970; null when there is none. @throws Error when the expression or the time zone is invalid */
-export function nextTime(expression: string, timezone: string, wall: number): number | null {
-  const zone = TimeZone.named(timezone);
+export function nextCronTime(expression: string, timezone: string, wall_ms: number): number | null {
+  const zone = TimeZone.fromName(timezone);
   if (isSingleDate(expression)) {
-    const place =
-      zone.fixed_ms === undefined ? { timezone: timezone.toLowerCase() } : { utcOffset: zone.fixed_ms / 60_000 };
-    return new Cron(expression, { ...place, paused: true }).nextRun(new Date(wall))?.getTime() ?? null;
+    const zoneOptions =
+      zone.fixed_offset_ms === undefined
+        ? { timezone: timezone.toLowerCase() }
+        : { utcOffset: zone.fixed_offset_ms / 60_000 };
+    return new Cron(expression, { ...zoneOptions, paused: true }).nextRun(new Date(wall_ms))?.getTime() ?? null;
   }
-  const pattern = patternToSearch(expression, new Date(wall).getUTCFullYear());
-  return search(pattern, zone, (Math.floor(wall / SECOND_MS) + 1) * SECOND_MS);
+  const pattern = getSearchPattern(expression, new Date(wall_ms).getUTCFullYear());
+  return findNextRun(pattern, zone, (Math.floor(wall_ms / SECOND_MS) + 1) * SECOND_MS);
 }
 
 /**
@@ -32,7 +34,7 @@ export function nextTime(expression: string, timezone: string, wall: number): nu
  * the transition if its time is skipped, and at the first occurrence if its time repeats. Other patterns follow the
  * local clock. Assumes that the offset changes at most once in 24 hours.
  */
-function search(pattern: CronPattern, zone: TimeZone, start: number): number | null {
+function findNextRun(pattern: CronPattern, zone: TimeZone, start: number): number | null {
   // Starting a second early finds a transition at `start`.
   let offset = zone.offsetAt(start - SECOND_MS);
   for (let from = start; ; ) {
@@ -42,8 +44,8 @@ function search(pattern: CronPattern, zone: TimeZone, start: number): number | n
     if (zone.offsetAt(horizon) !== offset) {
       from = zone.findTransition(from - SECOND_MS, horizon);
       offset = zone.offsetAt(from);
-      const resumes = from + offset;
-      if (pattern.isFixedTime && local < resumes && dayOf(local) === dayOf(resumes)) return from;
+      const localAfterChange = from + offset;
+      if (pattern.isFixedTime && local < localAfterChange && dayOf(local) === dayOf(localAfterChange)) return from;
     } else if (run === horizon) {
       if (!pattern.isFixedTime || !isRepeated(zone, run, offset)) return run;
       from = run + SECOND_MS;
@@ -58,8 +60,8 @@ function search(pattern: CronPattern, zone: TimeZone, start: number): number | n
 
 /** The first matching time at or after `from`, or Infinity. Local times are written as if they were UTC. */
 function findLocalTime(pattern: CronPattern, from: number): number {
-  const found = new CronDate(new Date(from - SECOND_MS), 0).increment(pattern, {}, false);
-  return found?.getTime() ?? Number.POSITIVE_INFINITY;
+  const match = new CronDate(new Date(from - SECOND_MS), 0).increment(pattern, {}, false);
+  return match?.getTime() ?? Number.POSITIVE_INFINITY;
 }
 
 /** True if the local time at `instant` has already occurred, before the clocks were set back. */

@@ -1,57 +1,57 @@
 /** The UTC offsets of an IANA time zone, from this node's time zone data. */
 
 /** Formatters that are cached. Each takes tens of kilobytes, and clients choose the spelling of a zone's name. */
-const CACHED_MAX = 1024;
-const cached = new Map<string, TimeZone>();
+const CACHED_ZONES_MAX = 1024;
+const zoneCache = new Map<string, TimeZone>();
 
 /** Intl accepts offsets only from Node.js 22 on, and all nodes must know the same ones. */
-const OFFSET = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
+const OFFSET_PATTERN = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
 
-export class UnknownTimeZone extends RangeError {
+export class UnknownTimeZoneError extends RangeError {
   override readonly name = 'UnknownTimeZone';
 
   constructor(zone: string) {
-    const data = `Node.js ${process.versions.node}`;
+    const runtime = `Node.js ${process.versions.node}`;
     super(
-      `time zone ${zone} is unknown to ${data}: use an IANA name such as Europe/Berlin or an offset such as +02:00, or upgrade Node.js if the zone is new`,
+      `time zone ${zone} is unknown to ${runtime}: use an IANA name such as Europe/Berlin or an offset such as +02:00, or upgrade Node.js if the zone is new`,
     );
   }
 }
 
 export class TimeZone {
   /** The offset of UTC or of a zone such as +02:00, ms; undefined for a named zone. */
-  readonly fixed_ms: number | undefined;
-  readonly #format: Intl.DateTimeFormat | undefined;
+  readonly fixed_offset_ms: number | undefined;
+  readonly #formatter: Intl.DateTimeFormat | undefined;
 
   /** '' is UTC. @throws UnknownTimeZone */
-  static named(name: string): TimeZone {
+  static fromName(name: string): TimeZone {
     const key = name.toLowerCase();
-    let zone = cached.get(key);
+    let zone = zoneCache.get(key);
     if (zone === undefined) {
       zone = new TimeZone(name);
-      if (cached.size === CACHED_MAX) cached.clear();
-      cached.set(key, zone);
+      if (zoneCache.size === CACHED_ZONES_MAX) zoneCache.clear();
+      zoneCache.set(key, zone);
     }
     return zone;
   }
 
   private constructor(name: string) {
-    const [, sign, hours, minutes = '0'] = OFFSET.exec(name || '+00') ?? [];
+    const [, sign, hours, minutes = '0'] = OFFSET_PATTERN.exec(name || '+00') ?? [];
     if (sign !== undefined) {
-      this.fixed_ms = (sign === '+' ? 60_000 : -60_000) * (Number(hours) * 60 + Number(minutes));
+      this.fixed_offset_ms = (sign === '+' ? 60_000 : -60_000) * (Number(hours) * 60 + Number(minutes));
       return;
     }
     try {
-      this.#format = new Intl.DateTimeFormat('en-US', { timeZone: name, timeZoneName: 'longOffset' });
+      this.#formatter = new Intl.DateTimeFormat('en-US', { timeZone: name, timeZoneName: 'longOffset' });
     } catch {
-      throw new UnknownTimeZone(name);
+      throw new UnknownTimeZoneError(name);
     }
   }
 
   /** Local time minus UTC at `instant`, ms. */
   offsetAt(instant: number): number {
-    const match = /GMT([^\d])(\d+):(\d+)(?::(\d+))?/.exec(this.#format?.format(instant) ?? '');
-    if (match === null) return this.fixed_ms ?? 0;
+    const match = /GMT([^\d])(\d+):(\d+)(?::(\d+))?/.exec(this.#formatter?.format(instant) ?? '');
+    if (match === null) return this.fixed_offset_ms ?? 0;
     const [, sign, hours, minutes, seconds = '0'] = match;
     return (sign === '+' ? 1000 : -1000) * (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds));
   }

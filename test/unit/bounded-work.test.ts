@@ -7,7 +7,7 @@ import { WorkBudget } from '../../node/requests/work-budget.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { fitsGlob } from '../../node/services/glob.js';
 import { shardMachine } from '../../node/services/machines.js';
-import { nextTime } from '../../protocol/cron/search.js';
+import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { Replica } from './replica.js';
 
@@ -28,19 +28,19 @@ describe('the cron search', () => {
         for (const minutes of [-3000, -61, -1, -1 / 60, 0, 29, 61]) {
           const wall = Date.parse(transition) + minutes * 60_000;
           const expected = new Cron(expression, { timezone, paused: true }).nextRun(new Date(wall))?.getTime() ?? null;
-          expect(nextTime(expression, timezone, wall), `${expression} ${timezone} ${minutes}`).to.equal(expected);
+          expect(nextCronTime(expression, timezone, wall), `${expression} ${timezone} ${minutes}`).to.equal(expected);
         }
   });
 
   it('stops after a few hundred steps if every matching time is in an hour skipped by daylight saving time', () => {
-    const zone = TimeZone.named('Europe/Berlin');
+    const zone = TimeZone.fromName('Europe/Berlin');
     let steps = 0;
     zone.offsetAt = (instant) => {
       if (++steps > 1000) throw new Error('too many steps');
       return TimeZone.prototype.offsetAt.call(zone, instant);
     };
     try {
-      expect(nextTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', NOW)).to.equal(null);
+      expect(nextCronTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', NOW)).to.equal(null);
       expect(steps).to.be.above(0);
     } finally {
       Reflect.deleteProperty(zone, 'offsetAt');

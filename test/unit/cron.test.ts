@@ -1,6 +1,6 @@
 /** The cron dialect, and daylight-saving changes. */
 import { expect } from 'chai';
-import { isNewSyntax, whyRejected } from '../../protocol/cron/dialect.js';
+import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import { cronRuns } from '../../tui/words/next-runs.js';
 
 /** A Monday. */
@@ -28,7 +28,7 @@ describe('cron syntax', () => {
   ] as const;
   for (const [cron, runs] of accepted)
     it(`runs \`${cron}\` at ${runs}`, () => {
-      expect(whyRejected(cron, '', NOW)).to.equal(undefined);
+      expect(findScheduleProblem(cron, '', NOW)).to.equal(undefined);
       expect(cronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
     });
 
@@ -51,8 +51,8 @@ describe('cron syntax', () => {
   for (const [cron, ...equivalents] of translated)
     it(`rejects \`${cron}\` and suggests an accepted equivalent`, () => {
       for (const equivalent of equivalents) {
-        expect(whyRejected(cron, '', NOW)).to.contain(` \`${equivalent}\``);
-        expect(whyRejected(equivalent, '', NOW)).to.equal(undefined);
+        expect(findScheduleProblem(cron, '', NOW)).to.contain(` \`${equivalent}\``);
+        expect(findScheduleProblem(equivalent, '', NOW)).to.equal(undefined);
       }
     });
 
@@ -69,29 +69,34 @@ describe('cron syntax', () => {
     ['every day', 'minute hour day month weekday'],
   ] as const;
   for (const [cron, reason] of rejected)
-    it(`rejects \`${cron}\` and reports the reason`, () => expect(whyRejected(cron, '', NOW)).to.contain(reason));
+    it(`rejects \`${cron}\` and reports the reason`, () =>
+      expect(findScheduleProblem(cron, '', NOW)).to.contain(reason));
 
   it('detects expressions that release 0.2.0 cannot parse', () => {
-    expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(isNewSyntax)).to.deep.equal([true, false, false]);
+    expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(usesNewCronSyntax)).to.deep.equal([
+      true,
+      false,
+      false,
+    ]);
   });
 });
 
 describe('time zone of a schedule', () => {
   it('rejects an unknown zone or an ambiguous abbreviation', () => {
-    expect(whyRejected('0 3 * * *', 'bst', NOW))
+    expect(findScheduleProblem('0 3 * * *', 'bst', NOW))
       .to.contain('Asia/Dhaka')
       .and.to.contain('Europe/London');
     for (const zone of ['IST', 'CST', 'EST', 'MST', 'AST'])
-      expect(whyRejected('@daily', zone, NOW)).to.contain('ambig');
+      expect(findScheduleProblem('@daily', zone, NOW)).to.contain('ambig');
     for (const zone of ['Mars/Base', 'UTC+2'])
-      expect(whyRejected('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
+      expect(findScheduleProblem('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
   });
 
   it('accepts UTC offsets, and reads `Etc/GMT+2` as UTC-2, like POSIX', () => {
     const zones = { '+02:00': '+02:00', '-0530': '-05:30', 'Etc/GMT+2': '-02:00', CET: '+02:00', UTC: 'Z' };
     for (const [zone, offset] of Object.entries(zones))
       for (const cron of ['0 3 1 7 *', '2027-07-01T03:00']) {
-        expect(whyRejected(cron, zone, NOW)).to.equal(undefined);
+        expect(findScheduleProblem(cron, zone, NOW)).to.equal(undefined);
         expect(cronRuns(cron, zone, NOW)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
       }
   });

@@ -5,7 +5,7 @@ import { whyBadCron } from '../../node/requests/cron-check.js';
 import { dateEntry, decodeEntry, planEntry } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
-import { TimeZone, UnknownTimeZone } from '../../protocol/cron/time-zone.js';
+import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
 import { P, shard } from './work-shard.js';
 
@@ -246,15 +246,15 @@ describe('a cron schedule created by release 0.2.0', () => {
 });
 
 describe('a leader that does not know the time zone of a schedule', () => {
-  const { named } = TimeZone;
+  const { fromName } = TimeZone;
   const forget = () => {
-    TimeZone.named = (name) => {
-      if (name === '') return named(name);
-      throw new UnknownTimeZone(name);
+    TimeZone.fromName = (name) => {
+      if (name === '') return fromName(name);
+      throw new UnknownTimeZoneError(name);
     };
   };
   const learn = () => {
-    TimeZone.named = named;
+    TimeZone.fromName = fromName;
   };
   afterEach(learn);
 

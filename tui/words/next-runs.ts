@@ -1,6 +1,6 @@
 /** Previews the next runs of a schedule. The schedule is already set, so a failure only leaves the preview empty. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
-import { nextTime } from '../../protocol/cron/search.js';
+import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -15,9 +15,9 @@ export function cronRuns(cron: string, timezone: string, now = Date.now()): stri
   const runs: string[] = [];
   try {
     for (let after: number | null = now; runs.length < RUNS; ) {
-      after = nextTime(cron, timezone, after);
+      after = nextCronTime(cron, timezone, after);
       if (after === null) break;
-      runs.push(formatTime(after, TimeZone.named(timezone).offsetAt(after)));
+      runs.push(formatTime(after, TimeZone.fromName(timezone).offsetAt(after)));
     }
     return runs;
   } catch {
