@@ -5,7 +5,7 @@ import { LIMITS } from '../protocol/limits.js';
 import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../protocol/quantity.js';
 import { ownValue } from '../protocol/records.js';
 import { ZONE_PATTERN, ZONE_RULE } from '../protocol/replication.js';
-import { NODE_ID, NODE_ID_RULE } from '../protocol/services/cluster.js';
+import { NODE_ID_PATTERN, NODE_ID_RULE } from '../protocol/services/cluster.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/settings.js';
 
 /** A parsed value that is not checked yet, or an error that says how it must be written. */
@@ -74,7 +74,7 @@ export function checkSetting(setting: SettingDeclaration, value: unknown): strin
     case 'peers':
       if (!(value instanceof Map)) return 'must be a map with one "name: host:port" entry per node';
       for (const [name, address] of value) {
-        const wrong = NODE_ID.test(String(name)) ? wrongAddress(address) : `must be ${NODE_ID_RULE}`;
+        const wrong = NODE_ID_PATTERN.test(String(name)) ? wrongAddress(address) : `must be ${NODE_ID_RULE}`;
         if (wrong !== null) return `.${name}: ${wrong}`;
       }
       return null;
@@ -102,7 +102,7 @@ function wrongAddress(value: unknown): string | null {
 function wrongText(setting: SettingDeclaration, value: unknown): string | null {
   if (typeof value !== 'string' || value === '') return 'must be a non-empty string';
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
-  if (setting === SETTINGS.id && !NODE_ID.test(value)) return `must be ${NODE_ID_RULE}`;
+  if (setting === SETTINGS.id && !NODE_ID_PATTERN.test(value)) return `must be ${NODE_ID_RULE}`;
   if (setting === SETTINGS.zone && !ZONE_PATTERN.test(value)) return `must be ${ZONE_RULE}`;
   if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'must be 1 to 64 characters, without #';
   return null;

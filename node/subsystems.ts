@@ -1,7 +1,7 @@
 /** Creates the subsystems of a node and connects them to each other. */
 import { encode } from '../protocol/codec.js';
 import type { ConcordError } from '../protocol/errors.js';
-import { FILES } from '../protocol/services/files.js';
+import { FILE_SERVICE } from '../protocol/services/files.js';
 import { CACHE_SETTINGS, NodeCache } from './cache/node-cache.js';
 import { RecallLimit } from './cache/recall-limit.js';
 import { RenewalGate } from './cache/renewal-gate.js';
@@ -48,7 +48,7 @@ import type { World } from './world/world.js';
 
 /** Members that understand entries of this version also understand the messages by which a node stops. */
 const WITH_STOPS = 3;
-const HOLDS = FILES.operations['file.holds'].number;
+const HOLDS = FILE_SERVICE.operations['file.holds'].number;
 /** Maximum time that an admin request waits until this node has applied what was committed before it, ms. */
 const CONFIRM_MS_MAX = 1000;
 

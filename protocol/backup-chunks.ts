@@ -1,7 +1,7 @@
 /** Finds the chunks that the files of a backup consist of. */
-import { FILES, HASH_BYTES } from './services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from './services/files.js';
 
-const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 /** A version of a file: the hash of its root chunk, and its size in bytes. */
 export type FileRoot = readonly [root: Buffer, size: number];

@@ -1,9 +1,9 @@
 /** What can be the path of a file: only a key to Concord, but a place to whoever copies files out, so nothing in it may lead anywhere else. */
-import { FILES } from './services/files.js';
+import { FILE_SERVICE } from './services/files.js';
 
 /** Why `path` cannot be one, as the end of a sentence that begins with it; undefined when it can. */
 export function findPathProblem(path: string): string | undefined {
-  const { value: bytes_max } = FILES.limits.path_bytes_max;
+  const { value: bytes_max } = FILE_SERVICE.limits.path_bytes_max;
   if (path === '') return 'is empty';
   if (/\p{Surrogate}/u.test(path)) return 'contains an unpaired surrogate';
   if (/\p{Cc}/u.test(path)) return 'contains a control character';

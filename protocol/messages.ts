@@ -17,7 +17,7 @@ import {
   u53,
 } from './fields.js';
 import { LIMITS } from './limits.js';
-import { FILES, HASH, SPREAD } from './services/files.js';
+import { FILE_DURABILITY_LEVELS, FILE_SERVICE, HASH_FIELD } from './services/files.js';
 
 /** Version of the protocol, carried in every hello. Peers and clients of another version are refused. */
 export const PROTOCOL_VERSION = 1;
@@ -133,19 +133,22 @@ export const MESSAGES = {
    * Which of these chunks of files does this node have on its disk? The answer is [cluster time, [a flag each]]: it keeps those for an hour of
    * cluster time at least, for a file that is about to be put.
    */
-  chunks_have: message(17, 'client', { correlation, hashes: list(HASH, FILES.limits.hashes_per_message_max.value) }),
+  chunks_have: message(17, 'client', {
+    correlation,
+    hashes: list(HASH_FIELD, FILE_SERVICE.limits.hashes_per_message_max.value),
+  }),
   /** Keep this chunk. The answer is the cluster time at which it was on the disk. `spread`: the other members are sent it as well, by this node. */
   chunk_write: message(18, 'client', {
     correlation,
-    hash: HASH,
-    data: bytes(FILES.limits.chunk_bytes_max.value),
+    hash: HASH_FIELD,
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
     spread: flag,
   }),
   /**
    * The bytes of a chunk, checked. `fetch`: a node that lacks it, or finds it damaged, gets it from another one first. NO_COPY when nobody who was
    * asked has it.
    */
-  chunk_read: message(19, 'client', { correlation, deadline_ms: u32, hash: HASH, fetch: flag }),
+  chunk_read: message(19, 'client', { correlation, deadline_ms: u32, hash: HASH_FIELD, fetch: flag }),
   /**
    * See to it that enough nodes have all bytes of the file of that root and size, durably. The answer is [[those that have them], the cluster time
    * since which they are sure to keep them]: what `file.put` wants.
@@ -153,9 +156,9 @@ export const MESSAGES = {
   chunks_spread: message(28, 'client', {
     correlation,
     deadline_ms: u32,
-    root: HASH,
+    root: HASH_FIELD,
     size: u53,
-    wanted: oneOf(...SPREAD),
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
   /**
    * Add these bytes to the end of a file, or begin one with them, as soon as it is the sender's turn: who appends to the same file waits until the one
@@ -165,24 +168,24 @@ export const MESSAGES = {
   file_append: message(29, 'client', {
     correlation,
     deadline_ms: u32,
-    path: text(FILES.limits.path_bytes_max.value),
-    data: bytes(FILES.limits.chunk_bytes_max.value),
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
     least: u53,
-    wanted: oneOf(...SPREAD),
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
   /** As `chunk_write`, of a chunk that begins as the first `kept` bytes of the chunk `before`, and goes on with `data`. NO_COPY: it lacks that one. */
   chunk_grow: message(30, 'client', {
     correlation,
-    hash: HASH,
-    before: HASH,
+    hash: HASH_FIELD,
+    before: HASH_FIELD,
     kept: u32,
-    data: bytes(FILES.limits.chunk_bytes_max.value),
+    data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
   }),
   /**
    * What this node has on its disk of a chunk: [the chunk that it begins as or nil, how many bytes of that, the bytes behind them]. NO_COPY when it has
    * nothing. So a node that was away gets of a file that has grown what is new.
    */
-  chunk_piece: message(31, 'client', { correlation, hash: HASH }),
+  chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
 
   // Node to client.
   /** Who leads what, pushed after the welcome and at every change. `leader` is '' while there is none. `shards` never changes. */

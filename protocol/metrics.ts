@@ -1,6 +1,6 @@
 /** The catalogue of metrics: what every node measures of itself, under which name, in which unit. */
 import { counter, gauge, histogram, limited, type MetricDeclaration, type MetricKind, summary } from './metric.js';
-import { declared } from './services/services.js';
+import { mergeDeclarations } from './services/services.js';
 
 export type { MetricKind } from './metric.js';
 
@@ -297,7 +297,7 @@ export const METRICS = {
   ),
 
   // The state machines.
-  ...declared('metrics'),
+  ...mergeDeclarations('metrics'),
 
   // The network.
   client_connections: limited('connections', [], 'Open client connections on this node.'),

@@ -1,5 +1,5 @@
 /** The state that a node pushes to the clients that observe the cluster. */
-import type { Cause, LineState } from './services/cache.js';
+import type { LineChangeCause, LineState } from './services/cache.js';
 import type { LockMode } from './services/locks.js';
 import type { WaitInterval } from './waits.js';
 
@@ -195,7 +195,7 @@ export interface CacheLine {
    * wrote the key. `flush`: the value was written to the Raft log. `evict`: the key was evicted. `expire`: the copy
    * expired. `end`: the cache's session ended.
    */
-  readonly cause: Cause;
+  readonly cause: LineChangeCause;
   /** The time since the change, in milliseconds. */
   readonly since_ms: number;
 }

@@ -2,12 +2,12 @@
 import { any, type FieldValue, text, tuple } from './fields.js';
 import { LIMITS } from './limits.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
-import { declared, SERVICES } from './services/services.js';
+import { mergeDeclarations, SERVICES } from './services/services.js';
 
 export { DEFAULT_QUEUE } from './services/queues.js';
 
 /** Every operation. */
-export const OPERATIONS = declared('operations');
+export const OPERATIONS = mergeDeclarations('operations');
 
 /** The name of a wire protocol operation, such as `queue.produce`. See protocol/docs/reference.md. */
 export type OperationName = keyof typeof OPERATIONS;

@@ -17,7 +17,7 @@ import {
   messageToArray,
 } from './messages.js';
 import { ignoreFieldError, MsgpackReader } from './reader.js';
-import { FILES, HASH, HASH_BYTES } from './services/files.js';
+import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from './services/files.js';
 import { ITEM_BYTES_MAX, MsgpackWriter } from './writer.js';
 
 /** An upper bound for the numbers, flags and headers of a message. */
@@ -259,8 +259,8 @@ function decodeAppendReply(bytes: Buffer, start: number, end: number): MessageOf
 function decodeChunkWrite(body: Buffer): MessageOf<'chunk_write'> {
   openMessage(CHUNK_WRITE, body);
   const correlation = reader.u32();
-  const hash = HASH.check(Buffer.from(reader.view(HASH_BYTES)));
-  const data = reader.view(FILES.limits.chunk_bytes_max.value);
+  const hash = HASH_FIELD.check(Buffer.from(reader.view(HASH_BYTES)));
+  const data = reader.view(FILE_SERVICE.limits.chunk_bytes_max.value);
   const spread = reader.flag();
   reader.end();
   return { kind: 'chunk_write', correlation, hash, data, spread };

@@ -6,18 +6,18 @@
  * session with a longer TTL than a cache's has no such protection: `line.reclaim` takes its lines, and it stays open.
  */
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
-import { CACHE, CACHE_TTL_MS } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/services/cache.js';
 import type { Replica } from '../replicas/replica.js';
 import { Lines } from '../services/cache/lines.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
 const GRACE_MS = 200;
-const RECLAIM_MS = GRACE_MS + CACHE_TTL_MS;
+const RECLAIM_MS = GRACE_MS + CACHE_SESSION_TTL_MS;
 /** Interval between checks, and between reports of overdue sessions, ms. */
 const CHECK_MS = 50;
 
-const { lines_per_command_max } = CACHE.limits;
+const { lines_per_command_max } = CACHE_SERVICE.limits;
 
 interface Groups extends Directory {
   readonly coordination: Replica;
@@ -74,7 +74,7 @@ export class RecallLimit {
       if (ttl_ms === undefined) continue;
       this.#isWatching = true;
       const age_ms = shard.time - time;
-      if (ttl_ms <= CACHE_TTL_MS) {
+      if (ttl_ms <= CACHE_SESSION_TTL_MS) {
         if (age_ms >= GRACE_MS) overdue.add(session);
       } else if (age_ms >= RECLAIM_MS) this.#reclaim(shard, session, false);
     }
@@ -95,7 +95,7 @@ export class RecallLimit {
 
   #reclaim(shard: Replica, session: number, asBackup: boolean): void {
     const id = `${shard.raft.id} ${session} ${asBackup}`;
-    if (this.#reclaiming.has(id) || shard.outdated(CACHE.operations['line.reclaim'].since) !== '') return;
+    if (this.#reclaiming.has(id) || shard.outdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '') return;
     this.#reclaiming.add(id);
     this.#host.reclaim(shard.raft.id, session, asBackup, (count) => {
       this.#reclaiming.delete(id);

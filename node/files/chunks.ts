@@ -1,6 +1,6 @@
 /** Names of chunks, and which chunks a file is made of. The name of a chunk is the SHA-256 of its bytes, in the form that rows of files use. */
 import { createHash } from 'node:crypto';
-import { FILES, HASH_BYTES } from '../../protocol/services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import { hashBytes } from '../services/files/rows.js';
 
 export type ChunkName = string;
@@ -18,7 +18,7 @@ export function isChunk(chunk: ChunkName, data: Buffer): boolean {
 }
 
 /** Bytes of every chunk of a file except the last one. */
-export const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
+export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 /** True when the root of a file of that size is an index of its chunks. */
 export function hasIndex(size: number): boolean {

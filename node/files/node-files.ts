@@ -6,7 +6,7 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { findOperation } from '../../protocol/operations.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
@@ -32,7 +32,7 @@ import { FileWords } from './words.js';
 /** Removed versions whose chunks are still to be touched. The chunks of any further ones stay for a shorter time. */
 const GONE_MAX = 10_000;
 
-const TAKING_BYTES_MAX = FILES.limits.taking_bytes_max.value;
+const TAKING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
 /** The folder of the chunks, and how long chunks stay. */
 interface FolderOptions extends FileSettings {
@@ -312,7 +312,7 @@ export class NodeFiles {
     const begin = (end: End, isOver: () => boolean) => {
       const names = this.#host.names();
       const version = names?.newest(path);
-      const isTooBig = (version?.size ?? 0) + data.length > FILES.limits.file_bytes_max.value;
+      const isTooBig = (version?.size ?? 0) + data.length > FILE_SERVICE.limits.file_bytes_max.value;
       const over = (error: ConcordError | null, value?: unknown) => {
         // A client that hears of the conflict in time appends its bytes to the version that won.
         this.#turns.end(path, isOver() || error !== null || value === null ? null : (version?.number ?? 0));

@@ -10,7 +10,7 @@ import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { getOrInsert } from '../../protocol/maps.js';
 import type { Message } from '../../protocol/messages.js';
-import { FILE_CLIENT } from '../../protocol/services/files.js';
+import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
 import { hashBytes } from '../services/files/rows.js';
 import type { Bytes } from './pack.js';
 
@@ -52,7 +52,7 @@ export class Others implements LinksWatcher {
 
   constructor(env: Env, host: OthersHost) {
     this.#host = host;
-    this.#questions = new Queries(env, { cluster: '', clientId: FILE_CLIENT + host.self });
+    this.#questions = new Queries(env, { cluster: '', clientId: FILE_CLIENT_PREFIX + host.self });
     this.alarms = this.#questions.timers;
     this.links = this.#questions.links;
     this.links.watch(this);

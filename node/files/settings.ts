@@ -1,5 +1,5 @@
 /** How long a node keeps chunks that belong to no file: for a file that is being put, and for clients that still read a removed version. */
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { FILE_LIMITS } from '../services/files/files.js';
 import type { MachineLimits } from '../services/machines.js';
 
@@ -8,7 +8,7 @@ export interface FileSettings {
   readonly keep_ms: number;
 }
 
-export const FILE_SETTINGS: FileSettings = { keep_ms: 2 * FILES.limits.staged_ms_max.value };
+export const FILE_SETTINGS: FileSettings = { keep_ms: 2 * FILE_SERVICE.limits.staged_ms_max.value };
 
 /**
  * The saved touches of an earlier process count only if less than this part of `keep_ms` has passed, in cluster time, since the last entry that it applied:

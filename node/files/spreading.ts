@@ -1,6 +1,6 @@
 /** Brings the chunks of a file to enough nodes before the file is put, to this node too if possible. */
 import { ConcordError } from '../../protocol/errors.js';
-import { FILES, type SPREAD } from '../../protocol/services/files.js';
+import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
 import { hashBytes } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
@@ -13,7 +13,7 @@ import type { Bytes } from './pack.js';
 
 /** Chunks that are sent to one node at the same time. */
 const BRINGING_MAX = 4;
-const HASHES_MAX = FILES.limits.hashes_per_message_max.value;
+const HASHES_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
 /** Codes with which a node refuses the added bytes of a chunk, but would take the whole chunk. */
 const WHOLE_NEEDED: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
 
@@ -88,7 +88,12 @@ export class Spreading {
    * Finds the nodes that have all of these chunks; `done` is called as soon as there are enough. Nodes that lack some chunks are sent them, and all nodes are
    * sent those in `made`.
    */
-  spread(chunks: readonly ChunkName[], wanted: (typeof SPREAD)[number], done: Spread, made = NONE): void {
+  spread(
+    chunks: readonly ChunkName[],
+    wanted: (typeof FILE_DURABILITY_LEVELS)[number],
+    done: Spread,
+    made = NONE,
+  ): void {
     const members = this.#host.members();
     if (members.length === 0) {
       done(new ConcordError('RETRY', this.#unknown), [], 0);

@@ -4,7 +4,7 @@
  */
 import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
@@ -27,7 +27,7 @@ const AGAIN_MS = 5000;
 /** Delay before the other nodes are told news, and before they are told only that this node has looked at further versions, ms. */
 const TELL_MS = 1000;
 const TELL_SAME_MS = 60_000;
-const MISSING_MAX = FILES.limits.missing_max.value;
+const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
 
 export interface UpkeepHost {
   readonly self: string;

@@ -5,7 +5,7 @@
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { flag, text } from '../../protocol/fields.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { type Checking, Findings, type Look } from './checking.js';
@@ -17,7 +17,7 @@ const TELL_MS = 1000;
 const KEPT_MS = 10_000;
 
 const WORDS = ['verify', 'repair', 'scrub', 'locate'] as const;
-const pathText = text(FILES.limits.path_bytes_max.value);
+const pathText = text(FILE_SERVICE.limits.path_bytes_max.value);
 
 /** True for an admin word about the bytes of files. */
 export function isFileWord(word: string): boolean {

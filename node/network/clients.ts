@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message } from '../../protocol/messages.js';
 import { isCacheClient } from '../../protocol/services/cache.js';
-import { FILE_CLIENT } from '../../protocol/services/files.js';
+import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
 import { Budget } from './budget.js';
 import { type Asked, type Client, failureOf, type Login, type Traced } from './client.js';
 import { OpenRequests } from './open-requests.js';
@@ -266,7 +266,7 @@ interface User {
 }
 
 function isOfNode(name: string): boolean {
-  return isCacheClient(name) || name.startsWith(FILE_CLIENT);
+  return isCacheClient(name) || name.startsWith(FILE_CLIENT_PREFIX);
 }
 
 /** All client connections of a node. */

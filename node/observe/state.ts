@@ -9,7 +9,7 @@ import type {
   SlowState,
 } from '../../protocol/node-state.js';
 import { lockModeName } from '../../protocol/services/locks.js';
-import { SESSIONS } from '../../protocol/services/sessions.js';
+import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateKeeper } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
@@ -198,7 +198,7 @@ export function sessionRows(groups: Groups, node: string, after = 0, addresses?:
   const rows: SessionRow[] = [];
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
-    if (rows.length === SESSIONS.limits.session_rows_max.value) break;
+    if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
     const silence = groups.watch.silence(id);
     const age = Math.max(0, now - opened);
     const listening = groups.locks.isListening(id) ? 1 : 0;

@@ -1,7 +1,7 @@
 /** Applies the map of the cluster on this node: links to the members, moves of the shards that it leads, and changes of the map itself while it leads `c`. */
 
 import { encode } from '../../protocol/codec.js';
-import { CLUSTER } from '../../protocol/services/cluster.js';
+import { CLUSTER_SERVICE } from '../../protocol/services/cluster.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateKeeper } from '../checkpoints/state-keeper.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
@@ -18,7 +18,7 @@ import { ZoneReporter } from './zone-reporter.js';
 /** Longest wait for confirmation that the map is up to date, ms. */
 const REFRESH_MS = 1000;
 
-const SET_ZONE = CLUSTER.operations['member.zone'].number;
+const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
 
 /** What the layout needs from the other parts of its node. */
 export interface LayoutHost {

@@ -8,7 +8,7 @@ import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
-import { CACHE } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import type { ReplicaCounts } from '../counts/replica-counts.js';
 import type { Slowest } from '../counts/slowest.js';
 import { OUTCOMES } from '../counts/tally.js';
@@ -44,7 +44,7 @@ const LOAD_BYTES_MAX = 1 << 20;
 const TICK_MS_MIN = 10;
 /** How the outcomes of commands are counted. */
 const COUNTED_AS = { result: OUTCOMES.done, refusal: OUTCOMES.refused, pending: OUTCOMES.pending } as const;
-const WATCH = CACHE.operations['line.watch'].number;
+const WATCH = CACHE_SERVICE.operations['line.watch'].number;
 /** The version of entries that introduced dates. */
 const DATES_SINCE = 3;
 /** Entries of lower kinds belong to the core. */

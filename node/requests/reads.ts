@@ -5,7 +5,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { findOperation, OPERATIONS } from '../../protocol/operations.js';
-import { CACHE } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import { OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
@@ -13,7 +13,7 @@ import type { Replica } from '../replicas/replica.js';
 import { withLeader } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 
-const WATCH = CACHE.operations['line.watch'].number;
+const WATCH = CACHE_SERVICE.operations['line.watch'].number;
 
 /** How long a keepalive may wait for its confirmation, ms. */
 const KEEPALIVE_MS_MAX = 5000;

@@ -4,14 +4,15 @@ import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/en
 import type { Message } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import type { Permission } from '../../protocol/rights.js';
-import type { Scoping } from '../../protocol/services/scoped.js';
+import type { ListingScope } from '../../protocol/services/scoped.js';
 
 type Request = Pick<Envelope, 'operation' | 'body'>;
 
 /** By the number of the listing that each replaces. */
 const SCOPED = new Map(
-  Object.values<{ readonly number: number; readonly scoping?: Scoping }>(OPERATIONS).flatMap(({ number, scoping }) =>
-    scoping === undefined ? [] : [[scoping.replaces, { number, kind: scoping.kind }] as const],
+  Object.values<{ readonly number: number; readonly scoping?: ListingScope }>(OPERATIONS).flatMap(
+    ({ number, scoping }) =>
+      scoping === undefined ? [] : [[scoping.replaces, { number, kind: scoping.kind }] as const],
   ),
 );
 

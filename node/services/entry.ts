@@ -4,7 +4,7 @@ import { decodeEnvelope, type Envelope } from '../../protocol/envelope.js';
 import { flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Permission } from '../../protocol/rights.js';
-import { packRights, RIGHTS, unpackRights } from '../../protocol/services/users.js';
+import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/services/users.js';
 
 /** Kind bytes. 0 to 15 belong to the consensus core. Numbers are never used twice. */
 export const ENTRY_KINDS = {
@@ -117,7 +117,7 @@ export type Housekeeping = Exclude<Entry, { envelope: Envelope }>;
 const INDEX_BYTES = 6;
 const SWEEP = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE = list(u53, ENTRY_SESSIONS_MAX);
-const REVOKE = list(tuple(RIGHTS, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
+const REVOKE = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES = tuple(u53);
 const DATE = tuple(u53, flag);
 const SPREAD_DATE = tuple(u53, flag, u53);
@@ -167,7 +167,7 @@ export function revokeEntries(revocations: readonly Revocation[]): Buffer[] {
         room = ENTRY_SESSIONS_MAX;
       }
       const part = sessions.slice(from, from + room);
-      entries.at(-1)?.push([packRights(rights), part]);
+      entries.at(-1)?.push([packPermissions(rights), part]);
       from += part.length;
       room -= part.length;
     }
@@ -250,7 +250,7 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
         return { kind: 'expire', sessions: EXPIRE.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.revoke: {
         const rows = REVOKE.check(decode(bytes.subarray(1)));
-        const revocations = rows.map(([rights, sessions]) => ({ rights: unpackRights(rights), sessions }));
+        const revocations = rows.map(([rights, sessions]) => ({ rights: unpackPermissions(rights), sessions }));
         return { kind: 'revoke', revocations };
       }
       case ENTRY_KINDS.tick:

@@ -2,7 +2,7 @@
 import type { Envelope } from '../../protocol/envelope.js';
 import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { LANES } from '../../protocol/services/lanes.js';
+import { LANE_SERVICE } from '../../protocol/services/lanes.js';
 import { type ClaimSource, type HoldClaim, RevocationCheck, revokedWait, type WaitClaim } from './claims.js';
 import type { Cut } from './cut.js';
 import { Dates } from './dates.js';
@@ -94,8 +94,8 @@ export class GroupMachine {
   readonly dates: Dates;
   readonly rules: Rules;
   readonly #effects: Effects;
-  readonly #laneOperations: Serving<typeof LANES> = {
-    declaration: LANES,
+  readonly #laneOperations: Serving<typeof LANE_SERVICE> = {
+    declaration: LANE_SERVICE,
     // A command that is being given up is never refused for its argument.
     readers: { 'lane.void': () => [] },
     handlers: {

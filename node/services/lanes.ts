@@ -12,8 +12,8 @@ import { decode, encode } from '../../protocol/codec.js';
 import { type ErrorDetails, isErrorCode } from '../../protocol/errors.js';
 import { any, text, tuple } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { LANES } from '../../protocol/services/lanes.js';
-import { type ValuesOf, valuesOf } from '../../protocol/services/service.js';
+import { LANE_SERVICE } from '../../protocol/services/lanes.js';
+import { type LimitValues, toLimitValues } from '../../protocol/services/service.js';
 import { numberKey, pairKey } from './keys.js';
 import { type Holdings, type Outcome, PENDING, refusal, result } from './machine.js';
 import { Replies } from './replies.js';
@@ -23,9 +23,9 @@ import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
 /** Limits for the replies. They may be exceeded by one reply, because they are checked before a command runs. Tests may set lower limits. */
-export type LaneLimits = ValuesOf<typeof LANES.limits>;
+export type LaneLimits = LimitValues<typeof LANE_SERVICE.limits>;
 
-export const LANE_LIMITS: LaneLimits = valuesOf(LANES.limits);
+export const LANE_LIMITS: LaneLimits = toLimitValues(LANE_SERVICE.limits);
 
 /** The lane of a session. Only `Lanes` changes it. */
 export interface Lane {

@@ -1,6 +1,6 @@
 /** Stores when the last complete backup finished. */
 import { encode } from '../../protocol/codec.js';
-import { BACKUPS } from '../../protocol/services/backups.js';
+import { BACKUP_SERVICE } from '../../protocol/services/backups.js';
 import { numberKey } from './keys.js';
 import { type Handlers, type Holdings, result, type Service } from './machine.js';
 import { numberRow } from './stored-table.js';
@@ -9,10 +9,10 @@ import type { Tables } from './tables.js';
 
 const KEY = 0;
 
-export class LastBackup implements Service<typeof BACKUPS> {
-  readonly declaration = BACKUPS;
+export class LastBackup implements Service<typeof BACKUP_SERVICE> {
+  readonly declaration = BACKUP_SERVICE;
   readonly #table: Table<number, number>;
-  readonly handlers: Handlers<typeof BACKUPS> = {
+  readonly handlers: Handlers<typeof BACKUP_SERVICE> = {
     'backup.done': ([clientTime], _command, { wall = 0 }) => {
       // A client whose clock is ahead would hide missed backups from the alert, so its time is only a fallback.
       const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);

@@ -1,7 +1,7 @@
 /** The operations of a group. Each command and read is checked against the declaration of its operation, once, before its service sees it. */
 import { decode } from '../../protocol/codec.js';
 import { FieldError } from '../../protocol/fields.js';
-import type { Form, Operation } from '../../protocol/services/service.js';
+import type { Operation, OperationKind } from '../../protocol/services/service.js';
 import { validateArgument } from '../../protocol/validate.js';
 import {
   type Command,
@@ -58,12 +58,12 @@ export class Operations {
    * Checks a command or a read, and has it handled. `precisely`: an argument that is too long gets a code of its own. Earlier releases answer INVALID to it,
    * so commands do as well until all members are of this release.
    */
-  run(form: Form, asked: Asked, at: Instant, effects: Effects, precisely: boolean): Outcome {
+  run(form: OperationKind, asked: Asked, at: Instant, effects: Effects, precisely: boolean): Outcome {
     const served = this.#served.get(asked.operation);
     if (served === undefined) return refusal('UNKNOWN_COMMAND');
     const { name, operation, read, handle } = served;
     const { about, argument: field } = operation;
-    if (about !== undefined && !about.fits(asked.name)) return refusal('INVALID', about.rule);
+    if (about !== undefined && !about.isValid(asked.name)) return refusal('INVALID', about.rule);
     if (operation.form !== form) return WRONG_FORM[form];
     let argument: unknown;
     try {

@@ -6,7 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { isPrintable } from '../../protocol/printable.js';
 import { isCacheClient, nodeOfCache } from '../../protocol/services/cache.js';
-import { OF_CACHE, SESSIONS } from '../../protocol/services/sessions.js';
+import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import type { Housekeeping } from './entry.js';
 import { numberKey } from './keys.js';
 import {
@@ -45,7 +45,7 @@ export const SESSION_ROW: RowForm<number, Session> = {
   },
 };
 
-const { limits } = SESSIONS;
+const { limits } = SESSION_SERVICE;
 
 /** The version of entries in which `session.close` lets a cache end by its TTL. */
 export const LEAVING_SINCE = 2;
@@ -61,8 +61,8 @@ export interface Directory {
 }
 
 /** The table of open sessions. Renewals make no entries: the leader counts TTLs, and proposes the end of expired sessions. */
-export class Sessions implements Service<typeof SESSIONS> {
-  readonly declaration = SESSIONS;
+export class Sessions implements Service<typeof SESSION_SERVICE> {
+  readonly declaration = SESSION_SERVICE;
   readonly #table: Table<number, Session>;
   /** Closed caches and sessions of removed users, with the index of that entry. They can no longer be renewed. */
   readonly #leaving: Table<number, number>;
@@ -73,7 +73,7 @@ export class Sessions implements Service<typeof SESSIONS> {
   /** Derived from `users`: the sessions of each user, ascending. */
   readonly #byUser = new Map<string, Set<number>>();
   readonly #sessions_max: number;
-  readonly handlers: Handlers<typeof SESSIONS> = {
+  readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
     'session.close': ([id], { session }, at, effects) =>
       result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
@@ -180,7 +180,7 @@ export class Sessions implements Service<typeof SESSIONS> {
     }
     this.#table.put(at.index, { id: at.index, client, ttl_ms, opened: at.time });
     // Caches of earlier releases do not name OF_CACHE.
-    if (at.dated && command.name !== OF_CACHE && nodeOfCache(client) !== undefined)
+    if (at.dated && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
       this.#namesakes.put(at.index, at.index);
     const { principal = '' } = command;
     if (principal !== '' && (at.version === undefined || at.version >= OWNED_SINCE)) {

@@ -3,20 +3,20 @@ import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import { findOperation } from '../../protocol/operations.js';
-import { producesMore, QUEUES } from '../../protocol/services/queues.js';
+import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/services/queues.js';
 
 /** Operations that put messages into a queue. */
 const FILLS: ReadonlySet<number> = new Set([
-  QUEUES.operations['queue.enqueue'].number,
-  QUEUES.operations['queue.produce'].number,
-  QUEUES.operations['queue.batch'].number,
+  QUEUE_SERVICE.operations['queue.enqueue'].number,
+  QUEUE_SERVICE.operations['queue.produce'].number,
+  QUEUE_SERVICE.operations['queue.batch'].number,
 ]);
 /** Listings are about all queues of a shard. */
 const LISTINGS: ReadonlySet<number> = new Set([
-  QUEUES.operations['queue.list'].number,
-  QUEUES.operations['queue.list_scoped'].number,
+  QUEUE_SERVICE.operations['queue.list'].number,
+  QUEUE_SERVICE.operations['queue.list_scoped'].number,
 ]);
-const ACK = QUEUES.operations['queue.ack'];
+const ACK = QUEUE_SERVICE.operations['queue.ack'];
 
 /** The parts of a request that matter here. */
 interface Asked {
@@ -37,7 +37,7 @@ export function whyElsewhere(
 ): ConcordError | undefined {
   const service = findOperation(operation)?.service;
   if (LISTINGS.has(operation)) return undefined;
-  if (service !== QUEUES) {
+  if (service !== QUEUE_SERVICE) {
     // A request without a name is about the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
     const home = routeQueue(name, shards).group;
@@ -55,7 +55,7 @@ export function whyElsewhere(
 
 /** Why an acknowledgement cannot produce further messages in the same entry; undefined when all their queues are in the same shard. */
 function whyApart({ group, name }: Destination, body: Buffer, shards: number): ConcordError | undefined {
-  if (!producesMore(body)) return undefined;
+  if (!hasFollowUps(body)) return undefined;
   for (const [to] of productsIn(body)) {
     const place = routeQueue(to, shards);
     if (place.group === group) continue;

@@ -2,7 +2,7 @@
 import { ConcordError, isUnknownCommand } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import type { ResultOf } from '../operations.js';
-import { USERS } from '../services/users.js';
+import { USER_SERVICE } from '../services/users.js';
 import type { CallOptions, CallResponse, Cluster } from './types.js';
 
 /** This many users with the most and longest rights fit a response. Release 0.2.0 crashes if a response does not fit. */
@@ -24,7 +24,7 @@ export function listUsers(
 ): Promise<Listing<ResultOf<'user.list'>>> {
   return readPages<ResultOf<'user.list'>[number]>(after, async (cursor) => {
     try {
-      return await cluster.read('user.page', [cursor, USERS.limits.user_rows_max.value], options);
+      return await cluster.read('user.page', [cursor, USER_SERVICE.limits.user_rows_max.value], options);
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
       const response = await cluster.read('user.list', [cursor, LEGACY_USER_PAGE_ROWS], options);

@@ -2,7 +2,7 @@
 import { isUnknownCommand } from '../errors.js';
 import type { ResultOf } from '../operations.js';
 import { hashSecret, type Secret } from '../secret.js';
-import { USERS } from '../services/users.js';
+import { USER_SERVICE } from '../services/users.js';
 import type { UserSecrets } from '../tls/authorities.js';
 import { listUsers } from './listings.js';
 import type { CallOptions, CallResponse, Cluster } from './types.js';
@@ -34,7 +34,11 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
   try {
     for (;;) {
       const [after = ''] = users.at(-1) ?? [];
-      const { value } = await cluster.read('user.authorities', [after, USERS.limits.user_rows_max.value], options);
+      const { value } = await cluster.read(
+        'user.authorities',
+        [after, USER_SERVICE.limits.user_rows_max.value],
+        options,
+      );
       const [rows, hasMore] = value as ResultOf<'user.authorities'>;
       for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);
       if (!hasMore) return { users, recordsCas: true };

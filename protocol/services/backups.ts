@@ -5,7 +5,7 @@ import { gauge } from '../metric.js';
 import { BACKUP_ACCESS } from '../rights.js';
 import { command } from './service.js';
 
-export const BACKUPS = {
+export const BACKUP_SERVICE = {
   home: 'c',
   limits: {},
   metrics: {

@@ -8,9 +8,9 @@ import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { isPrintable } from '../printable.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
-import { scoped } from './scoped.js';
-import { command, limit, type Naming, read } from './service.js';
-import { flagText, valueText } from './text.js';
+import { scopedListing } from './scoped.js';
+import { command, limit, type NamingRule, read } from './service.js';
+import { formatEncoded, formatMsFlag } from './text.js';
 
 const limits = {
   value_bytes_max: limit(900_000, 'Size of the value of a key.'),
@@ -46,16 +46,16 @@ const JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
  * What a key may be called. Queues and locks are not as free: their names with joiners have been refused since the first release, and replicas that
  * play the same log have to agree.
  */
-export const KEY: Naming = {
-  fits: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
+export const KEY_NAMING: NamingRule = {
+  isValid: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
   rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
 };
 
 /** What a line is asked for: a copy; the line alone if nobody else has it, else a copy; the line alone. */
-export const TAKE = { S: 1, E: 2, X: 3 } as const;
+export const TAKE_MODE = { S: 1, E: 2, X: 3 } as const;
 
 /** What a cache has, or keeps, of a line: nothing, a copy, or the line alone. */
-export const HELD = { I: 0, S: 1, E: 2 } as const;
+export const HOLD_STATE = { I: 0, S: 1, E: 2 } as const;
 
 /**
  * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the shard's
@@ -71,28 +71,28 @@ export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'e
  * wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was evicted.
  * `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
  */
-export type Cause = LineEvent | 'expire' | 'end';
+export type LineChangeCause = LineEvent | 'expire' | 'end';
 
 /** How a line stands in its shard. An orphan was owned by a cache whose session has ended: its backup is asked for the newest record. */
-export const OWNED = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
+export const LINE_OWNERSHIP = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
 
 /** How the sessions of caches are called: one of a node, one of a program. What they hold in memory outlives no end that they do not expect. */
-export const CACHE_CLIENT = { node: 'cache:', near: 'near:' } as const;
+export const CACHE_CLIENT_PREFIX = { node: 'cache:', near: 'near:' } as const;
 
 /**
  * TTL of the session of a cache, ms. When a cache has died, others wait for its lines until this time is over. If its
  * node led `c`, the next leader begins to count after its election, and both take less than 5 s.
  */
-export const CACHE_TTL_MS = 2500;
+export const CACHE_SESSION_TTL_MS = 2500;
 
 /** True for the name of a client that is a cache. */
 export function isCacheClient(name: string): boolean {
-  return Object.values(CACHE_CLIENT).some((prefix) => name.startsWith(prefix));
+  return Object.values(CACHE_CLIENT_PREFIX).some((prefix) => name.startsWith(prefix));
 }
 
 /** The node whose cache has that name; undefined when it is none of a node. */
 export function nodeOfCache(name: string): string | undefined {
-  return name.startsWith(CACHE_CLIENT.node) ? name.slice(CACHE_CLIENT.node.length) : undefined;
+  return name.startsWith(CACHE_CLIENT_PREFIX.node) ? name.slice(CACHE_CLIENT_PREFIX.node.length) : undefined;
 }
 
 /** Bits of `flags` in `cache_read`. Nodes of release 0.2.0 ignore them. */
@@ -116,7 +116,7 @@ const { lines_per_command_max, sharers_max } = limits;
 const version = identifier('version', u53);
 // A cache acknowledges a write before it flushes the record, so a record must accept every TTL that a write accepts.
 const expire_ms = quantity('expire_ms', u53);
-const rows = clamped('limit', u32, lines_per_command_max.value);
+const pageSize = clamped('limit', u32, lines_per_command_max.value);
 
 /** [value or null, version, time left in ms or 0 for ever, list]. The list was to name the last writes of clients: it is kept as it comes, and caches send it empty or with SAME_EXPIRY. */
 const RECORD = tuple(
@@ -133,7 +133,7 @@ const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('v
 const LIST_LINES = read(87, {
   since: 2,
   needs: READ_ALL_ACCESS,
-  argument: tuple(key, key, rows),
+  argument: tuple(key, key, pageSize),
   takes: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
   meaning:
@@ -144,14 +144,14 @@ const LIST_LINES = read(87, {
 const LIST_KEYS = read(89, {
   since: 3,
   needs: READ_ALL_ACCESS,
-  argument: tuple(key, key, rows),
+  argument: tuple(key, key, pageSize),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   meaning:
     'Lists the cache keys of one shard in order, one page at a time. Argument: `[prefix, key after which to start, page size]`. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
   text: ([prefix]) => `keys ${prefix}`,
 });
 
-export const CACHE = {
+export const CACHE_SERVICE = {
   home: 'shard',
   limits,
   metrics: {
@@ -212,24 +212,24 @@ export const CACHE = {
     'line.take': command(80, {
       lasting: ['wait', 'hold'],
       since: 2,
-      needs: ([mode], name) => [mode === TAKE.S ? readAccess('key', name) : writeAccess('key', name)],
-      about: KEY,
-      argument: tuple(named('u32', identifier('mode', between(TAKE.S, TAKE.X))), session),
+      needs: ([mode], name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
+      about: KEY_NAMING,
+      argument: tuple(named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.X))), session),
       takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       meaning:
         "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
-      text: ([mode], name) => `take ${name} ${letterOf(TAKE, mode)}`,
+      text: ([mode], name) => `take ${name} ${letterOf(TAKE_MODE, mode)}`,
     }),
     'line.give': command(81, {
       since: 2,
       // Returning a line affects and reveals only a hold of the caller's session.
       needs: (lines) =>
-        lines.flatMap(([key, , keep, , record]) =>
-          record === null && keep !== HELD.E ? NO_PERMISSION : writeAccess('key', key),
+        lines.flatMap(([key, , keptState, , record]) =>
+          record === null && keptState !== HOLD_STATE.E ? NO_PERMISSION : writeAccess('key', key),
         ),
       argument: list(
-        tuple(key, identifier('grant', u53), ranged('state', u32, HELD.I, HELD.E), session, orNull(record)),
+        tuple(key, identifier('grant', u53), ranged('state', u32, HOLD_STATE.I, HOLD_STATE.E), session, orNull(record)),
         lines_per_command_max.value,
       ),
       takes: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
@@ -237,8 +237,10 @@ export const CACHE = {
       meaning:
         "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
       text: (lines) => {
-        const [key, , keep] = lines[0] ?? [];
-        return lines.length === 1 ? `give ${key}, keep ${letterOf(HELD, keep)}` : `give ${lines.length} lines`;
+        const [key, , keptState] = lines[0] ?? [];
+        return lines.length === 1
+          ? `give ${key}, keep ${letterOf(HOLD_STATE, keptState)}`
+          : `give ${lines.length} lines`;
       },
     }),
     'line.recover': command(82, {
@@ -268,26 +270,26 @@ export const CACHE = {
       result: u53,
       meaning:
         'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. The leader of a shard sends it if a cache does not relinquish a line in time. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session.',
-      text: ([of, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${of}`,
+      text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
     }),
     'line.write': command(83, {
       lasting: ['wait'],
       since: 2,
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
-      about: KEY,
+      about: KEY_NAMING,
       argument: tuple(value, expire_ms, CONDITION),
       takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       meaning:
         "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
-      text: ([written, expire_ms, condition], name) => {
+      text: ([newValue, expire_ms, condition], name) => {
         const [kind, expected] = condition ?? [];
-        const iff = kind === 'version' ? ` --if-version ${expected}` : '';
-        const from = kind === 'value' ? ` ${textOf(expected)}` : '';
-        const to = written === null ? '' : ` ${valueText(written)}`;
-        const word = kind === 'value' ? 'cas' : written === null ? 'del' : 'write';
-        return `${word} ${name}${from}${to}${iff}${flagText('expire', expire_ms)}`;
+        const versionFlag = kind === 'version' ? ` --if-version ${expected}` : '';
+        const from = kind === 'value' ? ` ${formatExpected(expected)}` : '';
+        const to = newValue === null ? '' : ` ${formatEncoded(newValue)}`;
+        const verb = kind === 'value' ? 'cas' : newValue === null ? 'del' : 'write';
+        return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}`;
       },
     }),
     'line.update': command(147, {
@@ -295,17 +297,17 @@ export const CACHE = {
       since: 4,
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
-      about: KEY,
+      about: KEY_NAMING,
       argument: tuple(opaque('value', limits.value_bytes_max.value), version),
       result: tuple(u53),
       meaning:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ([written, version], name) => `update ${name} ${valueText(written)} --if-version ${version}`,
+      text: ([newValue, version], name) => `update ${name} ${formatEncoded(newValue)} --if-version ${version}`,
     }),
     'line.read': command(84, {
       lasting: ['wait'],
       since: 2,
-      about: KEY,
+      about: KEY_NAMING,
       needs: { fromName: (name) => readAccess('key', name) },
       argument: tuple(),
       takes: 'invalid argument for line.read: expected []',
@@ -322,7 +324,7 @@ export const CACHE = {
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
       meaning:
         "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Argument: `[session of the cache]`. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
-      text: ([of]) => `watch lines of ${of}`,
+      text: ([sessionId]) => `watch lines of ${sessionId}`,
     }),
     'line.find': read(86, {
       since: 2,
@@ -340,24 +342,24 @@ export const CACHE = {
       text: (_, name) => `line ${name}`,
     }),
     'line.list': LIST_LINES,
-    'line.list_scoped': scoped(158, 'key', 'line.list', LIST_LINES),
+    'line.list_scoped': scopedListing(158, 'key', 'line.list', LIST_LINES),
     'line.keys': LIST_KEYS,
-    'line.keys_scoped': scoped(159, 'key', 'line.keys', LIST_KEYS),
+    'line.keys_scoped': scopedListing(159, 'key', 'line.keys', LIST_KEYS),
   },
 } as const;
 
 /** MessagePack's nil. */
-const NIL = 0xc0;
+const NIL_TAG = 0xc0;
 
 /** True when the argument of a `line.write` has a value, and deletes nothing. */
 function writesValue(argument: Buffer): boolean {
-  return argument[1] !== NIL;
+  return argument[1] !== NIL_TAG;
 }
 
 function letterOf(letters: Readonly<Record<string, number>>, number: number | undefined): string {
   return Object.keys(letters).find((letter) => letters[letter] === number) ?? '?';
 }
 
-function textOf(expected: Buffer | null): string {
-  return expected === null ? 'null' : valueText(expected);
+function formatExpected(expected: Buffer | null): string {
+  return expected === null ? 'null' : formatEncoded(expected);
 }

@@ -12,10 +12,10 @@ import { command, read } from './service.js';
 
 /** `leaving`: it still takes part, while what it has moves away; it gets nothing new. `removed`: all that is left is its name. */
 export const MEMBER_STATES = ['member', 'leaving', 'removed'] as const;
-export type MemberState = (typeof MEMBER_STATES)[number];
+export type MembershipState = (typeof MEMBER_STATES)[number];
 
 /** The names that nodes may have, and the same rule in words. */
-export const NODE_ID = /^[A-Za-z][A-Za-z0-9_.-]{0,31}$/;
+export const NODE_ID_PATTERN = /^[A-Za-z][A-Za-z0-9_.-]{0,31}$/;
 export const NODE_ID_RULE = 'a letter followed by up to 31 letters, digits, dots, underscores or hyphens';
 
 const id = text(LIMITS.id_length_max);
@@ -26,11 +26,11 @@ const state = named('state', oneOf(...MEMBER_STATES));
 
 // What results hold, by name.
 const node = named('id', id);
-const nodes = (what: string) => named(what, list(id, LIMITS.members_max));
+const nodeList = (label: string) => named(label, list(id, LIMITS.members_max));
 const member = [node, named('address', address), named('incarnation', incarnation)] as const;
 const MEMBER_ROWS = list(tuple(...member, state, index), LIMITS.member_names_max);
 
-export const CLUSTER = {
+export const CLUSTER_SERVICE = {
   home: 'c',
   /** Members and their names are bounded by the protocol itself: LIMITS. */
   limits: {},
@@ -52,13 +52,13 @@ export const CLUSTER = {
       result: tuple(
         named('cluster', text(LIMITS.name_length_max)),
         named('shards', u32),
-        nodes('initial members'),
+        nodeList('initial members'),
         list(tuple(...member), LIMITS.members_max),
         index,
       ),
       meaning:
         "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
-      text: ([of, at]) => `join ${of} at ${at}`,
+      text: ([nodeId, nodeAddress]) => `join ${nodeId} at ${nodeAddress}`,
     }),
     'member.move': command(176, {
       since: 4,
@@ -68,7 +68,7 @@ export const CLUSTER = {
       result: flag,
       meaning:
         'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
-      text: ([of, at]) => `move ${of} to ${at}`,
+      text: ([nodeId, nodeAddress]) => `move ${nodeId} to ${nodeAddress}`,
     }),
     'member.leave': command(65, {
       since: 1,
@@ -78,7 +78,7 @@ export const CLUSTER = {
       result: state,
       meaning:
         'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
-      text: ([of]) => `leave ${of}`,
+      text: ([nodeId]) => `leave ${nodeId}`,
     }),
     'member.list': read(66, {
       since: 1,
@@ -106,7 +106,7 @@ export const CLUSTER = {
       result: named('changed', flag),
       meaning:
         'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
-      text: ([of, zone]) => (zone === '' ? `${of} has no zone` : `${of} is in zone ${zone}`),
+      text: ([nodeId, zone]) => (zone === '' ? `${nodeId} has no zone` : `${nodeId} is in zone ${zone}`),
     }),
     'shard.replicas': command(171, {
       since: 4,
@@ -125,7 +125,7 @@ export const CLUSTER = {
       result: list(
         tuple(
           named('shard', text(LIMITS.group_length_max)),
-          nodes('replicas'),
+          nodeList('replicas'),
           named('leader', id),
           named('epoch', u53),
           named('settled', flag),

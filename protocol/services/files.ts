@@ -25,7 +25,7 @@ import {
 import { LIMITS } from '../limits.js';
 import { counter, gauge, limited } from '../metric.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
-import { scoped } from './scoped.js';
+import { scopedListing } from './scoped.js';
 import { command, limit, read, type StagedFile } from './service.js';
 
 const limits = {
@@ -55,7 +55,7 @@ const limits = {
 export const HASH_BYTES = 32;
 
 /** A SHA-256. */
-export const HASH: Field<Buffer> = {
+export const HASH_FIELD: Field<Buffer> = {
   typeName: `${HASH_BYTES} bytes`,
   shape: { kind: 'bytes', min: HASH_BYTES, max: HASH_BYTES },
   bound: { kind: 'value', name: 'hash', decoded_max: 0 },
@@ -66,33 +66,33 @@ export const HASH: Field<Buffer> = {
 };
 
 /** What the names of clients begin with by which chunks travel: those of nodes, and those that programs have beside their sessions. */
-export const FILE_CLIENT = 'files:';
+export const FILE_CLIENT_PREFIX = 'files:';
 
 /** How many nodes have to have all bytes of a file before it is put: a majority of the members, and two where there are two; or all of them. */
-export const SPREAD = ['quorum', 'all'] as const;
+export const FILE_DURABILITY_LEVELS = ['quorum', 'all'] as const;
 
 const path = named('path', withMaxLength(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));
-const hash = named('hash', HASH);
+const hash = named('hash', HASH_FIELD);
 const version = named('version', identifier('version', u53));
 const size = ranged('size', u53, 0, limits.file_bytes_max.value, 'TOO_BIG');
 const age_ms = u53;
 /** Where the SHA-256 of a file can go on: its eight words after the last whole chunk. */
-const hashState = orNull(HASH);
+const hashState = orNull(HASH_FIELD);
 const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
 const condition = named('condition', orNull(tuple(oneOf('version'), version)));
 
-const PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
-const PAIRS = list(PAIR, LIMITS.items_max);
+const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
+const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
 /** Names with a text each. */
 const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
   typeName: '[[name, text]...]',
-  shape: { kind: 'list', item: PAIR, max: limits.metadata_max.value },
+  shape: { kind: 'list', item: METADATA_PAIR, max: limits.metadata_max.value },
   hasExtraRules: true,
   check(value) {
     const { metadata_max, metadata_length_max } = limits;
-    const pairs = PAIRS.check(value);
-    const length = pairs.reduce((sum, [name, said]) => sum + name.length + said.length, 0);
+    const pairs = METADATA_PAIRS.check(value);
+    const length = pairs.reduce((sum, [name, entry]) => sum + name.length + entry.length, 0);
     if (length <= metadata_length_max.value && pairs.length <= metadata_max.value) return pairs;
     throw new FieldError(
       `metadata is limited to ${metadata_max.value} entries and ${metadata_length_max.value} characters in total`,
@@ -102,25 +102,31 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
 };
 
 /** What somebody says of a version beside its bytes: the content type, '' for none, and metadata. */
-export const DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
-const description = named('description', DESCRIPTION);
+export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
+const description = named('description', FILE_DESCRIPTION);
 
-const PUT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
-const FOUND = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
+const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
+const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
-const stagedBy = ([path, root, size, , , , nodes]: FieldValue<typeof PUT>): StagedFile => ({ path, root, size, nodes });
+const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFile => ({
+  path,
+  root,
+  size,
+  nodes,
+});
 
-type Condition = readonly ['version', number] | null;
+type VersionCondition = readonly ['version', number] | null;
 
 /** The version that a conditional command expects, or undefined if the command has no condition. */
-export function expectedVersion(condition: Condition): number | undefined {
+export function expectedVersion(condition: VersionCondition): number | undefined {
   const [, version] = condition ?? [];
   return version;
 }
 
-const conditionText = (iff: Condition): string => (iff === null ? '' : ` --if-version ${expectedVersion(iff)}`);
+const formatCondition = (condition: VersionCondition): string =>
+  condition === null ? '' : ` --if-version ${expectedVersion(condition)}`;
 
-const LIST = read(118, {
+const LIST_FILES = read(118, {
   since: 2,
   needs: READ_ALL_ACCESS,
   argument: tuple(
@@ -135,7 +141,7 @@ const LIST = read(118, {
   text: ([prefix]) => `ls ${prefix}`,
 });
 
-export const FILES = {
+export const FILE_SERVICE = {
   home: 'c',
   limits,
   metrics: {
@@ -161,14 +167,14 @@ export const FILES = {
       since: 2,
       needs: ([path]) => [writeAccess('file', path)],
       grows: true,
-      argument: PUT,
-      staged: stagedBy,
+      argument: PUT_ARGUMENT,
+      staged: toStagedFile,
       takes:
         'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
       meaning:
         'Commits a new version of a file whose chunks the client has already uploaded. Argument: `[path, root hash, size, sha256, hash state, staged_at, nodes, condition]`. Result: `[new version]`. `nodes` and `staged_at` are the nodes and the time that the `chunks_spread` request returned. `sha256` is nil for a file of at most one chunk, whose root hash is its SHA-256. The hash state lets later appends continue the SHA-256: it is the eight big-endian state words after the last full chunk, or nil. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
-      text: ([name, , bytes, , , , , iff]) => `put ${name}, ${bytes} bytes${conditionText(iff)}`,
+      text: ([name, , bytes, , , , , condition]) => `put ${name}, ${bytes} bytes${formatCondition(condition)}`,
     }),
     'file.remove': command(113, {
       since: 2,
@@ -178,7 +184,7 @@ export const FILES = {
       result: tuple(version),
       meaning:
         "Removes a file. Its versions can still be read and restored for 24 hours. Argument: `[path, condition on the file's version or nil]`. Result: `[version that records the removal]`.",
-      text: ([name, iff]) => `rm ${name}${conditionText(iff)}`,
+      text: ([name, condition]) => `rm ${name}${formatCondition(condition)}`,
     }),
     'file.move': command(114, {
       since: 2,
@@ -189,7 +195,7 @@ export const FILES = {
       result: tuple(version),
       meaning:
         'Renames a file. Earlier versions stay at the old path. Argument: `[old path, new path, condition on the version at the new path or nil]`. Result: `[version of the file at the new path]`.',
-      text: ([from, to, iff]) => `mv ${from} ${to}${conditionText(iff)}`,
+      text: ([from, to, condition]) => `mv ${from} ${to}${formatCondition(condition)}`,
     }),
     'file.revert': command(115, {
       since: 2,
@@ -217,13 +223,13 @@ export const FILES = {
       needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
       takes: 'invalid argument for file.find: expected [path, version]',
-      result: orNull(FOUND),
+      result: orNull(FIND_RESULT),
       meaning:
         'Looks up one version of a file. Argument: `[path, version or 0 for the newest]`. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
-      text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
+      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
     }),
-    'file.list': LIST,
-    'file.list_scoped': scoped(160, 'file', 'file.list', LIST),
+    'file.list': LIST_FILES,
+    'file.list_scoped': scopedListing(160, 'file', 'file.list', LIST_FILES),
     'file.versions': read(119, {
       since: 2,
       needs: ([path]) => [readAccess('file', path)],
@@ -238,22 +244,22 @@ export const FILES = {
       since: 3,
       grows: true,
       needs: ([[path]]) => [writeAccess('file', path)],
-      argument: tuple(PUT, description),
-      staged: ([put]) => stagedBy(put),
+      argument: tuple(PUT_ARGUMENT, description),
+      staged: ([put]) => toStagedFile(put),
       result: tuple(version),
       meaning:
         'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Argument: `[argument of file.put, [content type, [[metadata name, value]...]]]`. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
-      text: ([[name, , bytes, , , , , iff], [type]]) =>
-        `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${conditionText(iff)}`,
+      text: ([[name, , bytes, , , , , condition], [type]]) =>
+        `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`,
     }),
     'file.look': read(121, {
       since: 3,
       needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
-      result: orNull(tuple(FOUND, description)),
+      result: orNull(tuple(FIND_RESULT, description)),
       meaning:
         'Looks up one version of a file, including its content type and metadata. Argument: `[path, version]`. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
-      text: ([name, of]) => `stat ${name}${of === 0 ? '' : ` --version ${of}`}`,
+      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
     }),
   },
 } as const;

@@ -7,9 +7,9 @@ import { NO_PERMISSION } from '../rights.js';
 import { command, limit } from './service.js';
 
 /** `lane.confirm` names the first of so many numbers in the log. */
-const SHOWN_MAX = 16;
+const SHOWN_NUMBERS_MAX = 16;
 
-export const LANES = {
+export const LANE_SERVICE = {
   home: 'any',
   limits: {
     lanes_max: limit(
@@ -52,7 +52,7 @@ export const LANES = {
       result: named('nil', any),
       meaning:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
-      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_MAX).join(' ')}`,
+      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_NUMBERS_MAX).join(' ')}`,
     }),
   },
 } as const;

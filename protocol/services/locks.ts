@@ -7,9 +7,9 @@ import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../fie
 import { LIMITS } from '../limits.js';
 import { counter, gauge, histogram, limited } from '../metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../rights.js';
-import { scoped } from './scoped.js';
+import { scopedListing } from './scoped.js';
 import { command, limit, read } from './service.js';
-import { flagText, ownerText } from './text.js';
+import { formatMsFlag, formatOwner } from './text.js';
 
 /** Modes of a lock as they travel. Two owners hold one at once only in S and S, or in S and U. */
 export const LOCK_MODES = { s: 1, u: 2, x: 3 } as const;
@@ -33,13 +33,13 @@ export function lockModeName(number: unknown): LockMode | undefined {
 }
 
 /** What `lock.news` tells: a hold ended because its time was up, or because the lock was revoked; or it is asked for. */
-export const LOCK_NEWS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
+export const LOCK_EVENT_KINDS = { held_too_long: 1, revoked: 2, asked: 3 } as const;
 
 /**
  * The kind of `lock.news` for a lock or permits that were taken because the user has lost the permission. For a lock,
  * `revoked` follows, because release 0.2.0 of the client ignores this kind.
  */
-export const FORBIDDEN_NEWS = 4;
+export const PERMISSION_LOST_EVENT = 4;
 
 const limits = {
   locks_per_request_max: limit(64, 'Locks in one `lock.acquire`.'),
@@ -64,13 +64,13 @@ const note = text(limits.note_length_max.value);
 const rows_max = limits.lock_rows_max.value;
 
 // Fields of arguments.
-const byOwner = identifier('owner', u53);
-const wantedMode = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
+const ownerArg = identifier('owner', u53);
+const modeArg = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
 const wait_ms = quantity('wait_ms', u32);
 const birth = identifier('birth', u53);
-const shownToken = identifier('token', u53);
-const ofSession = identifier('session', u53);
-const rows = clamped('limit', u32, rows_max);
+const tokenArg = identifier('token', u53);
+const sessionArg = identifier('session', u53);
+const pageSize = clamped('limit', u32, rows_max);
 const skip = quantity('skip', u32);
 
 // What results hold, by name.
@@ -80,17 +80,34 @@ const client = named('client', name);
 const owner = named('owner', u53);
 const mode = named('mode', u32);
 const token = named('token', u53);
-const ms = (what: string) => named(`${what}_ms`, u53);
-const count = (what: string) => named(what, u32);
+const duration = (label: string) => named(`${label}_ms`, u53);
+const count = (label: string) => named(label, u32);
 
-const granted = tuple(lock, mode, token);
-const holder = tuple(session, client, owner, mode, count('times'), ms('held'), ms('hold_left'), named('note', note));
-const waiter = tuple(session, client, owner, mode, ms('waited'), ms('left'), named('holds it in a weaker mode', flag));
+const grant = tuple(lock, mode, token);
+const holder = tuple(
+  session,
+  client,
+  owner,
+  mode,
+  count('times'),
+  duration('held'),
+  duration('hold_left'),
+  named('note', note),
+);
+const waiter = tuple(
+  session,
+  client,
+  owner,
+  mode,
+  duration('waited'),
+  duration('left'),
+  named('holds it in a weaker mode', flag),
+);
 
-const LIST = read(38, {
+const LIST_LOCKS = read(38, {
   since: 1,
   needs: READ_ALL_ACCESS,
-  argument: either(tuple(name, ofSession, rows), tuple(name, ofSession, rows, name)),
+  argument: either(tuple(name, sessionArg, pageSize), tuple(name, sessionArg, pageSize, name)),
   takes: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
     tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
@@ -98,13 +115,13 @@ const LIST = read(38, {
   ),
   meaning:
     'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
-  text: ([glob, of]) => (of === 0 ? `locks ${glob}` : `locks ${glob} of ${of}`),
+  text: ([glob, sessionId]) => (sessionId === 0 ? `locks ${glob}` : `locks ${glob} of ${sessionId}`),
 });
 
-const WAITS = read(39, {
+const LIST_WAITS = read(39, {
   since: 1,
   needs: READ_ALL_ACCESS,
-  argument: either(tuple(rows), tuple(rows, skip)),
+  argument: either(tuple(pageSize), tuple(pageSize, skip)),
   takes: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
     tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
@@ -115,7 +132,7 @@ const WAITS = read(39, {
   text: () => 'waits',
 });
 
-export const LOCKS = {
+export const LOCK_SERVICE = {
   home: 'c',
   limits,
   metrics: {
@@ -167,11 +184,11 @@ export const LOCKS = {
     'lock.acquire': command(32, {
       lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, locks]) => locks.map(([one]) => writeAccess('lock', one)),
+      needs: ([, locks]) => locks.map(([lockName]) => writeAccess('lock', lockName)),
       grows: true,
       argument: tuple(
-        byOwner,
-        list(tuple(name, wantedMode), limits.locks_per_request_max.value),
+        ownerArg,
+        list(tuple(name, modeArg), limits.locks_per_request_max.value),
         wait_ms,
         quantity('hold_ms', u32),
         quantity('delay_ms', u32),
@@ -180,41 +197,42 @@ export const LOCKS = {
       ),
       takes:
         'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
-      result: list(granted, limits.locks_per_request_max.value),
+      result: list(grant, limits.locks_per_request_max.value),
       meaning:
         'Acquires one or more locks atomically. Argument: `[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]`. Result: `[lock, mode, fencing token]` for each lock, in request order. `owner` is a number that the client chooses to identify the holder within its session. The modes are 1 (shared), 2 (update) and 3 (exclusive). If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, except in a retry after `DEADLOCK`: pass the `birth` detail of that error, so that the owner keeps its seniority in later deadlocks.',
-      text: ([by, locks, wait_ms, hold_ms, delay_ms, , why]) => {
-        const names = locks.map(([one]) => one).join(' ');
-        const modes = locks.map(([, number]) => letterOf(number));
-        const all = modes.every((one) => one === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
-        const word = wait_ms === 0 ? 'try' : 'acquire';
-        const terms = `${flagText('wait', wait_ms)}${flagText('hold', hold_ms)}${flagText('delay', delay_ms)}`;
-        return `${word} ${names} --mode ${all}${terms}${why === '' ? '' : ` --note ${why}`}${ownerText(by)}`;
+      text: ([ownerId, locks, wait_ms, hold_ms, delay_ms, , noteText]) => {
+        const names = locks.map(([lockName]) => lockName).join(' ');
+        const modes = locks.map(([, number]) => modeLetter(number));
+        const modeText = modes.every((lockName) => lockName === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
+        const verb = wait_ms === 0 ? 'try' : 'acquire';
+        const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
+        return `${verb} ${names} --mode ${modeText}${flags}${noteText === '' ? '' : ` --note ${noteText}`}${formatOwner(ownerId)}`;
       },
     }),
     'lock.release': command(33, {
       since: 1,
       // Affects and reveals only a hold of the caller's session.
       needs: NO_PERMISSION,
-      argument: tuple(byOwner, name, shownToken, quantity('times', u32)),
+      argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
       takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, count('times still held'), token),
       meaning:
         "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
-      text: ([by, one, its, times]) =>
-        `release ${one}${its === 0 ? '' : ` --token ${its}`}${times === 0 ? '' : ` x${times}`}${ownerText(by)}`,
+      text: ([ownerId, lockName, lockToken, times]) =>
+        `release ${lockName}${lockToken === 0 ? '' : ` --token ${lockToken}`}${times === 0 ? '' : ` x${times}`}${formatOwner(ownerId)}`,
     }),
     'lock.convert': command(34, {
       lasting: ['wait', 'hold'],
       since: 1,
       // Converting to shared mode can only weaken a hold of the caller's session.
-      needs: ([, one, to]) => (to === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', one)]),
-      argument: tuple(byOwner, name, wantedMode, wait_ms, birth),
+      needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
+      argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
       takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
-      result: granted,
+      result: grant,
       meaning:
         'Changes the mode in which an owner holds a lock. Argument: `[owner, lock, new mode, wait_ms, birth]`, with the fields of `lock.acquire`. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
-      text: ([by, one, to, wait_ms]) => `convert ${one} ${letterOf(to)}${flagText('wait', wait_ms)}${ownerText(by)}`,
+      text: ([ownerId, lockName, newMode, wait_ms]) =>
+        `convert ${lockName} ${modeLetter(newMode)}${formatMsFlag('wait', wait_ms)}${formatOwner(ownerId)}`,
     }),
     'lock.revoke': command(35, {
       since: 1,
@@ -224,7 +242,7 @@ export const LOCKS = {
       result: tuple(named('token or 0', u53), count('holders')),
       meaning:
         'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
-      text: ([one, after_ms]) => `revoke ${one}${flagText('after', after_ms)}`,
+      text: ([lockName, after_ms]) => `revoke ${lockName}${formatMsFlag('after', after_ms)}`,
     }),
     'lock.news': command(36, {
       lasting: ['wait'],
@@ -238,11 +256,11 @@ export const LOCKS = {
       ),
       meaning:
         "Returns the events that affect a session's locks, and can wait for the next one. Argument: `[seq, wait_ms]`. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
-      text: ([seq, wait_ms]) => `lock events after ${seq}${flagText('wait', wait_ms)}`,
+      text: ([seq, wait_ms]) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
     }),
     'lock.find': read(37, {
       since: 1,
-      needs: ([one]) => [readAccess('lock', one)],
+      needs: ([lockName]) => [readAccess('lock', lockName)],
       argument: either(tuple(name), tuple(name, skip, skip)),
       takes: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
@@ -253,30 +271,30 @@ export const LOCKS = {
           list(waiter, rows_max),
           count('holders'),
           count('waiters'),
-          ms('delay_left'),
+          duration('delay_left'),
         ),
       ),
       meaning:
         'Returns up to 500 holders and 500 waiters of a lock, and their total counts. Argument: `[lock]`, or `[lock, holders to skip, waiters to skip]` for a later page.',
-      text: ([one]) => `lock ${one}`,
+      text: ([lockName]) => `lock ${lockName}`,
     }),
-    'lock.list': LIST,
-    'lock.list_scoped': scoped(162, 'lock', 'lock.list', LIST),
-    'lock.waits': WAITS,
-    'lock.waits_scoped': scoped(163, 'lock', 'lock.waits', WAITS),
+    'lock.list': LIST_LOCKS,
+    'lock.list_scoped': scopedListing(162, 'lock', 'lock.list', LIST_LOCKS),
+    'lock.waits': LIST_WAITS,
+    'lock.waits_scoped': scopedListing(163, 'lock', 'lock.waits', LIST_WAITS),
     'lock.fence': read(40, {
       since: 1,
-      needs: ([one]) => [readAccess('lock', one)],
-      argument: tuple(name, shownToken),
+      needs: ([lockName]) => [readAccess('lock', lockName)],
+      argument: tuple(name, tokenArg),
       takes: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
       meaning:
         'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Argument: `[lock, token]`. Result: `[valid, current token or 0]`.',
-      text: ([one, its]) => `fence ${one}:${its}`,
+      text: ([lockName, lockToken]) => `fence ${lockName}:${lockToken}`,
     }),
   },
 } as const;
 
-function letterOf(mode: number): string {
+function modeLetter(mode: number): string {
   return lockModeName(mode) ?? '?';
 }

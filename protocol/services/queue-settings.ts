@@ -4,11 +4,11 @@
  */
 import { ranged } from '../bounds.js';
 import { either, type Field, flag, list, named, oneOf, text, tuple, u32, u53 } from '../fields.js';
-import { durationText } from './text.js';
+import { formatExactMs } from './text.js';
 
-export type SettingValue = number | boolean;
+export type QueueSettingValue = number | boolean;
 
-export type Setting = {
+export type QueueSettingDeclaration = {
   /** The version of log entries that introduced the setting. A shard rejects the setting until it has switched. */
   readonly since: number;
   readonly help: string;
@@ -86,26 +86,31 @@ export const QUEUE_SETTINGS = {
     help: 'the rate limit in deliveries per second',
     example: '10',
   },
-} as const satisfies Record<string, Setting>;
+} as const satisfies Record<string, QueueSettingDeclaration>;
 
-export type SettingName = keyof typeof QUEUE_SETTINGS;
-export type SettingValues = {
-  readonly [N in SettingName]: (typeof QUEUE_SETTINGS)[N]['type'] extends 'flag' ? boolean : number;
+export type QueueSettingName = keyof typeof QUEUE_SETTINGS;
+export type QueueSettingValues = {
+  readonly [N in QueueSettingName]: (typeof QUEUE_SETTINGS)[N]['type'] extends 'flag' ? boolean : number;
 };
-export type SettingsChange = Partial<SettingValues>;
+export type QueueSettingsChange = Partial<QueueSettingValues>;
 
-export const SETTING_ENTRIES = Object.entries(QUEUE_SETTINGS) as readonly (readonly [SettingName, Setting])[];
+export const SETTING_ENTRIES = Object.entries(QUEUE_SETTINGS) as readonly (readonly [
+  QueueSettingName,
+  QueueSettingDeclaration,
+])[];
 
 /** Builds an object with one value for each declared setting. */
-export function mapSettings<T>(map: (setting: Setting, name: SettingName) => T): Record<SettingName, T> {
+export function mapSettings<T>(
+  map: (setting: QueueSettingDeclaration, name: QueueSettingName) => T,
+): Record<QueueSettingName, T> {
   const entries = SETTING_ENTRIES.map(([name, setting]) => [name, map(setting, name)]);
   return Object.fromEntries(entries);
 }
 
-export const QUEUE_DEFAULTS = mapSettings((setting) => setting.default) as SettingValues;
+export const QUEUE_DEFAULTS = mapSettings((setting) => setting.default) as QueueSettingValues;
 
 /** True if `value`, as a shard stores it, disables the setting. */
-export function isOff({ off }: Setting, value: SettingValue): boolean {
+export function isSettingDisabled({ off }: QueueSettingDeclaration, value: QueueSettingValue): boolean {
   return off !== undefined && (off.value === 0 ? value === 0 : Number(value) >= off.value);
 }
 
@@ -115,8 +120,8 @@ export function cliNameOf(name: string): string {
 }
 
 /** A setting's value as it is typed in the CLI. */
-export function formatSetting({ type }: Setting, value: SettingValue): string {
-  return type === 'duration' ? durationText(Number(value)) : String(value);
+export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSettingValue): string {
+  return type === 'duration' ? formatExactMs(Number(value)) : String(value);
 }
 
 /** The length limit of lists of settings. It is fixed, so that all releases accept the same lists. */
@@ -142,14 +147,14 @@ function anyOf<T>(items: readonly Field<T>[]): Field<T> {
 /** The settings that `queue.set`, `queue.list`, `queue.find` and stored rows identify by position. It never grows. */
 export const POSITIONAL_NAMES = ['concurrency', 'max_deliver', 'visibility_ms', 'dedup_window_ms', 'paused'] as const;
 export const POSITIONAL_SETTINGS = tuple(u32, u32, u32, u32, flag);
-type Positional = readonly [number | null, number | null, number | null, number | null, boolean | null];
+type PositionalSettings = readonly [number | null, number | null, number | null, number | null, boolean | null];
 
 /** Null stands for a setting that is absent. */
-export function toPositional(settings: SettingsChange): Positional {
-  return POSITIONAL_NAMES.map((name) => settings[name] ?? null) as unknown as Positional;
+export function toPositional(settings: QueueSettingsChange): PositionalSettings {
+  return POSITIONAL_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
 }
 
 /** Omits the settings that are null. */
-export function fromPositional(values: Positional): SettingsChange {
+export function fromPositional(values: PositionalSettings): QueueSettingsChange {
   return Object.fromEntries(POSITIONAL_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])));
 }

@@ -7,12 +7,12 @@ import { list, text, tuple } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { patternReadAccess, type ResourceKind } from '../rights.js';
 import { type Operation, read } from './service.js';
-import { USERS } from './users.js';
+import { USER_SERVICE } from './users.js';
 
-const PATTERNS = list(text(LIMITS.name_length_max), USERS.limits.rights_max.value);
+const PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
 
 /** What a scoped listing declares in addition to an operation. */
-export interface Scoping {
+export interface ListingScope {
   /** The number of the listing that it replaces. */
   readonly replaces: number;
   /** The kind of names that it lists. */
@@ -20,16 +20,21 @@ export interface Scoping {
 }
 
 /** Declares the scoped form of `listing`, which is the operation called `name`. */
-export function scoped<A, R>(number: number, kind: ResourceKind, name: string, listing: Operation<A, R, 'read'>) {
+export function scopedListing<A, R>(
+  number: number,
+  kind: ResourceKind,
+  name: string,
+  listing: Operation<A, R, 'read'>,
+) {
   const operation = read(number, {
     since: 4,
     needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
     argument: tuple(PATTERNS, listing.argument),
     result: listing.result,
     meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
-    text: ([patterns, argument], about, lane) =>
-      `${listing.explain(argument, about, lane)} within ${patterns.join(' ')}`,
+    text: ([patterns, argument], target, lane) =>
+      `${listing.explain(argument, target, lane)} within ${patterns.join(' ')}`,
   });
-  const scoping: Scoping = { replaces: listing.number, kind };
+  const scoping: ListingScope = { replaces: listing.number, kind };
   return { ...operation, scoping };
 }

@@ -4,18 +4,18 @@ import { list, named, orNull, text, tuple, u32, u53 } from '../fields.js';
 import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
 import { readAccess, writeAccess } from '../rights.js';
-import { LOCKS } from './locks.js';
+import { LOCK_SERVICE } from './locks.js';
 import { command, limit, read } from './service.js';
-import { flagText, ownerText } from './text.js';
+import { formatMsFlag, formatOwner } from './text.js';
 
 const name = text(LIMITS.name_length_max);
-const count = (what: string) => named(what, u32);
-const permits = tuple(count('limit'), count('free'), count('held by the owner'));
-const byOwner = identifier('owner', u53);
-const somePermits = ranged('permits', u32, 1, 0xffff_ffff);
+const count = (label: string) => named(label, u32);
+const permitCounts = tuple(count('limit'), count('free'), count('held by the owner'));
+const ownerArg = identifier('owner', u53);
+const permitsArg = ranged('permits', u32, 1, 0xffff_ffff);
 const holder = tuple(named('session', u53), named('client', name), named('owner', u53), count('permits'));
 
-export const SEMAPHORES = {
+export const SEMAPHORE_SERVICE = {
   home: 'c',
   limits: {
     semaphores_max: limit(10_000, 'Semaphores in a cluster.'),
@@ -30,49 +30,49 @@ export const SEMAPHORES = {
   operations: {
     'sem.set': command(48, {
       since: 1,
-      needs: ([one]) => [writeAccess('sem', one)],
+      needs: ([semaphore]) => [writeAccess('sem', semaphore)],
       grows: true,
       argument: tuple(name, quantity('limit', u32)),
       takes: 'invalid argument for sem.set: expected [name, limit]',
       result: tuple(count('limit'), count('free'), count('held in total')),
       meaning:
         'Creates a semaphore or changes its number of permits. Argument: `[name, number of permits]`. The number 0 deletes the semaphore as soon as it has no holders or waiters.',
-      text: ([of, most]) => `sem ${of} set ${most}`,
+      text: ([semaphore, total]) => `sem ${semaphore} set ${total}`,
     }),
     'sem.acquire': command(49, {
       lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, one]) => [writeAccess('sem', one)],
+      needs: ([, semaphore]) => [writeAccess('sem', semaphore)],
       grows: true,
-      argument: tuple(byOwner, name, somePermits, quantity('wait_ms', u32)),
+      argument: tuple(ownerArg, name, permitsArg, quantity('wait_ms', u32)),
       takes: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
-      result: permits,
+      result: permitCounts,
       meaning:
         'Acquires permits of a semaphore. Requests are served in order of arrival. Argument: `[owner, name, permits, wait_ms]`, where `owner` is a number that identifies the holder within its session. If the permits are unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
-      text: ([owner, of, wanted, wait_ms]) =>
-        `sem ${of} acquire ${wanted}${flagText('wait', wait_ms)}${ownerText(owner)}`,
+      text: ([owner, semaphore, requested, wait_ms]) =>
+        `sem ${semaphore} acquire ${requested}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
     }),
     'sem.release': command(50, {
       since: 1,
-      needs: ([, one]) => [writeAccess('sem', one)],
-      argument: tuple(byOwner, name, somePermits),
+      needs: ([, semaphore]) => [writeAccess('sem', semaphore)],
+      argument: tuple(ownerArg, name, permitsArg),
       takes: 'invalid argument for sem.release: expected [owner, name, permits]',
-      result: permits,
+      result: permitCounts,
       meaning:
         'Releases permits of a semaphore. Argument: `[owner that holds them, semaphore name, number of permits]`.',
-      text: ([owner, of, given]) => `sem ${of} release ${given}${ownerText(owner)}`,
+      text: ([owner, semaphore, released]) => `sem ${semaphore} release ${released}${formatOwner(owner)}`,
     }),
     'sem.find': read(51, {
       since: 1,
-      needs: ([one]) => [readAccess('sem', one)],
+      needs: ([semaphore]) => [readAccess('sem', semaphore)],
       argument: tuple(name),
       takes: 'invalid argument for sem.find: expected [name]',
       result: orNull(
-        tuple(count('limit'), count('free'), list(holder, LOCKS.limits.lock_rows_max.value), count('waiters')),
+        tuple(count('limit'), count('free'), list(holder, LOCK_SERVICE.limits.lock_rows_max.value), count('waiters')),
       ),
       meaning:
         'Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist. Argument: `[name]`.',
-      text: ([of]) => `sem ${of}`,
+      text: ([semaphore]) => `sem ${semaphore}`,
     }),
   },
 } as const;

@@ -8,14 +8,14 @@ import type { MetricDeclaration, MetricKind } from '../metric.js';
 import type { AccessRequirement, AccessRule } from '../rights.js';
 
 /** `command` goes through the log, `read` is answered after a read index. */
-export type Form = 'command' | 'read';
+export type OperationKind = 'command' | 'read';
 
 /** What can outlast the permission check of a command: its wait for an outcome, or a hold that it gets. */
-export type Lasting = 'wait' | 'hold';
+export type LastingEffect = 'wait' | 'hold';
 
 /** What may be called so: the queues, say, or the keys. */
-export interface Naming {
-  fits(name: string): boolean;
+export interface NamingRule {
+  isValid(name: string): boolean;
   /** The same in words. */
   readonly rule: string;
 }
@@ -29,11 +29,11 @@ export interface StagedFile {
 }
 
 /** An operation: the argument `A` that stands in the body of a command or a read, and the result `R`, a MessagePack value each. */
-export interface Operation<A, R, F extends Form = Form> {
+export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly number: number;
   readonly form: F;
   /** What the envelope names. Left out where that is nothing, or does not matter. */
-  readonly about?: Naming;
+  readonly about?: NamingRule;
   readonly argument: Field<A>;
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
@@ -51,7 +51,7 @@ export interface Operation<A, R, F extends Form = Form> {
    * What a revoked permission must end. The service lists these waits and holds as claims (node/services/claims.ts).
    * Default: the operation leaves neither.
    */
-  readonly lasting?: readonly Lasting[];
+  readonly lasting?: readonly LastingEffect[];
   /** True when it takes space, with this argument: then it is refused while too few members have room on their disks. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The log cannot know whether they exist, so the leader checks first. */
@@ -66,7 +66,7 @@ export interface Operation<A, R, F extends Form = Form> {
 }
 
 /** What has to be said of an operation. */
-export interface OperationPlan<A, R>
+export interface OperationSpec<A, R>
   extends Pick<
     Operation<A, R>,
     'about' | 'argument' | 'ignoresArgument' | 'lasting' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
@@ -78,20 +78,24 @@ export interface OperationPlan<A, R>
 }
 
 /** An operation that goes through the log. */
-export const command = <A, R>(number: number, plan: OperationPlan<A, R>): Operation<A, R, 'command'> =>
-  operation(number, 'command', plan);
+export const command = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'command'> =>
+  createOperation(number, 'command', spec);
 
 /** An operation that only looks. */
-export const read = <A, R>(number: number, plan: OperationPlan<A, R>): Operation<A, R, 'read'> =>
-  operation(number, 'read', plan);
+export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'read'> =>
+  createOperation(number, 'read', spec);
 
-function operation<A, R, F extends Form>(number: number, form: F, plan: OperationPlan<A, R>): Operation<A, R, F> {
-  const { text, grows = false, needs, ...rest } = plan;
-  const takesSpace = typeof grows === 'function' ? grows : () => grows;
+function createOperation<A, R, F extends OperationKind>(
+  number: number,
+  form: F,
+  spec: OperationSpec<A, R>,
+): Operation<A, R, F> {
+  const { text, grows = false, needs, ...rest } = spec;
+  const addsData = typeof grows === 'function' ? grows : () => grows;
   return {
     number,
     form,
-    grows: takesSpace,
+    grows: addsData,
     needs(body, name) {
       if (typeof needs === 'function') return needs(rest.argument.check(decode(body)), name);
       return 'fromName' in needs ? [needs.fromName(name)] : needs;
@@ -102,18 +106,18 @@ function operation<A, R, F extends Form>(number: number, form: F, plan: Operatio
 }
 
 /** A bound, and what it is a bound of. */
-export interface Limit {
+export interface LimitDeclaration {
   readonly value: number;
   readonly meaning: string;
 }
 
-export const limit = (value: number, meaning: string): Limit => ({ value, meaning });
+export const limit = (value: number, meaning: string): LimitDeclaration => ({ value, meaning });
 
 /** Limits as plain numbers, which a test may turn down. */
-export type ValuesOf<L> = { readonly [N in keyof L]: number };
+export type LimitValues<L> = { readonly [N in keyof L]: number };
 
-export function valuesOf<L extends Readonly<Record<string, Limit>>>(limits: L): ValuesOf<L> {
-  return Object.fromEntries(Object.entries(limits).map(([name, { value }]) => [name, value])) as ValuesOf<L>;
+export function toLimitValues<L extends Readonly<Record<string, LimitDeclaration>>>(limits: L): LimitValues<L> {
+  return Object.fromEntries(Object.entries(limits).map(([name, { value }]) => [name, value])) as LimitValues<L>;
 }
 
 /** A service as declared. */
@@ -122,6 +126,6 @@ export interface ServiceDeclaration {
   readonly home: 'shard' | 'c' | 'any';
   /** By name: `line.take`. */
   readonly operations: Readonly<Record<string, Operation<unknown, unknown>>>;
-  readonly limits: Readonly<Record<string, Limit>>;
+  readonly limits: Readonly<Record<string, LimitDeclaration>>;
   readonly metrics: Readonly<Record<string, MetricDeclaration<MetricKind, string>>>;
 }

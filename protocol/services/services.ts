@@ -1,22 +1,37 @@
 /** All services. Whoever adds one writes its declaration and names it here: the catalogues and the tables of the pages follow. */
-import { BACKUPS } from './backups.js';
-import { CACHE } from './cache.js';
-import { CLUSTER } from './cluster.js';
-import { FILES } from './files.js';
-import { LANES } from './lanes.js';
-import { LOCKS } from './locks.js';
-import { QUEUES } from './queues.js';
-import { SEMAPHORES } from './semaphores.js';
-import { SESSIONS } from './sessions.js';
-import { USERS } from './users.js';
+import { BACKUP_SERVICE } from './backups.js';
+import { CACHE_SERVICE } from './cache.js';
+import { CLUSTER_SERVICE } from './cluster.js';
+import { FILE_SERVICE } from './files.js';
+import { LANE_SERVICE } from './lanes.js';
+import { LOCK_SERVICE } from './locks.js';
+import { QUEUE_SERVICE } from './queues.js';
+import { SEMAPHORE_SERVICE } from './semaphores.js';
+import { SESSION_SERVICE } from './sessions.js';
+import { USER_SERVICE } from './users.js';
 
-export const SERVICES = [SESSIONS, LANES, QUEUES, LOCKS, SEMAPHORES, CLUSTER, CACHE, FILES, USERS, BACKUPS] as const;
+export const SERVICES = [
+  SESSION_SERVICE,
+  LANE_SERVICE,
+  QUEUE_SERVICE,
+  LOCK_SERVICE,
+  SEMAPHORE_SERVICE,
+  CLUSTER_SERVICE,
+  CACHE_SERVICE,
+  FILE_SERVICE,
+  USER_SERVICE,
+  BACKUP_SERVICE,
+] as const;
 
 type Service = (typeof SERVICES)[number];
 /** Of a choice of types, one that is all of them. */
-type All<T> = (T extends unknown ? (one: T) => void : never) extends (all: infer A) => void ? A : never;
+type UnionToIntersection<T> = (T extends unknown ? (member: T) => void : never) extends (intersection: infer A) => void
+  ? A
+  : never;
 
 /** What all services declare of a kind, by name. */
-export function declared<K extends 'operations' | 'metrics' | 'limits'>(kind: K): All<Service[K]> {
+export function mergeDeclarations<K extends 'operations' | 'metrics' | 'limits'>(
+  kind: K,
+): UnionToIntersection<Service[K]> {
   return Object.assign({}, ...SERVICES.map((service) => service[kind]));
 }

@@ -6,7 +6,7 @@ import { counter, limited } from '../metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS } from '../rights.js';
 import { nodeOfCache } from './cache.js';
 import { command, limit, read } from './service.js';
-import { durationText } from './text.js';
+import { formatExactMs } from './text.js';
 
 const limits = {
   sessions_max: limit(100_000, 'Open sessions in a cluster.'),
@@ -17,9 +17,9 @@ const client = text(LIMITS.name_length_max);
 const session = named('session', u53);
 
 /** What the `session.open` of a cache is about, as its envelope names it. */
-export const OF_CACHE = 'cache';
+export const CACHE_SESSION_MARKER = 'cache';
 
-export const SESSIONS = {
+export const SESSION_SERVICE = {
   home: 'c',
   limits,
   metrics: {
@@ -34,13 +34,14 @@ export const SESSIONS = {
     'session.open': command(1, {
       since: 1,
       // Nodes keep each other's newest values: nobody else may pass for the cache of one.
-      needs: ([name], of) => (of === OF_CACHE && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION),
+      needs: ([name], marker) =>
+        marker === CACHE_SESSION_MARKER && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
       argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
       takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
       result: session,
       meaning:
         'Opens a session: the lease under which a client sends commands and holds locks and messages. Argument: `[client name, ttl_ms]`. Result: the session ID. The name must not be empty or contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
-      text: ([name, ttl_ms]) => `open session ${name} ${durationText(ttl_ms)}`,
+      text: ([name, ttl_ms]) => `open session ${name} ${formatExactMs(ttl_ms)}`,
     }),
     'session.close': command(2, {
       since: 1,

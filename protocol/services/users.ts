@@ -8,7 +8,7 @@ import { LIMITS } from '../limits.js';
 import { limited } from '../metric.js';
 import { formatPermissions, OPERATE_ACCESS, PERMISSION_LEVELS, type Permission, RESOURCE_KINDS } from '../rights.js';
 import { command, limit, read } from './service.js';
-import { flagText } from './text.js';
+import { formatMsFlag } from './text.js';
 
 const limits = {
   users_max: limit(10_000, 'Users in a cluster.'),
@@ -25,32 +25,32 @@ export const SECRET_HASH_BYTES = 32;
 export const AUTHORITY_ID_BYTES = 16;
 
 const name = text(LIMITS.name_length_max);
-const right = tuple(
+const permission = tuple(
   named('level', oneOf(...PERMISSION_LEVELS)),
   named('kind', oneOf(...RESOURCE_KINDS, 'all', '')),
   named('names', text(LIMITS.name_length_max)),
 );
 
-export const RIGHTS = list(right, limits.rights_max.value);
+export const PERMISSION_LIST = list(permission, limits.rights_max.value);
 
-const most = clamped('most', u32, limits.user_rows_max.value);
+const pageSize = clamped('most', u32, limits.user_rows_max.value);
 const USER_ROWS = list(
-  tuple(named('name', name), named('rights', RIGHTS), named('secrets', u32), named('ms left, or 0', u53)),
+  tuple(named('name', name), named('rights', PERMISSION_LIST), named('secrets', u32), named('ms left, or 0', u53)),
   limits.user_rows_max.value,
 );
 
 /** The authority of each secret of a user, the newest first; nil if it was not recorded. */
-export const AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
+export const SECRET_AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
 
 /** A right as it travels. */
-export type PackedRight = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
+export type PackedPermission = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
 
-export const packRights = (rights: readonly Permission[]): PackedRight[] =>
-  rights.map(({ level, kind, names }) => [level, kind, names]);
-export const unpackRights = (packed: readonly PackedRight[]): Permission[] =>
+export const packPermissions = (permissions: readonly Permission[]): PackedPermission[] =>
+  permissions.map(({ level, kind, names }) => [level, kind, names]);
+export const unpackPermissions = (packed: readonly PackedPermission[]): Permission[] =>
   packed.map(([level, kind, names]) => ({ level, kind, names }));
 
-export const USERS = {
+export const USER_SERVICE = {
   home: 'c',
   limits,
   metrics: {
@@ -63,17 +63,17 @@ export const USERS = {
       grows: true,
       argument: tuple(
         name,
-        orNull(RIGHTS),
+        orNull(PERMISSION_LIST),
         clamped('secrets', u32, limits.secrets_max.value),
         orNull(opaque('hash', SECRET_HASH_BYTES)),
         ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
       ),
-      result: tuple(named('rights', RIGHTS), named('secrets', u32)),
+      result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       meaning:
         'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
-      text: ([of, rights, , secret, ttl_ms]) => {
-        const may = rights === null ? '' : ` ${formatPermissions(unpackRights(rights))}`;
-        return `user ${of}${may}${secret === null ? '' : ' with a new secret'}${flagText('expire', ttl_ms)}`;
+      text: ([user, permissions, , secret, ttl_ms]) => {
+        const permissionText = permissions === null ? '' : ` ${formatPermissions(unpackPermissions(permissions))}`;
+        return `user ${user}${permissionText}${secret === null ? '' : ' with a new secret'}${formatMsFlag('expire', ttl_ms)}`;
       },
     }),
     'user.remove': command(129, {
@@ -83,12 +83,12 @@ export const USERS = {
       result: named('name or null', orNull(name)),
       meaning:
         'Removes a user, closes their connections and ends their sessions. Argument: `[name]`. Result: the name, or nil if the user did not exist.',
-      text: ([of]) => `user ${of} remove`,
+      text: ([user]) => `user ${user} remove`,
     }),
     'user.list': read(130, {
       since: 3,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, most),
+      argument: tuple(name, pageSize),
       result: USER_ROWS,
       meaning:
         'Lists users and their permissions in name order, one page at a time. Argument: `[name after which to start, page size]`. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
@@ -97,7 +97,7 @@ export const USERS = {
     'user.page': read(131, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, most),
+      argument: tuple(name, pageSize),
       result: tuple(USER_ROWS, named('more', flag)),
       meaning:
         'Lists users and their permissions, one page at a time. Argument: `[name after which to start, page size]`. Result: `[rows as in user.list, whether more users follow]`.',
@@ -113,17 +113,17 @@ export const USERS = {
         opaque('authority', AUTHORITY_ID_BYTES),
         named('replaces', flag),
       ),
-      result: tuple(named('rights', RIGHTS), named('secrets', u32)),
+      result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       meaning:
         'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. Argument: `[name, SHA-256 of the new secret, CA ID, replaces]`. The user also keeps their newest previous secret. If `replaces` is true and the user has a secret for a different CA, they keep the newest such secret instead.',
-      text: ([of]) => `user ${of} with a new secret`,
+      text: ([user]) => `user ${user} with a new secret`,
     }),
     'user.authorities': read(167, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, most),
+      argument: tuple(name, pageSize),
       result: tuple(
-        list(tuple(named('name', name), named('authorities', AUTHORITIES)), limits.user_rows_max.value),
+        list(tuple(named('name', name), named('authorities', SECRET_AUTHORITIES)), limits.user_rows_max.value),
         named('more', flag),
       ),
       meaning:

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
-import { QUEUES } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { declaredAs } from './clients.js';
 import { Dice } from './dice.js';
 import { ReplicaPair } from './pair.js';
@@ -16,7 +16,7 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
     const pair = new ReplicaPair('s0', {});
     const workload = new Workload(dice, pair, {
       operations: DECLARED.filter(
-        ({ service, name }) => service === QUEUES && !/\.(set|rate|configure|settings|schedule)$/.test(name),
+        ({ service, name }) => service === QUEUE_SERVICE && !/\.(set|rate|configure|settings|schedule)$/.test(name),
       ),
       ...{ names: ['a'], sessions: 3, boundary: 0, variety: 0.05, fence: 0, contention: 0.1 },
       ...{ sessionEnd: 0.05, clockStep: 0.5, restart: 0.2, clockSteps_ms: [1, 50, 200] },

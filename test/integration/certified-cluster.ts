@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/index.js';
 import { parsePermissions } from '../../protocol/rights.js';
 import { generateSecret, hashSecret } from '../../protocol/secret.js';
-import { packRights } from '../../protocol/services/users.js';
+import { packPermissions } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { credentialsOf } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -46,7 +46,7 @@ export class CertifiedCluster implements AsyncDisposable {
     const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
     const { text } = generateSecret(name, { tls_name: this.#own.name, authorityId: this.#own.root });
-    await this.operator.command('user.set', [name, packRights(rights), 0, hashSecret(text), 0]);
+    await this.operator.command('user.set', [name, packPermissions(rights), 0, hashSecret(text), 0]);
     return text;
   }
 

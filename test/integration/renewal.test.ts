@@ -8,7 +8,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret } from '../../protocol/client/user-secrets.js';
 import { parsePermissions } from '../../protocol/rights.js';
 import { generateSecret } from '../../protocol/secret.js';
-import { packRights } from '../../protocol/services/users.js';
+import { packPermissions } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
@@ -37,7 +37,7 @@ describe('concord certs renew', () => {
     const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
     const secret = generateSecret(user, { tls_name: NAME, authorityId: (await rootsOf(root)).next });
-    await root.command('user.set', [user, packRights(rights), 1, null, 0]);
+    await root.command('user.set', [user, packPermissions(rights), 1, null, 0]);
     await addSecret(root, secret);
     writeFileSync(join(folder, user), `${secret.text}\n`, { flag: 'a' });
   };

@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import { validateArgument } from '../../protocol/validate.js';
 import { collect, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -62,19 +62,19 @@ describe('cache limits', () => {
   });
 
   it('rejects an oversized value or condition of line.write with TOO_BIG', async () => {
-    const large = Buffer.alloc(CACHE.limits.value_bytes_max.value + 1);
+    const large = Buffer.alloc(CACHE_SERVICE.limits.value_bytes_max.value + 1);
     const changes: ArgumentOf<'line.write'>[] = [
       [large, 0, null],
       [null, 0, ['value', large]],
     ];
     for (const change of changes) {
       expect((await failure(cluster, client.command('line.write', change, { queue: 'k' }))).code).to.equal('TOO_BIG');
-      expect(validateArgument(CACHE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
+      expect(validateArgument(CACHE_SERVICE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
     }
   });
 
   it('rejects an oversized value with TOO_BIG in every form of cache_write', async () => {
-    const large = Buffer.alloc(CACHE.limits.value_bytes_max.value + 1);
+    const large = Buffer.alloc(CACHE_SERVICE.limits.value_bytes_max.value + 1);
     const stranger = await new Stranger(cluster, 'n1').connected();
     const changes = [
       [large, 0, null],

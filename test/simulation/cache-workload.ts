@@ -7,7 +7,7 @@ import { withDecodedValue } from '../../protocol/client/cache/wire.js';
 import type { CallOptions, Cluster, Written } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { OWNED, TAKE } from '../../protocol/services/cache.js';
+import { LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/services/cache.js';
 import { Calls } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';
@@ -163,7 +163,7 @@ export class CacheWork implements Work {
 
   /** Patient calls and the final reads succeed only if the shard takes the line back. */
   #squat(client: Cluster, key: string): void {
-    const mode = this.#actions % (2 * ACTIONS_PER_SQUAT) === 0 ? TAKE.X : TAKE.S;
+    const mode = this.#actions % (2 * ACTIONS_PER_SQUAT) === 0 ? TAKE_MODE.X : TAKE_MODE.S;
     this.#cluster.note(`${client.clientId} takes cache line ${key} in mode ${mode} and never relinquishes it`);
     client.command('line.take', [mode, 0], { key }).catch(() => {});
   }
@@ -324,7 +324,7 @@ export class CacheWork implements Work {
       const { value } = await client.read('line.find', [], { key, timeout_ms });
       if (value === null) continue;
       const [, held, , , , waiting] = value as number[];
-      if (held === OWNED.orphan || waiting !== 0) stuck.push(key);
+      if (held === LINE_OWNERSHIP.orphan || waiting !== 0) stuck.push(key);
     }
     return stuck;
   }

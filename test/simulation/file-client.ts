@@ -4,11 +4,11 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
-import { FILES, HASH_BYTES } from '../../protocol/services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
 import { Stranger } from './words.js';
 
-const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const DEADLINE_MS = 10_000;
 
 export const sha256 = (data: Buffer): Buffer => createHash('sha256').update(data).digest();

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { hashText } from '../../node/services/files/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
 import { cut, FileClient, noise, sha256 } from './file-client.js';
 import { Load, lead, leaderOf, membersOf, running, SMALL, SOON_MS } from './words.js';
@@ -62,8 +62,8 @@ describe('file storage', () => {
   });
 
   it('rejects chunk writes with OVERLOADED only while the node is at its limit of bytes in flight', async () => {
-    const chunk = noise(FILES.limits.chunk_bytes_max.value);
-    const fitting = FILES.limits.taking_bytes_max.value / chunk.length;
+    const chunk = noise(FILE_SERVICE.limits.chunk_bytes_max.value);
+    const fitting = FILE_SERVICE.limits.taking_bytes_max.value / chunk.length;
     const write = { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: false } as const;
     const answers = await Promise.allSettled(Array.from({ length: fitting + 5 }, () => client.value('n1', write)));
     const refused = answers.flatMap((answer) => (answer.status === 'rejected' ? [`${answer.reason}`] : []));
@@ -72,7 +72,7 @@ describe('file storage', () => {
   });
 
   it("serves concurrent chunk reads that exceed a connection's outgoing byte limit", async () => {
-    const chunk = noise(FILES.limits.chunk_bytes_max.value);
+    const chunk = noise(FILE_SERVICE.limits.chunk_bytes_max.value);
     await client.put('x', chunk, 'n1');
     const read = { kind: 'chunk_read', deadline_ms: 60_000, hash: sha256(chunk), fetch: false } as const;
     const asked = 10 + LIMITS.outgoing_bytes_max / chunk.length;
@@ -333,7 +333,7 @@ describe('file storage', () => {
 
     it('stores only the appended bytes on each disk, and serves the whole file from every node', async () => {
       const { files } = await program();
-      let data = noise(FILES.limits.chunk_bytes_max.value - 700);
+      let data = noise(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
       const before = cluster.ids.map(bytesOn);
       // The last lines go beyond the first chunk.

@@ -6,8 +6,8 @@ import { encode } from '../../protocol/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { type Permission, parsePermissions } from '../../protocol/rights.js';
 import { hashSecret } from '../../protocol/secret.js';
-import { HELD, TAKE } from '../../protocol/services/cache.js';
-import { packRights } from '../../protocol/services/users.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
+import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
 import { agreed, failure, lead, SOON_MS } from './words.js';
 
@@ -32,7 +32,7 @@ async function start(): Promise<void> {
 }
 
 async function permit(text: string): Promise<void> {
-  const rights = packRights(parsePermissions(text.split(' ')) as Permission[]);
+  const rights = packPermissions(parsePermissions(text.split(' ')) as Permission[]);
   await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(secretOf('ann')), 0]));
 }
 
@@ -60,7 +60,7 @@ describe('cache line recall timeout', () => {
 
   it('does not let a read-only user take a cache line in a mode that can be exclusive', async () => {
     const reader = await login('read key=conf:*');
-    for (const mode of [TAKE.E, TAKE.X])
+    for (const mode of [TAKE_MODE.E, TAKE_MODE.X])
       expect((await failure(cluster, reader.command('line.take', [mode, 0], { key: KEY }))).code).to.equal('FORBIDDEN');
     expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
   });
@@ -68,7 +68,7 @@ describe('cache line recall timeout', () => {
   it('revokes all cache lines of an unresponsive holder with a long TTL, without ending its session @long', async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 60_000 });
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
-    await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE.S, 0], { key }))));
+    await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE_MODE.S, 0], { key }))));
     const { id } = holder.session;
     expect(await write(2, 'conf:999')).to.be.within(2500, LIMIT_MS);
     expect(await write(2, 'conf:998')).to.be.below(500);
@@ -78,19 +78,19 @@ describe('cache line recall timeout', () => {
 
   it("ends the session of an unresponsive holder that uses the client name of a node's cache", async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
-    await take(holder, TAKE.S);
+    await take(holder, TAKE_MODE.S);
     expect(await write(2)).to.be.below(LIMIT_MS);
   });
 
   it('is not restarted if the holder downgrades the cache line or takes it again', async () => {
     const holder = await login('write key=conf:*');
-    const grant = await take(holder, TAKE.X);
+    const grant = await take(holder, TAKE_MODE.X);
     const began = cluster.time.now();
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
-    for (const keep of [HELD.E, HELD.S]) {
+    for (const keep of [HOLD_STATE.E, HOLD_STATE.S]) {
       await cluster.pass(1000);
       await cluster.result(holder.command('line.give', [[KEY, grant, keep, 0, null]] as never, { key: KEY }));
-      holder.command('line.take', [TAKE.X, 0], { key: KEY }).catch(() => {});
+      holder.command('line.take', [TAKE_MODE.X, 0], { key: KEY }).catch(() => {});
     }
     await cluster.result(written);
     expect(cluster.time.now() - began).to.be.below(LIMIT_MS);
@@ -98,9 +98,9 @@ describe('cache line recall timeout', () => {
 
   it("frees a cache line whose closed owner named a client as backup replica, without revoking that client's lines", async () => {
     const backup = await login('write key=conf:*', {}, 'backup');
-    await take(backup, TAKE.S, 0, 'conf:other');
+    await take(backup, TAKE_MODE.S, 0, 'conf:other');
     const owner = await login('write key=conf:*');
-    await take(owner, TAKE.X, backup.session.id);
+    await take(owner, TAKE_MODE.X, backup.session.id);
     await cluster.result(owner.close());
     expect(await write(2)).to.be.below(LIMIT_MS);
     expect(await write(2, 'conf:other')).to.be.above(2500);
@@ -108,12 +108,12 @@ describe('cache line recall timeout', () => {
 
   it("frees a cache line whose unresponsive owner named a node's cache as backup replica", async () => {
     const holder = await login('write key=conf:*', { ttl_ms: 2500 });
-    await take(holder, TAKE.X, cluster.node('n3').cache.host.session.id);
+    await take(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
     expect(await write(2)).to.be.below(LIMIT_MS);
   });
 
   it('still applies after the leader of the shard has failed', async () => {
-    await take(await login('read key=conf:*'), TAKE.S);
+    await take(await login('read key=conf:*'), TAKE_MODE.S);
     const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
     await cluster.pass(1000);
     cluster.kill('n2');

@@ -2,7 +2,7 @@
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import type { OperationName } from '../../protocol/operations.js';
-import { HELD, TAKE } from '../../protocol/services/cache.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 
 const LONG_MS = 60_000;
@@ -71,10 +71,10 @@ const forEvent = (operation: 'queue.listen' | 'queue.events'): WaitCase => ({
 /** The other user owns the line, and ignores the recall until `unblock`. */
 const forLine = (wait: WaitCase['wait']): WaitCase => ({
   block: async ({ other, name }) =>
-    ((await other.command('line.take', [TAKE.X, 0], onKey(name))).value as readonly number[])[0],
+    ((await other.command('line.take', [TAKE_MODE.X, 0], onKey(name))).value as readonly number[])[0],
   wait,
   unblock: ({ other, name }, grant) =>
-    other.command('line.give', [[name, grant as number, HELD.I, 0, null]], onKey(name)),
+    other.command('line.give', [[name, grant as number, HOLD_STATE.I, 0, null]], onKey(name)),
   isLeft: async ({ other, name }) => (await other.read('line.find', [], onKey(name))).value === null,
 });
 
@@ -107,7 +107,7 @@ export const WAITS: Partial<Record<OperationName, WaitCase>> = {
     unblock: ({ other, name }) => other.command('sem.release', [1, name, 1]),
     isLeft: isPermitFree,
   },
-  'line.take': forLine(({ user, name }) => user.command('line.take', [TAKE.S, 0], onKey(name))),
+  'line.take': forLine(({ user, name }) => user.command('line.take', [TAKE_MODE.S, 0], onKey(name))),
   'line.read': forLine(({ user, name }) => user.command('line.read', [], onKey(name))),
   'line.write': forLine(({ user, name }) => user.command('line.write', [encode(1), 0, null], onKey(name))),
   'line.update': forLine(({ user, name }) => user.command('line.update', [encode(1), 0], onKey(name))),

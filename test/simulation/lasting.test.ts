@@ -5,14 +5,14 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { RESOURCE_KINDS } from '../../protocol/rights.js';
 import { hashSecret } from '../../protocol/secret.js';
-import type { Lasting } from '../../protocol/services/service.js';
-import type { PackedRight } from '../../protocol/services/users.js';
+import type { LastingEffect } from '../../protocol/services/service.js';
+import type { PackedPermission } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
 import { HOLDS, OTHER_WAITS, type Scene, WAITS } from './lasting-cases.js';
 import { agreed, lead, led } from './words.js';
 
-const ALL: PackedRight[] = [['write', 'all', '*']];
-const KEPT = RESOURCE_KINDS.map((kind): PackedRight => ['write', kind, 'kept:*']);
+const ALL: PackedPermission[] = [['write', 'all', '*']];
+const KEPT = RESOURCE_KINDS.map((kind): PackedPermission => ['write', kind, 'kept:*']);
 const secretOf = (user: string, letter = 'x') => `${user}@sim/${letter.repeat(43)}`;
 
 /** Three nodes with the users ann and bob, who both begin with `write all`. */
@@ -42,7 +42,7 @@ class Stage {
     );
   }
 
-  grant(user: string, rights: PackedRight[], secret = secretOf(user)): Promise<unknown> {
+  grant(user: string, rights: PackedPermission[], secret = secretOf(user)): Promise<unknown> {
     return this.cluster.result(this.operator.command('user.set', [user, rights, 0, hashSecret(secret), 0]));
   }
 
@@ -68,7 +68,7 @@ async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemova
   const all = <T, R>(items: readonly T[], act: (item: T) => Promise<R>) => cluster.result(Promise.all(items.map(act)));
   // Separate clients, because a revoked hold is news for every `lock.news` of its session.
   const [waiter, listener, holder] = [await stage.login('ann'), await stage.login('ann'), await stage.login('ann')];
-  const spread = <C>(cases: Readonly<Record<string, C>>, what: Lasting, userOf: (title: string) => Cluster) =>
+  const spread = <C>(cases: Readonly<Record<string, C>>, what: LastingEffect, userOf: (title: string) => Cluster) =>
     Object.entries(cases).flatMap(([title, one], i) =>
       (isRemoval || title === 'lock.news' ? ['lost'] : ['lost', 'kept']).map((side) => {
         const scene: Scene = { name: `${side}:${what}${i}`, user: userOf(title), other };
@@ -109,7 +109,7 @@ async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemova
 
 const ENDED = { afterOneSecond: 'FORBIDDEN', finally: 'FORBIDDEN', isLeft: true };
 
-const declared = (what: Lasting) =>
+const declared = (what: LastingEffect) =>
   Object.entries(OPERATIONS)
     .filter(([, { lasting }]) => lasting?.includes(what))
     .map(([name]) => name);

@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { addSecret, listSecrets } from '../../protocol/client/user-secrets.js';
 import { type Permission, parsePermissions } from '../../protocol/rights.js';
 import { generateSecret, hashSecret } from '../../protocol/secret.js';
-import { packRights } from '../../protocol/services/users.js';
+import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
 import { agreed, lead, led } from './words.js';
 
@@ -35,7 +35,7 @@ describe('listings after a failover of all Raft groups', () => {
     cluster.start(...cluster.ids);
     for (const group of cluster.groups) await lead(cluster, 'n1', group);
     operator = await cluster.result(cluster.client('operator', OPTIONS));
-    const rights = packRights(
+    const rights = packPermissions(
       parsePermissions('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Permission[],
     );
     await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(SECRET), 0]));

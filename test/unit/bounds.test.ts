@@ -11,7 +11,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { QUEUES } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { findViolation, validateArgument } from '../../protocol/validate.js';
 import { Replica } from './replica.js';
 
@@ -84,7 +84,7 @@ describe('declared argument bounds', () => {
   });
 
   it('limits `max_deliver` to the number of failures that a message can record', () => {
-    expect(QUEUES.limits.max_deliver_max.value).to.equal(FAILURES_MAX);
+    expect(QUEUE_SERVICE.limits.max_deliver_max.value).to.equal(FAILURES_MAX);
   });
 
   const rejected: readonly (readonly [OperationName, unknown, string, string?])[] = [

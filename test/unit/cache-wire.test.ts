@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../protocol/client/cache/wire.js';
 import { decode, encode } from '../../protocol/codec.js';
-import { HELD } from '../../protocol/services/cache.js';
+import { HOLD_STATE } from '../../protocol/services/cache.js';
 
 describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');
@@ -16,7 +16,7 @@ describe('decoding of cache values', () => {
   };
 
   for (const [name, read] of Object.entries({
-    'with a grant': () => decodeGrant(decode(sent([1, HELD.E, [value, 1, 0, []], 0]))),
+    'with a grant': () => decodeGrant(decode(sent([1, HOLD_STATE.E, [value, 1, 0, []], 0]))),
     'with a write': () => decodeCacheWrite(sent([value, 0, null])),
     'as a backup replica': () => decodeBackupRecord(sent([value, 1, 0]), 0),
   }))

@@ -17,13 +17,13 @@ import {
   type FileProgress,
   type FileSource,
 } from '../../protocol/client/index.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { noise, sha256 } from '../simulation/file-client.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeFiles } from './fake-files.js';
 import { FakeWorld } from './fake-world.js';
 
-const CHUNK = FILES.limits.chunk_bytes_max.value;
+const CHUNK = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 const hex = (data: Buffer) => sha256(data).toString('hex');
 

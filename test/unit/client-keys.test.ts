@@ -7,7 +7,7 @@ import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE, TAKE } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { answer, Replica } from './replica.js';
 
 const SHARDS = 3;
@@ -55,7 +55,7 @@ describe('client listing of keys by prefix', () => {
       asked,
       listed,
       write: (key: string) => run(1, 'line.write', [encode(1), 0, null], key),
-      take: (key: string) => run(2, 'line.take', [TAKE.X, 0], key),
+      take: (key: string) => run(2, 'line.take', [TAKE_MODE.X, 0], key),
     };
   }
 
@@ -75,7 +75,7 @@ describe('client listing of keys by prefix', () => {
     shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
     shard.machine.applyEntry(tickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
     const listedAt = (time: number) =>
-      answer(shard.machine.read(CACHE.operations['line.keys'].number, encode(['', '', 10]), '', time));
+      answer(shard.machine.read(CACHE_SERVICE.operations['line.keys'].number, encode(['', '', 10]), '', time));
     expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);
   });
 

@@ -6,7 +6,7 @@ import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { TAKE } from '../../protocol/services/cache.js';
+import { TAKE_MODE } from '../../protocol/services/cache.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { answer, bodyOf, envelopeOf } from './replica.js';
 
@@ -135,10 +135,10 @@ describe('command submission', () => {
   it('proposes line.take only if the session of its backup replica is known, so that its expiry can be detected', () => {
     const [cache, backup] = [world.open('n2'), world.open('n2')];
     world.pass(200);
-    const never = send(cache, 1, 'line.take', [TAKE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
+    const never = send(cache, 1, 'line.take', [TAKE_MODE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
     world.pass(60);
     expectCode(never, 'DEADLINE');
-    const taken = said(send(cache, 1, 'line.take', [TAKE.X, backup], { name: 'city' }));
+    const taken = said(send(cache, 1, 'line.take', [TAKE_MODE.X, backup], { name: 'city' }));
     expect((taken as unknown[])[3]).to.equal(backup);
   });
 
@@ -270,7 +270,7 @@ describe('command submission', () => {
     const told: string[] = [];
     const replica = world.node('n1').replica('s0');
     if (replica !== undefined) replica.foretell = ({ name }) => void told.push(name);
-    send(session, 1, 'line.take', [TAKE.X, 0], { name: 'proposed' });
+    send(session, 1, 'line.take', [TAKE_MODE.X, 0], { name: 'proposed' });
     lacksSpace = true;
     expectCode(send(session, 2, 'line.write', [BODY, 0, null], { name: 'refused' }), 'NO_SPACE');
     expect(told).to.deep.equal(['proposed']);

@@ -18,7 +18,7 @@ import {
 import { explainEntry } from '../../node/services/explain.js';
 import { encode } from '../../protocol/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { HELD, TAKE } from '../../protocol/services/cache.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { anyEntry } from './entries.js';
 import { newcomer } from './map-words.js';
 import { envelopeOf, valueBytes } from './replica.js';
@@ -78,8 +78,8 @@ describe('log entry descriptions', () => {
   it('describes cache commands in the format that their operations declare', () => {
     const said = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, fence = '') =>
       inWords(commandEntry(envelopeOf('s0', A, 2, operation, argument, { name: 'city', fence })))[2];
-    expect(said('line.take', [TAKE.X, 0])).to.equal('take city X');
-    expect(said('line.give', [['city', 5, HELD.S, 0, null]])).to.equal('give city, keep S');
+    expect(said('line.take', [TAKE_MODE.X, 0])).to.equal('take city X');
+    expect(said('line.give', [['city', 5, HOLD_STATE.S, 0, null]])).to.equal('give city, keep S');
     expect(said('line.write', [encode('Balikpapan'), 0, null], 'build:5')).to.equal(
       'write city "Balikpapan" --fence build:5',
     );

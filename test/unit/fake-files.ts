@@ -5,12 +5,12 @@ import type { Connection } from '../../protocol/connection.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { type ArgumentOf, findOperation } from '../../protocol/operations.js';
-import { FILES, HASH_BYTES } from '../../protocol/services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import type { FakeCluster } from './fake-cluster.js';
 import type { Outcome } from './fake-group.js';
 import type { FakeNode } from './fake-node.js';
 
-const CHUNK = FILES.limits.chunk_bytes_max.value;
+const CHUNK = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 interface Row {
   readonly version: number;

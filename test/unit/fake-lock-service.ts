@@ -1,6 +1,6 @@
 /** Locks and semaphores of a fake cluster: enough of them to see what the client library makes of what they answer. */
 import { decode, encode } from '../../protocol/codec.js';
-import { LOCK_MODES, LOCK_NEWS } from '../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS, LOCK_MODES } from '../../protocol/services/locks.js';
 import type { Outcome } from './fake-group.js';
 
 interface Hold {
@@ -154,13 +154,13 @@ export class FakeLockService {
   }
 
   /** Takes a lock away from whoever holds it, or only tells that it is asked for. */
-  befall(kind: keyof typeof LOCK_NEWS, lock: string, ms = 0): void {
+  befall(kind: keyof typeof LOCK_EVENT_KINDS, lock: string, ms = 0): void {
     const row = this.rows.get(lock);
     if (row === undefined) return;
     for (const { session, owner } of row.holds) {
       const seq = (this.#told.get(session) ?? 0) + 1;
       this.#told.set(session, seq);
-      const news: NewsRow = [seq, LOCK_NEWS[kind], owner, lock, row.token, ms];
+      const news: NewsRow = [seq, LOCK_EVENT_KINDS[kind], owner, lock, row.token, ms];
       this.#news.set(session, [...(this.#news.get(session) ?? []), news]);
     }
     if (kind !== 'asked') {

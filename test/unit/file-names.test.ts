@@ -6,7 +6,7 @@ import { FILE_LIMITS } from '../../node/services/files/files.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { fileMajority } from '../../protocol/replication.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { openEntry } from './entries.js';
 import { FileGroup, hashOfText } from './file-words.js';
 import { FIRST_MEMBERS, newcomer } from './map-words.js';
@@ -134,7 +134,7 @@ describe('file metadata', () => {
 
   it('rejects a put with RESTAGE unless its chunks were recently staged on a majority of nodes', () => {
     const c = new FileGroup();
-    const staged_ms_max = FILES.limits.staged_ms_max.value;
+    const staged_ms_max = FILE_SERVICE.limits.staged_ms_max.value;
     c.map.group.wait(staged_ms_max + 1);
     expect(c.put('x', 'one', { on: ['n1'] })).to.equal('RESTAGE');
     expect(c.put('x', 'one', { on: ['n1', 'n9'] })).to.equal('RESTAGE');

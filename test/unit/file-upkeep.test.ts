@@ -4,10 +4,10 @@ import { describe, it } from 'mocha';
 import { Upkeep } from '../../node/files/upkeep.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { VirtualTime } from './virtual-time.js';
 
-const MISSING_MAX = FILES.limits.missing_max.value;
+const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
 
 describe('file version reports of a node', () => {
   it('reports as many missing versions as fit into one log entry if more are missing', () => {

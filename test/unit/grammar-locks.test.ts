@@ -1,7 +1,7 @@
 /** The words of locks as they are typed: several names, modes, fences, permits. */
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
-import { LOCKS } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { complete, parse, signature } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
@@ -42,12 +42,14 @@ describe('parsing of acquire and try', () => {
     expect(wrong(`acquire a ${'x'.repeat(LIMITS.name_length_max + 1)}`)).to.deep.equal(['USAGE', 10]);
     expect(wrong('acquire a --mode y')).to.deep.equal(['USAGE', 17]);
     expect(wrong('acquire a --mode s,,x')).to.deep.equal(['USAGE', 17]);
-    expect(wrong(`acquire a --note ${'x'.repeat(LOCKS.limits.note_length_max.value + 1)}`)).to.deep.equal([
+    expect(wrong(`acquire a --note ${'x'.repeat(LOCK_SERVICE.limits.note_length_max.value + 1)}`)).to.deep.equal([
       'USAGE',
       17,
     ]);
     expect(wrong('try a --wait 5s')).to.deep.equal(['USAGE', 6]);
-    const many = Array.from({ length: LOCKS.limits.locks_per_request_max.value + 1 }, (_, i) => `k${i}`).join(' ');
+    const many = Array.from({ length: LOCK_SERVICE.limits.locks_per_request_max.value + 1 }, (_, i) => `k${i}`).join(
+      ' ',
+    );
     expect(wrong(`acquire ${many}`)[0]).to.equal('USAGE');
   });
 });

@@ -13,7 +13,7 @@ import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { PENDING, type Service } from '../../node/services/machine.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { QUEUES } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { answer, envelopeOf, Replica, valueBytes } from './replica.js';
 import { feedRows, rowsOf } from './strict-tables.js';
 
@@ -138,7 +138,7 @@ describe('Raft group state machine', () => {
   it("ignores a service's attempt to settle a command that is not pending", () => {
     const declaration = {
       home: 'shard',
-      operations: { 'queue.dequeue': QUEUES.operations['queue.dequeue'] },
+      operations: { 'queue.dequeue': QUEUE_SERVICE.operations['queue.dequeue'] },
       limits: {},
       metrics: {},
     } as const;

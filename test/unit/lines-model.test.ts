@@ -6,7 +6,7 @@ import type { Applied } from '../../node/services/group-machine.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
-import { TAKE } from '../../protocol/services/cache.js';
+import { TAKE_MODE } from '../../protocol/services/cache.js';
 import { type Asked, LineModel } from './line-model.js';
 import { answer, Replica } from './replica.js';
 import { restless } from './restless-table.js';
@@ -194,7 +194,7 @@ class Pair {
               [bytesOf(what.value), what.expire, what.ifVersion === null ? null : ['version', what.ifVersion]],
               about,
             )
-          : real.run(id, lane, 'line.take', [TAKE[what.kind], this.idOf(what.backup)], about);
+          : real.run(id, lane, 'line.take', [TAKE_MODE[what.kind], this.idOf(what.backup)], about);
     const backed = 'backup' in what ? { ...what, backup: this.idOf(what.backup) } : what;
     this.#same(applied, model.ask(id, lane, backed));
   }

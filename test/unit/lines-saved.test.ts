@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { shardMachine } from '../../node/services/machines.js';
 import { decode, encode } from '../../protocol/codec.js';
-import { HELD, TAKE } from '../../protocol/services/cache.js';
+import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { Replica } from './replica.js';
 
 const [OWNER, BACKUP, OTHER] = [1, 2, 3];
@@ -13,8 +13,8 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   /** A shard in which OWNER has the line of `city` alone, and names BACKUP; and what it flushes, by its grant. */
   function owned() {
     const shard = new Replica(shardMachine('s0'));
-    const [grant] = shard.ask(OWNER, 1, 'line.take', [TAKE.X, BACKUP], { name: 'city' }) as [number];
-    const flush = (lane: number, text: string, version: number, keep: number = HELD.E) =>
+    const [grant] = shard.ask(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];
+    const flush = (lane: number, text: string, version: number, keep: number = HOLD_STATE.E) =>
       shard.ask(OWNER, lane, 'line.give', [['city', grant, keep, BACKUP, record(text, version)]]);
     const save = (lane: number, text: string, version: number, owner = OWNER) =>
       shard.ask(BACKUP, lane, 'line.save', [owner, [['city', record(text, version)]]]);
@@ -26,15 +26,15 @@ describe('cache line that its backup replica persists with `line.save`', () => {
     const { shard, save, found } = owned();
     expect(save(1, 'second', 2)).to.equal(1);
     expect(found()).to.deep.equal([2, 2, OWNER]);
-    expect(shard.ask(OTHER, 1, 'line.take', [TAKE.S, 0], { name: 'city' })).to.equal('PENDING');
+    expect(shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' })).to.equal('PENDING');
   });
 
   it('applies a newer flush from the owner after ignoring an older flush', () => {
     const { shard, flush, save } = owned();
     save(1, 'second', 2);
     expect(flush(2, 'first', 1)).to.deep.equal([true]);
-    expect(flush(3, 'third', 3, HELD.I)).to.deep.equal([true]);
-    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE.S, 0], { name: 'city' }) as [
+    expect(flush(3, 'third', 3, HOLD_STATE.I)).to.deep.equal([true]);
+    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],
@@ -45,8 +45,8 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   it('keeps the saved value if the owner relinquishes the cache line with an older version', () => {
     const { shard, flush, save } = owned();
     save(1, 'second', 2);
-    flush(2, 'first', 1, HELD.I);
-    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE.S, 0], { name: 'city' }) as [
+    flush(2, 'first', 1, HOLD_STATE.I);
+    const [, , [value, version]] = shard.ask(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],

@@ -7,7 +7,7 @@ import { shardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
-import { CACHE, HELD, OWNED, TAKE } from '../../protocol/services/cache.js';
+import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/services/cache.js';
 import { answer, Replica } from './replica.js';
 import { feedRows, rowsOf } from './strict-tables.js';
 
@@ -29,10 +29,15 @@ describe('cache lines in a shard', () => {
     lanes.set(session, (lanes.get(session) ?? 0) + 1);
     return lanes.get(session) ?? 0;
   };
-  const take = (session: number, mode: keyof typeof TAKE, backup = 0, key = 'city') =>
-    shard.run(session, lane(session), 'line.take', [TAKE[mode], backup], { name: key });
-  const give = (session: number, grant: number, keep: keyof typeof HELD, record: Record | null = null, backup = 0) =>
-    shard.run(session, lane(session), 'line.give', [['city', grant, HELD[keep], backup, record]]);
+  const take = (session: number, mode: keyof typeof TAKE_MODE, backup = 0, key = 'city') =>
+    shard.run(session, lane(session), 'line.take', [TAKE_MODE[mode], backup], { name: key });
+  const give = (
+    session: number,
+    grant: number,
+    keep: keyof typeof HOLD_STATE,
+    record: Record | null = null,
+    backup = 0,
+  ) => shard.run(session, lane(session), 'line.give', [['city', grant, HOLD_STATE[keep], backup, record]]);
   const write = (what: unknown, condition: ArgumentOf<'line.write'>[2] = null, expire_ms = 0, name = 'city') => {
     const number = lane(CLIENT);
     const body = what === null ? null : encode(what);
@@ -47,13 +52,13 @@ describe('cache lines in a shard', () => {
   const recordOf = (text: string, version: number): Record => [encode(text), version, 0, []];
 
   it("grants the first reader exclusive access, then shares the owner's written value with later readers", () => {
-    expect(answer(take(N1, 'E').outcome)).to.deep.equal([1, HELD.E, [null, 0, 0, []], 0]);
+    expect(answer(take(N1, 'E').outcome)).to.deep.equal([1, HOLD_STATE.E, [null, 0, 0, []], 0]);
     const asked = take(N2, 'E');
     expect(answer(asked.outcome)).to.equal('PENDING');
-    expect(asked.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HELD.S] }]);
+    expect(asked.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HOLD_STATE.S] }]);
     const given = give(N1, 1, 'S', recordOf('Balikpapan', 1));
-    expect(answer(given.settled[0]?.outcome)).to.deep.equal([3, HELD.S, recordOf('Balikpapan', 1), 0]);
-    expect(find()?.slice(0, 5)).to.deep.equal([1, OWNED.shared, 0, 0, [N1, N2]]);
+    expect(answer(given.settled[0]?.outcome)).to.deep.equal([3, HOLD_STATE.S, recordOf('Balikpapan', 1), 0]);
+    expect(find()?.slice(0, 5)).to.deep.equal([1, LINE_OWNERSHIP.shared, 0, 0, [N1, N2]]);
   });
 
   it('accepts keys with zero-width joiners in emoji and scripts, and rejects other invisible characters', () => {
@@ -78,14 +83,14 @@ describe('cache lines in a shard', () => {
     const last = give(N2, 2, 'I');
     expect(last.settled.map(({ session }) => session)).to.deep.equal([N3]);
     expect(last.notices, 'the reader behind the writer triggers an immediate recall').to.deep.equal([
-      { session: N3, recall: ['city', 6, HELD.S] },
+      { session: N3, recall: ['city', 6, HOLD_STATE.S] },
     ]);
   });
 
   it('predicts the recalls of a request before the request is committed', () => {
-    const coming = (session: number, mode: keyof typeof TAKE) => {
-      const operation = CACHE.operations['line.take'].number;
-      return shard.machine.foresee({ operation, session, name: 'city', body: encode([TAKE[mode], 0]) });
+    const coming = (session: number, mode: keyof typeof TAKE_MODE) => {
+      const operation = CACHE_SERVICE.operations['line.take'].number;
+      return shard.machine.foresee({ operation, session, name: 'city', body: encode([TAKE_MODE[mode], 0]) });
     };
     expect(coming(N1, 'X')).to.deep.equal([]);
     take(N1, 'X');
@@ -98,7 +103,7 @@ describe('cache lines in a shard', () => {
   it('reports a recall on every `line.watch` until the cache relinquishes the cache line', () => {
     take(N1, 'X');
     take(N2, 'S');
-    for (let i = 0; i < 2; i++) expect(shard.look('line.watch', [N1])).to.deep.equal([[['city', 1, HELD.S]], []]);
+    for (let i = 0; i < 2; i++) expect(shard.look('line.watch', [N1])).to.deep.equal([[['city', 1, HOLD_STATE.S]], []]);
     give(N1, 1, 'S');
     expect(shard.look('line.watch', [N1])).to.deep.equal([[], []]);
   });
@@ -108,18 +113,18 @@ describe('cache lines in a shard', () => {
     give(N1, 1, 'I');
     take(N1, 'E');
     expect(answer(give(N1, 1, 'I', recordOf('late', 9)).outcome)).to.deep.equal([false]);
-    expect(find()?.slice(0, 3)).to.deep.equal([0, OWNED.owned, N1]);
+    expect(find()?.slice(0, 3)).to.deep.equal([0, LINE_OWNERSHIP.owned, N1]);
   });
 
   it("waits for the backup replica to supply newer writes after the owner's session ends", () => {
     take(N1, 'X', N2);
     take(N3, 'S');
     expect(sweep(N1).notices).to.deep.equal([{ session: N2, orphan: [N1, 'city'] }]);
-    expect(find()?.slice(1, 4)).to.deep.equal([OWNED.orphan, N1, N2]);
+    expect(find()?.slice(1, 4)).to.deep.equal([LINE_OWNERSHIP.orphan, N1, N2]);
     expect(shard.look('line.watch', [N2])).to.deep.equal([[], [[N1, 'city']]]);
     const recovered = shard.run(N2, lane(N2), 'line.recover', [N1, true, [['city', recordOf('Samarinda', 5)]]]);
     expect(answer(recovered.outcome)).to.equal(1);
-    expect(answer(recovered.settled[0]?.outcome)).to.deep.equal([4, HELD.S, recordOf('Samarinda', 5), 0]);
+    expect(answer(recovered.settled[0]?.outcome)).to.deep.equal([4, HOLD_STATE.S, recordOf('Samarinda', 5), 0]);
   });
 
   it('reverts to the last flush and skips versions if both the owner and its backup replica fail', () => {
@@ -188,7 +193,7 @@ describe('cache lines in a shard', () => {
     shard = new Replica(shardMachine('s0', new Tables(), { lines: small }));
     write('a');
     take(N1, 'S');
-    expect(answer(take(N2, 'S').outcome)).to.deep.equal([0, HELD.S, recordOf('a', 1), 0]);
+    expect(answer(take(N2, 'S').outcome)).to.deep.equal([0, HOLD_STATE.S, recordOf('a', 1), 0]);
     take(N1, 'X', 0, 'other');
     expect(answer(write('c', null, 0, 'third').outcome)).to.equal('KEY_LIMIT');
     expect(answer(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
@@ -198,15 +203,15 @@ describe('cache lines in a shard', () => {
     shard = new Replica(shardMachine('s0', new Tables(), { lines: { ...LINE_LIMITS, cache_holds_max: 1 } }));
     take(N1, 'S');
     expect(answer(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
-    expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HELD.E, [null, 0, 0, []], 0]);
+    expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
   });
 
   it('lists keys in pages', () => {
     for (const key of ['b', 'a', 'ab', 'c']) write(1, null, 0, key);
     take(N1, 'X', 0, 'ab');
     expect(shard.look('line.list', ['a*', '', 10])).to.deep.equal([
-      ['a', 1, OWNED.free, 0, 0, 0],
-      ['ab', 1, OWNED.owned, N1, 0, 0],
+      ['a', 1, LINE_OWNERSHIP.free, 0, 0, 0],
+      ['ab', 1, LINE_OWNERSHIP.owned, N1, 0, 0],
     ]);
     expect((shard.look('line.list', ['', 'ab', 1]) as unknown[][])[0]?.[0]).to.equal('b');
   });

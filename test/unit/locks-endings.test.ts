@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
-import { LOCK_NEWS } from '../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
 import { LockGroup, threeParties } from './lock-words.js';
 
 describe('lock lifecycle', () => {
@@ -104,7 +104,7 @@ describe('lock lifecycle', () => {
       group.wait(1);
       expect(next.token).to.equal(group.c.index);
       expect(a.release('k', { token }).now).to.equal('NOT_HOLDER');
-      expect(a.news().now).to.deep.equal([[1, LOCK_NEWS.held_too_long, 1, 'k', token, 100]]);
+      expect(a.news().now).to.deep.equal([[1, LOCK_EVENT_KINDS.held_too_long, 1, 'k', token, 100]]);
     });
 
     it('does not extend the limit on a reentrant acquire', () => {
@@ -134,7 +134,7 @@ describe('lock lifecycle', () => {
       const next = c.acquire('k', { wait: 1000 });
       expect(c.revoke('k').now).to.deep.equal([token, 2]);
       expect(next.token).to.equal(group.c.index);
-      expect(a.news().now).to.deep.equal([[1, LOCK_NEWS.revoked, 1, 'k', token, 0]]);
+      expect(a.news().now).to.deep.equal([[1, LOCK_EVENT_KINDS.revoked, 1, 'k', token, 0]]);
       expect(group.c.look('lock.fence', ['k', token])).to.deep.equal([false, next.token]);
       expect(c.revoke('nobody’s').now).to.deep.equal([0, 0]);
     });
@@ -142,7 +142,7 @@ describe('lock lifecycle', () => {
     it('notifies the holder of a delayed revocation, and revokes after the delay unless the holder has released the lock', () => {
       const { token } = a.acquire('k');
       expect(c.revoke('k', 100).now).to.deep.equal([0, 1]);
-      expect(a.news().now).to.deep.equal([[1, LOCK_NEWS.asked, 1, 'k', token, 100]]);
+      expect(a.news().now).to.deep.equal([[1, LOCK_EVENT_KINDS.asked, 1, 'k', token, 100]]);
       group.wait(60);
       a.release('k');
       b.acquire('k');
@@ -151,7 +151,7 @@ describe('lock lifecycle', () => {
       c.revoke('k', 100);
       group.wait(100);
       expect(group.lock('k')).to.equal(null);
-      expect((b.news(2).now as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_NEWS.revoked]);
+      expect((b.news(2).now as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_EVENT_KINDS.revoked]);
     });
 
     it('does not let a delayed revocation extend the hold time limit', () => {
@@ -159,7 +159,7 @@ describe('lock lifecycle', () => {
       c.revoke('k', 100);
       expect((a.news().now as unknown[][])[0]).to.have.property('5', 50);
       group.wait(50);
-      expect((a.news(1).now as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_NEWS.held_too_long]);
+      expect((a.news(1).now as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_EVENT_KINDS.held_too_long]);
     });
   });
 
@@ -210,7 +210,7 @@ describe('lock lifecycle', () => {
       expect(listening.now).to.equal('PENDING');
       const { token } = a.acquire('k', 'l');
       b.revoke('k');
-      expect(listening.now).to.deep.equal([[1, LOCK_NEWS.revoked, 1, 'k', token, 0]]);
+      expect(listening.now).to.deep.equal([[1, LOCK_EVENT_KINDS.revoked, 1, 'k', token, 0]]);
       b.revoke('l');
       expect((a.news().now as unknown[][]).map(([seq]) => seq)).to.deep.equal([1, 2]);
       expect((a.news(1).now as unknown[][]).map(([seq]) => seq)).to.deep.equal([2]);

@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import { CONTENDED_TOLD_MAX, Contention } from '../../node/services/locks/contention.js';
 import { EXCLUSIVE, SHARED } from '../../node/services/locks/modes.js';
-import { LOCKS } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { threeParties } from './lock-words.js';
 
-const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
+const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 describe('lock queries', () => {
   let { group, a, b } = threeParties();

@@ -1,7 +1,7 @@
 /** Locks against the plainest ones there can be, whatever is done to both; and what has to be true of any locks at all times. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LOCK_NEWS } from '../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS } from '../../protocol/services/locks.js';
 import { LockModel } from './lock-model.js';
 import { type Asked, LockGroup, letterOf, type Party } from './lock-words.js';
 
@@ -230,7 +230,7 @@ function comparable(asked: Asked): unknown {
 
 describe('lock service under random operations', () => {
   it('matches the reference model and maintains its invariants', () => {
-    expect(LOCK_NEWS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
+    expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
     expect(letterOf(3)).to.equal('x');
     fc.assert(
       fc.property(steps, (list) => {

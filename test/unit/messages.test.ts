@@ -7,7 +7,7 @@ import { clipText, FieldError } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type Message, type MessageName, messageFromArray, messageToArray } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { declared, SERVICES } from '../../protocol/services/services.js';
+import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
 import { decodeMessage, encodeMessage } from '../../protocol/wire.js';
 import { anyMessage, someMessage, someValue } from './values.js';
 
@@ -34,7 +34,7 @@ describe('protocol message schema', () => {
   it('has no duplicate operation, metric or limit names across services', () => {
     for (const kind of ['operations', 'metrics', 'limits'] as const) {
       const names = SERVICES.flatMap((service) => Object.keys(service[kind]));
-      expect(names, kind).to.have.length(Object.keys(declared(kind)).length);
+      expect(names, kind).to.have.length(Object.keys(mergeDeclarations(kind)).length);
     }
   });
 

@@ -9,7 +9,7 @@ import { FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type MessageOf, messageFromArray, messageToArray } from '../../protocol/messages.js';
 import { findOperation, OPERATIONS } from '../../protocol/operations.js';
-import { declared } from '../../protocol/services/services.js';
+import { mergeDeclarations } from '../../protocol/services/services.js';
 import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import { projectRoot } from '../mutations/source.js';
@@ -59,7 +59,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     expect(names(part(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
     for (const [name, catalogue] of Object.entries({
       operations: OPERATIONS,
-      limits: { ...LIMITS, ...declared('limits') },
+      limits: { ...LIMITS, ...mergeDeclarations('limits') },
     }))
       expect(names(part(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(catalogue));
   });

@@ -10,7 +10,7 @@ import type { Message } from '../../protocol/messages.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { formatPermissions, NO_PERMISSION, parsePermissions } from '../../protocol/rights.js';
 import { hashSecret } from '../../protocol/secret.js';
-import { packRights } from '../../protocol/services/users.js';
+import { packPermissions } from '../../protocol/services/users.js';
 
 const SECRET = hashSecret('a secret');
 
@@ -29,7 +29,7 @@ function answer(may: string, message: Message): string | undefined {
   run('session.open', ['operator', 10_000], '');
   run('session.open', ['own', 10_000], 'ann');
   run('session.open', ['of another', 10_000], 'ben');
-  run('user.set', ['ann', packRights(rights), 0, SECRET, 0], '');
+  run('user.set', ['ann', packPermissions(rights), 0, SECRET, 0], '');
   const state = { known: index, users, sessions };
   return (whyLoggedOut(state, { user: 'ann', hash: SECRET }) ?? whyForbidden(state, 'ann', askedOf(message)))?.code;
 }

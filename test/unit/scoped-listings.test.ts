@@ -7,7 +7,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import type { OperationName } from '../../protocol/operations.js';
 import { type Permission, parsePermissions } from '../../protocol/rights.js';
 import { hashSecret } from '../../protocol/secret.js';
-import { packRights } from '../../protocol/services/users.js';
+import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { seededRandom } from '../simulation/time.js';
 import { lead } from '../simulation/words.js';
@@ -63,7 +63,7 @@ describe('listings by a restricted user', () => {
 
   async function login(user: string, permissions: string): Promise<Cluster> {
     const secret = `${user}@sim/${user.padEnd(43, 'x')}`;
-    const rights = packRights(parsePermissions(permissions.split(' ')) as Permission[]);
+    const rights = packPermissions(parsePermissions(permissions.split(' ')) as Permission[]);
     await cluster.result(operator.command('user.set', [user, rights, 0, hashSecret(secret), 0]));
     return await cluster.result(cluster.client(user, {}, { user, secret: () => Buffer.from(secret), trust: null }));
   }

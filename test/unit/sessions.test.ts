@@ -4,10 +4,10 @@ import { commandEntry, dateEntry, expireEntry, sweepEntry } from '../../node/ser
 import { coordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { SESSIONS } from '../../protocol/services/sessions.js';
+import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import { answer, envelopeOf, Replica } from './replica.js';
 
-const ROWS_MAX = SESSIONS.limits.session_rows_max.value;
+const ROWS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
 
 function coordination(limits: { sessions_max?: number } = {}) {
   const tables = new Tables();

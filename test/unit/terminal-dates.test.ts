@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { decodePlainBody } from '../../protocol/body-value.js';
-import { valueText as logText } from '../../protocol/services/text.js';
+import { formatEncoded as logText } from '../../protocol/services/text.js';
 import { encodeValue } from '../../protocol/user-value.js';
 import { differenceOf } from '../../tui/batch/expectation.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';

@@ -5,8 +5,8 @@ import type { Field } from '../../protocol/fields.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type SenderRole } from '../../protocol/messages.js';
-import type { Limit, ServiceDeclaration } from '../../protocol/services/service.js';
-import { declared, SERVICES } from '../../protocol/services/services.js';
+import type { LimitDeclaration, ServiceDeclaration } from '../../protocol/services/service.js';
+import { mergeDeclarations, SERVICES } from '../../protocol/services/services.js';
 import { hashedPart, hashName, shardOf } from '../../protocol/shards.js';
 
 const SENDERS: Record<SenderRole, string> = {
@@ -152,7 +152,7 @@ function limits(inside: string): string {
   const rows = Object.entries(LIMITS).map(([name, value]) =>
     row(code(name), value.toLocaleString('en-US'), meaningIn(meanings, name)),
   );
-  const ofServices = Object.entries<Limit>(declared('limits')).map(([name, { value, meaning }]) =>
+  const ofServices = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
     row(code(name), value.toLocaleString('en-US'), meaning),
   );
   return [table('Name', 'Value', 'What it limits'), ...rows, ...ofServices].join('\n');

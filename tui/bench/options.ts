@@ -2,7 +2,7 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { FILES } from '../../protocol/services/files.js';
+import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { durationOf } from '../grammar/value.js';
 import { addOptions, type ShellOptions } from '../options.js';
 import { type LoadShape, MESSAGES_READ_OVER } from './loads.js';
@@ -95,7 +95,7 @@ const DESCRIPTIONS: Readonly<Record<BenchKind, string>> = {
 
 function optionsOf(kind: BenchKind): Option[] {
   const { inFlight, size, seconds, rest, clients, trials, files, runs } = BENCH_DEFAULTS[kind];
-  const { file_bytes_max, files_max } = FILES.limits;
+  const { file_bytes_max, files_max } = FILE_SERVICE.limits;
   const integer = (flags: string, help: string, fallback: number | string, min: number, max: number) =>
     new Option(flags, `${help} (default: ${fallback})`).argParser(between(min, max));
   const duration = (of: string) => secondsOption(`duration of ${of} (default: ${seconds})`);

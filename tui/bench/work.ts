@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { QUEUES } from '../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { delay } from '../control-flow.js';
 import type { StepFigures } from './figures.js';
 import { Histogram } from './histogram.js';
@@ -91,7 +91,7 @@ export async function benchWork(
 }
 
 async function fill(client: Cluster, value: Buffer, count: number): Promise<void> {
-  const many = QUEUES.limits.messages_per_command_max.value;
+  const many = QUEUE_SERVICE.limits.messages_per_command_max.value;
   const batch = new Array<Buffer>(Math.max(1, Math.min(many, Math.floor(500_000 / Math.max(1, value.length))))).fill(
     value,
   );

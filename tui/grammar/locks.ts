@@ -1,11 +1,11 @@
 /** Names and modes of locks as they are typed. */
 import type { LockMode } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { LOCKS } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import type { Token } from './lex.js';
 import { quoteShort, usageError } from './usage.js';
 
-const LOCKS_MAX = LOCKS.limits.locks_per_request_max.value;
+const LOCKS_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
 
 /** The modes of a lock, each with a few words about it. */
 export const MODES: Readonly<Record<LockMode, string>> = {

@@ -5,7 +5,7 @@ import { FENCE_RULE, type Fence, parseFence } from '../../protocol/fence.js';
 import { findPathProblem } from '../../protocol/file-path.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { parseQuantity } from '../../protocol/quantity.js';
-import { LOCKS } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
 import { NAME, NAME_RULE } from '../names.js';
 import { readLiteral } from './json.js';
@@ -63,7 +63,7 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
       return readFenceToken(token, wanted.name);
     case 'text':
       if ('allowsEmpty' in wanted && token.form === 'string' && token.value === '') return '';
-      return within(readText(token, wanted.name), LOCKS.limits.note_length_max.value, token);
+      return within(readText(token, wanted.name), LOCK_SERVICE.limits.note_length_max.value, token);
     case 'count':
       return readInteger(token, wanted, 1, 'max' in wanted ? (wanted.max ?? COUNT_MAX) : COUNT_MAX);
     case 'permits':

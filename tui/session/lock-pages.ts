@@ -2,7 +2,7 @@
 import type { CallOptions, Cluster, LockMode, Receipt } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { LOCKS, lockModeName } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE, lockModeName } from '../../protocol/services/locks.js';
 
 /** What `lock.list` tells of a lock. */
 export type LockRow = ResultOf<'lock.list'>[number];
@@ -11,7 +11,7 @@ type EdgeRow = ResultOf<'lock.waits'>[number];
 /** A lock with its holders and waiters. */
 export type Found = ReturnType<typeof decodeLock>;
 
-const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
+const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 /** What all pages of a listing tell, and the receipt of the last. */
 export interface Told<T> {

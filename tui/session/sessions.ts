@@ -1,7 +1,7 @@
 /** Lists the sessions of a cluster, with as many questions as that takes. */
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { SESSIONS } from '../../protocol/services/sessions.js';
+import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import { type Answer, answerOf, type Call } from './call.js';
 
 /**
@@ -37,7 +37,7 @@ export async function listSessions(call: Call, node: string | undefined): Promis
   let receipt = await ask(0);
   let page = receipt.value as Told[];
   const told = [...page];
-  while (page.length === SESSIONS.limits.session_rows_max.value) {
+  while (page.length === SESSION_SERVICE.limits.session_rows_max.value) {
     const last = idOf(told.at(-1));
     receipt = await ask(last);
     // A node of an earlier version ignores `after` and repeats its first rows: it has no others.

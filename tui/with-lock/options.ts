@@ -1,13 +1,13 @@
 /** The subcommand `concord with-lock` and its options. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type LockMode, WAIT_MS } from '../../protocol/client/index.js';
-import { LOCKS } from '../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { MODES } from '../grammar/locks.js';
 import { durationOf, waitOf } from '../grammar/value.js';
 import { addOptions } from '../options.js';
 
-const NOTE_LENGTH_MAX = LOCKS.limits.note_length_max.value;
+const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
 /** The options of `with-lock` besides those of all subcommands. Times in ms. */
 export interface WithLockOptions {

@@ -8,12 +8,12 @@ import {
   cliNameOf,
   formatSetting,
   fromPositional,
-  isOff,
+  isSettingDisabled,
   QUEUE_DEFAULTS,
+  type QueueSettingDeclaration,
+  type QueueSettingValue,
+  type QueueSettingValues,
   SETTING_ENTRIES,
-  type Setting,
-  type SettingValue,
-  type SettingValues,
 } from '../../protocol/services/queue-settings.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { durationOf } from '../grammar/value.js';
@@ -59,12 +59,19 @@ type QueueRow = ReturnType<typeof rowOf>;
 
 function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: Listed, group: string) {
   const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
-  return { queue, ...counts, oldest, workers, group, settings: showSettings(fromPositional(settings), isOff) };
+  return {
+    queue,
+    ...counts,
+    oldest,
+    workers,
+    group,
+    settings: showSettings(fromPositional(settings), isSettingDisabled),
+  };
 }
 
 /** The given settings under their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
-function showSettings(values: Partial<SettingValues>, isNull: typeof isOff): object {
-  const shown: Record<string, SettingValue | null> = {};
+function showSettings(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
+  const shown: Record<string, QueueSettingValue | null> = {};
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = values[name];
     const key = cliNameOf(name).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
@@ -136,7 +143,7 @@ function idIn(what: readonly string[]): number {
 
 /** Reads settings such as `concurrency=3 visibility=2m`. @throws ConcordError USAGE */
 function settingsIn(what: readonly string[]): Partial<QueueSettings> {
-  const settings: Record<string, SettingValue> = {};
+  const settings: Record<string, QueueSettingValue> = {};
   for (const one of what) {
     const [, typed, text = ''] = /^([a-z-]+)=(.*)$/.exec(one) ?? [];
     const [name, setting] = SETTABLE.find(([name]) => cliNameOf(name) === typed) ?? [];
@@ -152,7 +159,7 @@ function settingsIn(what: readonly string[]): Partial<QueueSettings> {
   return settings;
 }
 
-function parseSetting({ type }: Setting, text: string): SettingValue | undefined {
+function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSettingValue | undefined {
   if (type === 'duration') return durationOf(text);
   if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;

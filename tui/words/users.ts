@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { formatPermissions, type Permission, parsePermissions } from '../../protocol/rights.js';
 import { generateSecret } from '../../protocol/secret.js';
-import { packRights, USERS, unpackRights } from '../../protocol/services/users.js';
+import { packPermissions, USER_SERVICE, unpackPermissions } from '../../protocol/services/users.js';
 import { type Answer, answerOf, type Call } from '../session/call.js';
 import {
   type AuthoritySurvey,
@@ -19,7 +19,7 @@ import {
 import { row } from './row.js';
 
 /** Both secrets stay. */
-const BOTH = USERS.limits.secrets_max.value;
+const BOTH = USER_SERVICE.limits.secrets_max.value;
 
 export const USER_WORDS = {
   users: row({
@@ -40,7 +40,7 @@ export const USER_WORDS = {
         response,
         rows.map(([user, may, secrets, left]) => ({
           user,
-          may: mayText(unpackRights(may)),
+          may: mayText(unpackPermissions(may)),
           secrets,
           left: left || null,
           authorities: (authorities.get(user) ?? []).map((id) => (id === null ? '?' : shortId(id))).join(' '),
@@ -156,7 +156,7 @@ async function changeUser(
   const cluster = await call.cluster();
   const rowOf = (receipt: Receipt): UserAnswer => {
     const [may, secrets] = receipt.value as ResultOf<'user.set'>;
-    return { user: name, may: mayText(unpackRights(may)), secrets, secret: null, authority: null };
+    return { user: name, may: mayText(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
   const issue = async (isFirst: boolean) => {
     const survey = await surveyAuthorities(cluster, asking);
@@ -186,7 +186,7 @@ async function changeUser(
   if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
   const stay = action === 'forget' ? BOTH - 1 : BOTH;
   const receipt = await cluster
-    .command('user.set', [name, rights && packRights(rights), stay, null, 0], asking)
+    .command('user.set', [name, rights && packPermissions(rights), stay, null, 0], asking)
     .catch((error: unknown) => {
       throw explainUnknownPermission(error, rights ?? []);
     });

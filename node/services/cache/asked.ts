@@ -1,12 +1,12 @@
 /** What a command wants with a line, and what other caches have to give back for it. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { CACHE, HELD, TAKE } from '../../../protocol/services/cache.js';
+import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/services/cache.js';
 import { readArgument } from '../values.js';
 import { EXPIRY, type Line, RECALL, type Request } from './rows.js';
 
-const WRITES = CACHE.operations['line.write'].number;
-const UPDATES = CACHE.operations['line.update'].number;
-const READS = CACHE.operations['line.read'].number;
+const WRITES = CACHE_SERVICE.operations['line.write'].number;
+const UPDATES = CACHE_SERVICE.operations['line.update'].number;
+const READS = CACHE_SERVICE.operations['line.read'].number;
 
 /** The argument of `line.write`. An `expire_ms` of null keeps the expiry of the key. */
 export type Write = readonly [value: Buffer | null, expire_ms: number | null, condition: ArgumentOf<'line.write'>[2]];
@@ -41,7 +41,7 @@ export function readAsked({ operation, body }: Pick<Request, 'operation' | 'body
 
 /** What the caches that are in the way of a request have to give back. */
 export function wantedBy(asked: Asked): number {
-  return 'write' in asked || 'expiry' in asked || ('take' in asked && modeOf(asked.take) === TAKE.X)
+  return 'write' in asked || 'expiry' in asked || ('take' in asked && modeOf(asked.take) === TAKE_MODE.X)
     ? RECALL.give
     : RECALL.share;
 }
@@ -57,7 +57,7 @@ export function hasToGive(line: Line, session: number, by: number, asked: Asked)
 
 /** What a cache may keep of a recalled line. */
 export function kept(recall: number): number {
-  return recall === RECALL.share ? HELD.S : HELD.I;
+  return recall === RECALL.share ? HOLD_STATE.S : HOLD_STATE.I;
 }
 
 export function modeOf([mode]: ArgumentOf<'line.take'>): number {

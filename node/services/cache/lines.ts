@@ -7,8 +7,8 @@
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { readAccess, writeAccess } from '../../../protocol/rights.js';
-import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../../protocol/services/cache.js';
-import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../../protocol/services/cache.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import {
   type Coming,
@@ -41,9 +41,9 @@ import { EXPIRY, holdOf, type Line, NO_WRITERS, RECALL, type Writers } from './r
 import { LineState } from './state.js';
 
 /** The limits for the lines of a shard. Tests may set lower ones. */
-export type LineLimits = ValuesOf<typeof CACHE.limits>;
+export type LineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
 
-export const LINE_LIMITS: LineLimits = valuesOf(CACHE.limits);
+export const LINE_LIMITS: LineLimits = toLimitValues(CACHE_SERVICE.limits);
 
 /** Versions that are skipped when owner and backup are lost: the owner may have written and acknowledged some of them. */
 const LOST_VERSIONS = 2 ** 32;
@@ -51,7 +51,7 @@ const NOTHING = Buffer.alloc(0);
 /** Most values that expire before one entry; the others expire before the next. */
 const EXPIRED_MAX = 1000;
 
-const { operations } = CACHE;
+const { operations } = CACHE_SERVICE;
 const TAKES = operations['line.take'].number;
 const WRITES = operations['line.write'].number;
 const UPDATES = operations['line.update'].number;
@@ -72,8 +72,8 @@ export class LineCounts {
   losses = 0;
 }
 
-export class Lines implements Service<typeof CACHE> {
-  readonly declaration = CACHE;
+export class Lines implements Service<typeof CACHE_SERVICE> {
+  readonly declaration = CACHE_SERVICE;
   readonly #counts: LineCounts;
   readonly #limits: LineLimits;
   readonly #state: LineState;
@@ -81,8 +81,8 @@ export class Lines implements Service<typeof CACHE> {
   readonly #lines: Table<string, Line>;
   readonly #listing: Listing;
   /** The argument of `line.find` has never been used. */
-  readonly readers: Readers<typeof CACHE> = { 'line.find': () => [] };
-  readonly handlers: Handlers<typeof CACHE> = {
+  readonly readers: Readers<typeof CACHE_SERVICE> = { 'line.find': () => [] };
+  readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (take, command, at, effects) => this.#ask({ take }, command, at, effects),
     'line.write': (write, command, at, effects) => this.#ask({ write }, command, at, effects),
     'line.update': (update, command, at, effects) => this.#ask({ write: writeOfUpdate(update) }, command, at, effects),
@@ -145,16 +145,16 @@ export class Lines implements Service<typeof CACHE> {
     // The message is about an earlier grant, or the backup has already been asked.
     if (line === undefined || holdOf(line, session)?.grant !== grant || line.orphan) return false;
     const isOwner = line.owner === session;
-    if (keep === HELD.E && !isOwner) return false;
+    if (keep === HOLD_STATE.E && !isOwner) return false;
     const isNews = record !== null && versionIn(record) > (this.#state.saved.get(key) ?? 0);
     if (isOwner && isNews) this.#write(key, record, at);
     this.#lines.touch(key);
-    if (keep === HELD.E) {
+    if (keep === HOLD_STATE.E) {
       line.backup = backup;
       return true;
     }
     if (isOwner) this.#state.disown(key, line);
-    if (keep === HELD.I) this.#state.release(key, line, session);
+    if (keep === HOLD_STATE.I) this.#state.release(key, line, session);
     this.#serveAll(key, line, at, effects);
     return true;
   }
@@ -280,12 +280,12 @@ export class Lines implements Service<typeof CACHE> {
     const known = this.#lines.get(key);
     const isHeld = known !== undefined && holdOf(known, session) !== undefined;
     const others = (known?.holds.length ?? 0) - (isHeld ? 1 : 0);
-    const isAlone = mode === TAKE.X || (mode === TAKE.E && others === 0);
+    const isAlone = mode === TAKE_MODE.X || (mode === TAKE_MODE.E && others === 0);
     const isFull =
       (!isHeld && this.#state.holdCount >= cache_holds_max) ||
       (this.#entries.size >= cache_keys_max && this.#entries.find(key) === undefined);
-    if (isFull && mode === TAKE.X) return TOO_MANY_KEYS;
-    if (isFull || (!isAlone && others >= sharers_max)) return this.#granted(key, 0, HELD.S, 0, at);
+    if (isFull && mode === TAKE_MODE.X) return TOO_MANY_KEYS;
+    if (isFull || (!isAlone && others >= sharers_max)) return this.#granted(key, 0, HOLD_STATE.S, 0, at);
     const line = known ?? { holds: [], owner: 0, backup: 0, orphan: false, waiting: [] };
     if (known === undefined) this.#lines.put(key, line);
     else this.#lines.touch(key);
@@ -294,7 +294,7 @@ export class Lines implements Service<typeof CACHE> {
     line.owner = isAlone ? session : 0;
     line.backup = isAlone ? backup : 0;
     this.#state.dated(key);
-    return this.#granted(key, at.index, isAlone ? HELD.E : HELD.S, line.backup, at);
+    return this.#granted(key, at.index, isAlone ? HOLD_STATE.E : HOLD_STATE.S, line.backup, at);
   }
 
   #granted(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
@@ -338,7 +338,7 @@ export class Lines implements Service<typeof CACHE> {
         const { session, lane } = request;
         const asked = sessions.has(session) ? readAsked(request) : undefined;
         if (asked === undefined) continue;
-        const isWrite = 'write' in asked || ('take' in asked && modeOf(asked.take) !== TAKE.S);
+        const isWrite = 'write' in asked || ('take' in asked && modeOf(asked.take) !== TAKE_MODE.S);
         yield { session, lane, need: isWrite ? writeAccess('key', key) : readAccess('key', key) };
       }
   }
@@ -364,7 +364,7 @@ export class Lines implements Service<typeof CACHE> {
     this.#lines.touch(key);
     this.#state.recall(key, hold, RECALL.give, at.time);
     this.#counts.recalls++;
-    effects.notify({ session, recall: [key, hold.grant, HELD.I] });
+    effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
   }
 
   /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
@@ -382,7 +382,7 @@ export class Lines implements Service<typeof CACHE> {
       const hold = line && holdOf(line, session);
       if (line === undefined || hold === undefined || line.orphan) continue;
       count++;
-      effects.notify({ session, recall: [key, hold.grant, HELD.I] });
+      effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
       this.#lines.touch(key);
       if (line.owner === session) this.#state.disown(key, line);
       this.#state.release(key, line, session);

@@ -2,7 +2,7 @@
 import { encode } from '../../../protocol/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { CACHE, KEY, OWNED } from '../../../protocol/services/cache.js';
+import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/services/cache.js';
 import { beginningOf, fitsGlob } from '../glob.js';
 import { type Instant, type Notices, type Outcome, refusal, result } from '../machine.js';
 import { Page } from '../paging.js';
@@ -53,14 +53,16 @@ export class Listing {
 
   /** `line.find` */
   find(key: string, date: number): Outcome {
-    if (!KEY.fits(key)) return refusal('INVALID', KEY.rule);
+    if (!KEY_NAMING.isValid(key)) return refusal('INVALID', KEY_NAMING.rule);
     const entry = this.#state.entries.find(key);
     const line = this.#state.lines.get(key);
     if (entry === undefined && line === undefined) return result(NULL_VALUE);
     const { owner = 0, backup = 0, waiting = [] } = line ?? {};
     const expires = entry?.expires ?? 0;
     const sharers =
-      owner > 0 ? [] : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE.limits.sharers_max.value);
+      owner > 0
+        ? []
+        : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE_SERVICE.limits.sharers_max.value);
     const bytes = this.#state.entries.valueOf(key)?.length ?? 0;
     const left_ms = expires === 0 ? 0 : Math.max(1, expires - date);
     const version = reported(this.#state.entries.versionOf(key));
@@ -69,7 +71,7 @@ export class Listing {
 
   /** `line.list` */
   list([glob, after, limit]: ArgumentOf<'line.list'>, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
+    const page = new Page(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { version }] of this.#entries(scope, beginningOf(glob), after)) {
       if (page.isFull) break;
       if (glob !== '' && !fitsGlob(key, glob)) continue;
@@ -89,7 +91,7 @@ export class Listing {
 
   /** `line.keys` */
   keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, CACHE.limits.lines_per_command_max.value));
+    const page = new Page(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { place, expires }] of this.#entries(scope, prefix, after)) {
       if (page.isFull) break;
       const isOwned = (this.#state.lines.get(key)?.owner ?? 0) > 0;
@@ -111,7 +113,7 @@ function reported(version: number): number {
 }
 
 function stateOf(line: Line | undefined): number {
-  if (line === undefined || line.holds.length === 0) return OWNED.free;
-  if (line.owner === 0) return OWNED.shared;
-  return line.orphan ? OWNED.orphan : OWNED.owned;
+  if (line === undefined || line.holds.length === 0) return LINE_OWNERSHIP.free;
+  if (line.owner === 0) return LINE_OWNERSHIP.shared;
+  return line.orphan ? LINE_OWNERSHIP.orphan : LINE_OWNERSHIP.owned;
 }

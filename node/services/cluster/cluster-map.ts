@@ -13,7 +13,7 @@ import {
   ZONE_RULE,
   type ZoneLookup,
 } from '../../../protocol/replication.js';
-import { CLUSTER } from '../../../protocol/services/cluster.js';
+import { CLUSTER_SERVICE } from '../../../protocol/services/cluster.js';
 import type { Housekeeping } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {
@@ -64,14 +64,14 @@ const ZONE_ROW: RowForm<string, string> = {
 const ONLY = 'cluster';
 
 /** The map. Empty until the cluster is founded. */
-export class ClusterMap implements Service<typeof CLUSTER> {
-  readonly declaration = CLUSTER;
+export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
+  readonly declaration = CLUSTER_SERVICE;
   readonly #rows: Table<string, ClusterFacts>;
   readonly #membership: Members;
   readonly #shards: Placements;
   /** The zone of each member that has one. */
   readonly #zones: Table<string, string>;
-  readonly handlers: Handlers<typeof CLUSTER> = {
+  readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
       if (this.facts === undefined) return refusal('NOT_FOUNDED');
       return this.#membership.join(argument, index) ?? result(encode(this.#welcome(this.facts, index)));

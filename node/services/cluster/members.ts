@@ -7,7 +7,12 @@ import { encode } from '../../../protocol/codec.js';
 import { oneOf, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isPrintable, isPrintableAscii } from '../../../protocol/printable.js';
-import { MEMBER_STATES, type MemberState, NODE_ID, NODE_ID_RULE } from '../../../protocol/services/cluster.js';
+import {
+  MEMBER_STATES,
+  type MembershipState,
+  NODE_ID_PATTERN,
+  NODE_ID_RULE,
+} from '../../../protocol/services/cluster.js';
 import type { Newcomer } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
 import { type Holdings, type Outcome, refusal, result } from '../machine.js';
@@ -22,7 +27,7 @@ export interface Member {
   readonly address: string;
   /** Drawn when the data folder was made. */
   readonly incarnation: string;
-  readonly state: MemberState;
+  readonly state: MembershipState;
   /** Index of the entry that last made the node a member. It changes when the node joins again after it was told to leave. */
   readonly since: number;
 }
@@ -144,7 +149,7 @@ export class Members {
 
   #whyNot([id, address, incarnation]: Newcomer, known: Member | undefined): Outcome | undefined {
     const { members_max, names_max } = this.#limits;
-    if (!NODE_ID.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
+    if (!NODE_ID_PATTERN.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
       return refusal('INVALID', 'a node address must have the form host:port');
     if (!isPrintableAscii(incarnation) || incarnation === '')

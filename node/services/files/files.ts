@@ -14,7 +14,7 @@ import {
   REPLICAS_DEFAULT,
   type ZoneLookup,
 } from '../../../protocol/replication.js';
-import { expectedVersion, FILES } from '../../../protocol/services/files.js';
+import { expectedVersion, FILE_SERVICE } from '../../../protocol/services/files.js';
 import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
 import {
@@ -57,11 +57,11 @@ export interface FileLimits {
 }
 
 export const FILE_LIMITS: FileLimits = {
-  files_max: FILES.limits.files_max.value,
-  versions_max: FILES.limits.versions_max.value,
-  described_max: FILES.limits.described_max.value,
+  files_max: FILE_SERVICE.limits.files_max.value,
+  versions_max: FILE_SERVICE.limits.versions_max.value,
+  described_max: FILE_SERVICE.limits.described_max.value,
   removed_ms: 86_400_000,
-  staged_ms: FILES.limits.staged_ms_max.value,
+  staged_ms: FILE_SERVICE.limits.staged_ms_max.value,
 };
 
 /** Bytes of paths and node names after which a `file.list` page ends. Fenced reads in old logs depend on it. */
@@ -75,7 +75,7 @@ const FORGOTTEN_MAX = 1000;
 const RECENT_MAX = 8;
 const RECENT_CHANGES = 64;
 
-const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const NOT_DESCRIBED: Description = ['', []];
 const LAST = 'last';
 
@@ -98,8 +98,8 @@ export interface CopyQuorum {
   isMetBy(holders: readonly string[]): boolean;
 }
 
-export class Files implements Service<typeof FILES> {
-  readonly declaration = FILES;
+export class Files implements Service<typeof FILE_SERVICE> {
+  readonly declaration = FILE_SERVICE;
   readonly #rows: Table<string, FileRow>;
   /** `last` -> number of the last change. */
   readonly #changes: Table<string, number>;
@@ -117,7 +117,7 @@ export class Files implements Service<typeof FILES> {
   readonly #limits: FileLimits;
   readonly #forgotten: Forgotten;
   readonly #replication: Replication;
-  readonly handlers: Handlers<typeof FILES> = {
+  readonly handlers: Handlers<typeof FILE_SERVICE> = {
     'file.put': (argument, _command, at) => {
       const [, , , , , , , condition] = argument;
       return this.#put(argument, at, this.#descriptionOf(expectedVersion(condition) ?? 0));
@@ -252,8 +252,11 @@ export class Files implements Service<typeof FILES> {
     const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
     const refused = this.#whyNot(path, condition);
     if (refused !== undefined) return refused;
-    if (size > FILES.limits.file_bytes_max.value)
-      return refusal('TOO_BIG', `${path} is too large: ${size} bytes (maximum: ${FILES.limits.file_bytes_max.value})`);
+    if (size > FILE_SERVICE.limits.file_bytes_max.value)
+      return refusal(
+        'TOO_BIG',
+        `${path} is too large: ${size} bytes (maximum: ${FILE_SERVICE.limits.file_bytes_max.value})`,
+      );
     const isLong = size > CHUNK_BYTES;
     if (isLong && sha256 === null)
       return bad('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
@@ -421,7 +424,7 @@ export class Files implements Service<typeof FILES> {
   }
 
   #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, FILES.limits.files_per_list_max.value));
+    const page = new Page(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
     for (const [path, { versions, removed }] of scope.rows((from) => this.#rows.scan(from), prefix, after)) {
       if (page.isFull || bytes > LIST_BYTES_MAX) break;

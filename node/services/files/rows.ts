@@ -1,7 +1,7 @@
 /** The rows of files. Hashes are strings with one character a byte: there are many of them, and Buffers take three times the memory. */
 import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { DESCRIPTION, FILES, HASH } from '../../../protocol/services/files.js';
+import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/services/files.js';
 import { plainRow, type RowForm } from '../stored-table.js';
 
 /** A version of a file. Never changed in place. */
@@ -43,9 +43,9 @@ export const hashText = (hash: Buffer): string => hash.toString('latin1');
 export const hashBytes = (hash: string): Buffer => Buffer.from(hash, 'latin1');
 
 const NODES = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
-const VERSION = tuple(u53, u53, u53, NODES, HASH, orNull(HASH), orNull(bytes(LIMITS.body_bytes_max)));
+const VERSION = tuple(u53, u53, u53, NODES, HASH_FIELD, orNull(HASH_FIELD), orNull(bytes(LIMITS.body_bytes_max)));
 const FILE = tuple(list(VERSION, LIMITS.items_max), u53, u53);
-const HOLDER = tuple(u53, list(u53, FILES.limits.missing_max.value));
+const HOLDER = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
 export const FILE_ROW: RowForm<string, FileRow> = {
   since: 3,
@@ -90,6 +90,6 @@ export const HOLDER_ROW: RowForm<string, Holder> = {
 };
 
 /** Content type and metadata of a version. */
-export type Description = FieldValue<typeof DESCRIPTION>;
+export type Description = FieldValue<typeof FILE_DESCRIPTION>;
 
-export const DESCRIPTION_ROW: RowForm<unknown, Description> = { ...plainRow(DESCRIPTION), since: 4 };
+export const DESCRIPTION_ROW: RowForm<unknown, Description> = { ...plainRow(FILE_DESCRIPTION), since: 4 };

@@ -1,6 +1,6 @@
 /** How holds and requests end: released, revoked, timed out, or with their sessions. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../../protocol/services/locks.js';
+import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
 import { type Command, type Outcome, refusal, result } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import type { Granting, Moment } from './granting.js';
@@ -53,7 +53,7 @@ export class Ending {
     const { token } = lock;
     const holds = [...lock.holds];
     for (const hold of holds) {
-      if (after_ms === 0) this.#take(hold, LOCK_NEWS.revoked, now);
+      if (after_ms === 0) this.#take(hold, LOCK_EVENT_KINDS.revoked, now);
       else this.#askFor(hold, after_ms, now);
     }
     this.#granting.serve(now);
@@ -63,8 +63,8 @@ export class Ending {
   /** Revokes a hold whose user has lost the permission. Its delay applies, because the holder may still be at work. */
   forbid(hold: Hold, now: Moment): void {
     const { lock, owner, delay_ms } = hold;
-    this.#news.add(owner, FORBIDDEN_NEWS, lock.name, lock.token, 0);
-    this.#take(hold, LOCK_NEWS.revoked, now);
+    this.#news.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
+    this.#take(hold, LOCK_EVENT_KINDS.revoked, now);
     if (delay_ms > 0) this.#state.delay(lock, Math.max(lock.delayUntil, now.at.time + delay_ms));
     this.#granting.serve(now);
     this.#state.write();
@@ -75,7 +75,7 @@ export class Ending {
   comeDue(due: Due, now: Moment): void {
     switch (due.what) {
       case 'end':
-        this.#take(due.hold, due.hold.revoked ? LOCK_NEWS.revoked : LOCK_NEWS.held_too_long, now);
+        this.#take(due.hold, due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long, now);
         break;
       case 'delay':
         this.#granting.undelay(due.lock);
@@ -105,7 +105,7 @@ export class Ending {
 
   #take(hold: Hold, kind: number, now: Moment): void {
     const { lock, owner, since } = hold;
-    if (kind === LOCK_NEWS.revoked) this.#counts.revoked++;
+    if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revoked++;
     else this.#counts.heldTooLong++;
     this.#news.add(owner, kind, lock.name, lock.token, now.at.time - since);
     this.#granting.end(hold, now);
@@ -114,7 +114,7 @@ export class Ending {
   #askFor(hold: Hold, after_ms: number, { at }: Moment): void {
     const { lock, owner } = hold;
     this.#state.revokeAt(hold, at.time + after_ms);
-    this.#news.add(owner, LOCK_NEWS.asked, lock.name, lock.token, hold.end - at.time);
+    this.#news.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.end - at.time);
   }
 
   #lose(hold: Hold, now: Moment): void {

@@ -2,7 +2,7 @@
 
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { LOCKS } from '../../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
 import { beginningOf, fitsGlob } from '../glob.js';
 import { type Outcome, result } from '../machine.js';
 import { Page } from '../paging.js';
@@ -13,8 +13,8 @@ import type { ClientOf } from './refusals.js';
 import { type Hold, holdOf, holdsAgainst, type Item, isConversion, type Lock, modeOf } from './rows.js';
 import type { LockState } from './state.js';
 
-const ROWS_MAX = LOCKS.limits.lock_rows_max.value;
-const SESSIONS_MAX = LOCKS.limits.lock_sessions_max.value;
+const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+const SESSIONS_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
 /** Locks that are shown to people who watch, and sessions that are named for each as holders and as waiting. */
 const RECENT_MAX = 8;
 const NAMED_MAX = 3;

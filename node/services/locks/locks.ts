@@ -1,7 +1,7 @@
 /** The service of group `c` that keeps the locks: passes commands on to its parts, and lets time pass. */
 
 import { writeAccess } from '../../../protocol/rights.js';
-import { FORBIDDEN_NEWS, LOCKS } from '../../../protocol/services/locks.js';
+import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
   Command,
@@ -28,8 +28,8 @@ import { holdOf, LOCK_LIMITS, type LockLimits } from './rows.js';
 import { LockState } from './state.js';
 import { readAcquire, readRelease } from './wire.js';
 
-export class Locks implements Service<typeof LOCKS> {
-  readonly declaration = LOCKS;
+export class Locks implements Service<typeof LOCK_SERVICE> {
+  readonly declaration = LOCK_SERVICE;
   /** Counters for metrics. */
   readonly counts: LockCounts;
   readonly #limits: LockLimits;
@@ -39,8 +39,8 @@ export class Locks implements Service<typeof LOCKS> {
   readonly #ending: Ending;
   readonly #news: News;
   readonly #listing: Listing;
-  readonly readers: Readers<typeof LOCKS> = { 'lock.acquire': readAcquire, 'lock.release': readRelease };
-  readonly handlers: Handlers<typeof LOCKS> = {
+  readonly readers: Readers<typeof LOCK_SERVICE> = { 'lock.acquire': readAcquire, 'lock.release': readRelease };
+  readonly handlers: Handlers<typeof LOCK_SERVICE> = {
     'lock.acquire': this.#on((argument, command, now) => this.#asking.acquire(command, argument, now)),
     'lock.release': this.#on((argument, command, now) => this.#ending.release(command, argument, now)),
     'lock.convert': this.#on((argument, command, now) => this.#asking.convert(command, argument, now)),
@@ -93,7 +93,7 @@ export class Locks implements Service<typeof LOCKS> {
 
   /** Notifies a holder whose permits were taken. Semaphores have no news of their own. */
   reportForbidden(session: number, number: number, semaphore: string, effects: Effects): void {
-    this.#news.add(this.#state.owner(session, number, 0), FORBIDDEN_NEWS, semaphore, 0, 0);
+    this.#news.add(this.#state.owner(session, number, 0), PERMISSION_LOST_EVENT, semaphore, 0, 0);
     this.#news.deliver(effects);
   }
 

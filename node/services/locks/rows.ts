@@ -1,15 +1,15 @@
 /** The data of the locks: locks, owners, holds and requests. Only the state (state.ts) changes them. */
 import { LIMITS } from '../../../protocol/limits.js';
 import { isPrintable } from '../../../protocol/printable.js';
-import { LOCKS } from '../../../protocol/services/locks.js';
-import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockQueue } from './queue.js';
 
 /** Tests may set lower limits. */
-export type LockLimits = ValuesOf<typeof LOCKS.limits>;
+export type LockLimits = LimitValues<typeof LOCK_SERVICE.limits>;
 
-export const LOCK_LIMITS: LockLimits = valuesOf(LOCKS.limits);
+export const LOCK_LIMITS: LockLimits = toLimitValues(LOCK_SERVICE.limits);
 
 export const NO_REQUESTS: readonly Request[] = [];
 

@@ -1,7 +1,7 @@
 /** The tables of the locks, and the format of their rows. References to other rows are set by the state once all rows are read back. */
 import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { LOCKS } from '../../../protocol/services/locks.js';
+import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
 import type { RowForm } from '../stored-table.js';
 import { isMode, type Mode } from './modes.js';
 import { type Hold, type Item, type Lock, newLock, newOwner, type Owner, type Request } from './rows.js';
@@ -12,11 +12,21 @@ type Pair = readonly [number, number];
 export type HoldKey = readonly [session: number, owner: number, lock: string];
 
 const NAME = text(LIMITS.name_length_max);
-const NOTE = text(LOCKS.limits.note_length_max.value);
+const NOTE = text(LOCK_SERVICE.limits.note_length_max.value);
 const LOCK = tuple(u53, u53);
 const HOLD = tuple(u32, u32, u53, u53, flag, u32, NOTE);
 const ITEM = tuple(NAME, u32, u53, flag);
-const REQUEST = tuple(u53, u53, u53, u53, flag, list(ITEM, LOCKS.limits.locks_per_request_max.value), u32, u32, NOTE);
+const REQUEST = tuple(
+  u53,
+  u53,
+  u53,
+  u53,
+  flag,
+  list(ITEM, LOCK_SERVICE.limits.locks_per_request_max.value),
+  u32,
+  u32,
+  NOTE,
+);
 
 export const LOCK_ROW: RowForm<string, Lock> = {
   pack: ({ token, delayUntil }) => [token, delayUntil],

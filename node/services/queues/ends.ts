@@ -1,6 +1,6 @@
 /** Why messages are dead, for people who look at them. */
 import { text } from '../../../protocol/fields.js';
-import { QUEUES } from '../../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { type KeyOf, tupleKey } from '../keys.js';
 import type { PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
@@ -20,7 +20,7 @@ export interface End {
 const MESSAGE = tupleKey('string', 'number');
 type Message = KeyOf<readonly ['string', 'number']>;
 
-const { reason_length_max, stack_length_max } = QUEUES.limits;
+const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 
 function textRow(length_max: number, since: number): PagedRow<Message, string> {
   return { ...plainRow(text(length_max)), since, bytesOf: ([queue], value) => queue.length + 2 * value.length };

@@ -2,7 +2,7 @@
 import { decodePlainBody } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../protocol/job-ids.js';
-import { JOB_EVENTS, QUEUES } from '../../../protocol/services/queues.js';
+import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { type KeyOf, stringKey, tupleKey } from '../keys.js';
 import type { PagedIndex, PagedRow } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
@@ -57,7 +57,7 @@ const RANGE = tupleKey('string', 'number', 'number', 'number');
 type Range = KeyOf<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_ROW: PagedRow<Range, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
-const EVENT = tuple(u53, u32, u53, orNull(bytes(QUEUES.limits.job_value_bytes_max.value)));
+const EVENT = tuple(u53, u32, u53, orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)));
 const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
   since: 4,
   bytesOf: ([queue], { value }) => 100 + queue.length + (value === null ? 0 : 100 + value.length),

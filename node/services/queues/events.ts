@@ -4,7 +4,7 @@ import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/job-ids.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUES } from '../../../protocol/services/queues.js';
+import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { stringKey, tupleKey } from '../keys.js';
 import {
   type Command,
@@ -29,7 +29,7 @@ import { UsageRanking } from './usage-ranking.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
 const ANSWER_BYTES_MAX = 500_000;
-const PAGE_EVENTS_MAX = QUEUES.limits.messages_per_command_max.value;
+const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The longest response of release 0.2.0 that the codec accepted: 5 items for each event and 4 around them. */
 const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Most events that are removed before an entry is applied. The others are removed before the next entry. */

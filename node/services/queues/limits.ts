@@ -1,6 +1,6 @@
 /** What the queues of a shard may grow to. */
 import { LIMITS } from '../../../protocol/limits.js';
-import { QUEUES } from '../../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 
 export interface QueueLimits {
   /** Bytes of one body; then TOO_BIG. */
@@ -31,7 +31,7 @@ export interface QueueLimits {
   readonly group_holds_max: number;
 }
 
-const { limits } = QUEUES;
+const { limits } = QUEUE_SERVICE;
 
 /** The limits of a shard. */
 export const QUEUE_LIMITS: QueueLimits = {

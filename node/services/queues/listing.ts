@@ -2,7 +2,7 @@
 
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { toPositional } from '../../../protocol/services/queue-settings.js';
-import { BASIC_STATES, MESSAGE_STATES, QUEUES } from '../../../protocol/services/queues.js';
+import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { fitsGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';
@@ -16,7 +16,7 @@ import type { Schedules } from './schedules.js';
 import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
 import type { Stock } from './stock.js';
 
-const ROWS_MAX = QUEUES.limits.messages_per_command_max.value;
+const ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Bytes of bodies in one answer, or read back for it, unless a single one is longer. */
 export const ANSWER_BYTES_MAX = 500_000;
 const ALL = MESSAGE_STATES.reduce((states, state) => states | SHOWN[state], 0);

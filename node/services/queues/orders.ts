@@ -1,8 +1,8 @@
 /** All commands to queues except those that ask for messages. */
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { fromPositional, type SettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
-import { ACKED, DEFAULT_QUEUE, QUEUE, QUEUES } from '../../../protocol/services/queues.js';
+import { fromPositional, type QueueSettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
+import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { type Instant, type Outcome, refusal, result } from '../machine.js';
 import type { Spot } from '../messages/backlog.js';
 import { FRESH } from '../messages/chunk.js';
@@ -29,7 +29,7 @@ export interface Order {
   serve(queue: string): void;
 }
 
-const { moves_per_command_max, visibility_ms_max } = QUEUES.limits;
+const { moves_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 export const BAD_VISIBILITY = refusal(
   'INVALID',
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
@@ -146,7 +146,7 @@ export class Orders {
     return this.#change({ rate }, order) ?? done(rate);
   }
 
-  #change(change: SettingsChange, { queue, at, serve }: Order): Outcome | undefined {
+  #change(change: QueueSettingsChange, { queue, at, serve }: Order): Outcome | undefined {
     const refused = this.#stock.settings.change(queue, change, at);
     if (refused === undefined) serve(queue);
     return refused;
@@ -180,7 +180,7 @@ export class Orders {
       });
     // A redriven job that is blocked must not run next to the job whose turn it is.
     const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
-    if (receipt.how === ACKED.late && (isBlocked || freeConcurrency(this.#stock, queue) <= 0))
+    if (receipt.how === ACK_STATUS.late && (isBlocked || freeConcurrency(this.#stock, queue) <= 0))
       return refusal(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
@@ -252,7 +252,7 @@ export class Orders {
     const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // When the time of the worker was up, the message has failed already and is back in its queue.
-    if (receipt.how === ACKED.done) how(receipt.spot);
+    if (receipt.how === ACK_STATUS.done) how(receipt.spot);
     const spot = this.#stock.messages.find(queue)?.find(id);
     const { word, due } = spot?.chunk.fateOf(spot.slot) ?? FRESH;
     serve(queue);
@@ -262,7 +262,7 @@ export class Orders {
 
   #judge(queue: string, id: number, delivery: number): ReceiptStatus {
     const judged = checkReceipt(this.#stock, queue, id, delivery);
-    if (judged.how === ACKED.stale) this.#stock.counts.stale++;
+    if (judged.how === ACK_STATUS.stale) this.#stock.counts.stale++;
     return judged;
   }
 
@@ -289,7 +289,9 @@ export class Orders {
   #whyNoEffects(products: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
     const loads = new Map<string, Load>();
     for (const [to, body, , priority] of products) {
-      const refused = QUEUE.fits(to) ? this.#producing.whyNot(body, priority) : refusal('INVALID', QUEUE.rule);
+      const refused = QUEUE_NAMING.isValid(to)
+        ? this.#producing.whyNot(body, priority)
+        : refusal('INVALID', QUEUE_NAMING.rule);
       if (refused !== undefined) return refused;
       const queue = to || DEFAULT_QUEUE;
       loads.set(queue, sum(loads.get(queue) ?? NO_LOAD, loadOf(body)));
@@ -305,13 +307,13 @@ function done(value: unknown): Outcome {
 /** Why a message cannot be acknowledged, or undefined. */
 function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
-  if (how === ACKED.unknown)
+  if (how === ACK_STATUS.unknown)
     return refusal(
       'NOT_FOUND',
       `invalid receipt: message ${id} of queue ${queue} has no delivery with that number`,
       details,
     );
-  if (how !== ACKED.stale) return undefined;
+  if (how !== ACK_STATUS.stale) return undefined;
   return refusal(
     'STALE_RECEIPT',
     `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,

@@ -7,7 +7,7 @@ import { encode } from '../../../protocol/codec.js';
 import { tuple, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { QUEUE_SETTINGS } from '../../../protocol/services/queue-settings.js';
-import { ACKED, DEFAULT_QUEUE, PRIORITY, QUEUES } from '../../../protocol/services/queues.js';
+import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Housekeeping } from '../entry.js';
 import { compareStrings } from '../keys.js';
@@ -87,7 +87,7 @@ import { checkReceipt, failJob, fireTimer, recoverJob } from './settlement.js';
 import { Stock } from './stock.js';
 import { readAck, readBatch, readConsume, readProduce } from './wire.js';
 
-const { limits: declared } = QUEUES;
+const { limits: declared } = QUEUE_SERVICE;
 const SINGLE: Record<'dequeue' | 'take', Request> = {
   dequeue: { form: FORMS.dequeue, most: 1, visibility_ms: 0 },
   take: { form: FORMS.take, most: 1, visibility_ms: 0 },
@@ -119,8 +119,8 @@ export function openQueueLines(tables: Tables): Waiters {
 }
 
 /** Queues by name; '' is the default one. */
-export class Queues implements Service<typeof QUEUES>, Lender {
-  readonly declaration = QUEUES;
+export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
+  readonly declaration = QUEUE_SERVICE;
   readonly lender = this;
   readonly #limits: QueueLimits;
   readonly #messages: Messages;
@@ -136,7 +136,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   readonly #configure = this.#on((argument: ArgumentOf<'queue.configure'>, order) =>
     this.#orders.configure(argument, order),
   );
-  readonly readers: Readers<typeof QUEUES> = {
+  readonly readers: Readers<typeof QUEUE_SERVICE> = {
     'queue.enqueue': readBytes,
     'queue.take': readInteger,
     'queue.dequeue': readInteger,
@@ -145,7 +145,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
     'queue.batch': readBatch,
     'queue.ack': readAck,
   };
-  readonly handlers: Handlers<typeof QUEUES> = {
+  readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
     'queue.enqueue': ([body], command, at, effects) => this.#enqueue(this.#queueOf(command, at), body, at, effects),
     'queue.take': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.take, wait_ms, at, effects),
     'queue.dequeue': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.dequeue, wait_ms, at, effects),
@@ -255,7 +255,7 @@ export class Queues implements Service<typeof QUEUES>, Lender {
   /** True if that delivery of a message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
     const { how, spot } = checkReceipt(this.#stock, queue, id, delivery);
-    return how === ACKED.done && spot?.chunk.fateOf(spot.slot).holder === session;
+    return how === ACK_STATUS.done && spot?.chunk.fateOf(spot.slot).holder === session;
   }
 
   abandon(commands: readonly CommandId[]): void {

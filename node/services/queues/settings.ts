@@ -8,10 +8,10 @@ import {
   POSITIONAL_NAMES,
   POSITIONAL_SETTINGS,
   QUEUE_DEFAULTS,
+  type QueueSettingName,
+  type QueueSettingsChange,
+  type QueueSettingValues,
   SETTING_ENTRIES,
-  type SettingName,
-  type SettingsChange,
-  type SettingValues,
   toPositional,
 } from '../../../protocol/services/queue-settings.js';
 import { compareStrings, stringKey } from '../keys.js';
@@ -22,7 +22,7 @@ import type { Tables } from '../tables.js';
 import type { JobEvents } from './events.js';
 import type { Rates } from './rates.js';
 
-type RowSettings = Omit<SettingValues, 'keep_ms' | 'rate'>;
+type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
 /** The positional settings, and then any others that differ from their defaults, in name order. */
 const ROW = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
@@ -77,7 +77,7 @@ export class QueueSettings {
   }
 
   /** Applies all of `change`, or returns an error and changes nothing. */
-  change(queue: string, change: SettingsChange, at: Instant): Outcome | undefined {
+  change(queue: string, change: QueueSettingsChange, at: Instant): Outcome | undefined {
     const { events, rates } = this.#dependents;
     const { keep_ms, rate, ...others } = change;
     const before = this.of(queue);
@@ -105,11 +105,11 @@ export class QueueSettings {
 }
 
 function customEntries(settings: RowSettings): [string, unknown][] {
-  return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as SettingName]);
+  return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as QueueSettingName]);
 }
 
 /** Nodes check requests before they propose them, but a committed entry can come from a release that did not. */
-function checkBounds(change: SettingsChange): Outcome | undefined {
+function checkBounds(change: QueueSettingsChange): Outcome | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];
     if (setting.type !== 'flag' && typeof value === 'number' && (value < setting.min || value > setting.max))

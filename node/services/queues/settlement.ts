@@ -1,6 +1,6 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 import { encode } from '../../../protocol/codec.js';
-import { ACKED } from '../../../protocol/services/queues.js';
+import { ACK_STATUS } from '../../../protocol/services/queues.js';
 import type { Instant } from '../machine.js';
 import { counterOf } from '../message-ids.js';
 import type { Spot } from '../messages/backlog.js';
@@ -43,13 +43,13 @@ export function checkReceipt(stock: Stock, queue: string, id: number, delivery: 
   const spot = stock.messages.find(queue)?.find(id);
   if (spot === undefined) {
     const hasExisted = id > 0 && delivery > 0 && id <= stock.ids.last(queue);
-    return { how: hasExisted ? ACKED.late : ACKED.unknown, delivery };
+    return { how: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };
   }
   const { word } = spot.chunk.fateOf(spot.slot);
   const current = stock.deliveries.of(queue, id, word);
-  if (delivery === 0 || delivery > current) return { how: ACKED.unknown, delivery: current };
-  if (delivery < current || stateOf(word) === STATES.lent) return { how: ACKED.stale, delivery: current };
-  return { how: stateOf(word) === STATES.taken ? ACKED.done : ACKED.late, delivery, spot };
+  if (delivery === 0 || delivery > current) return { how: ACK_STATUS.unknown, delivery: current };
+  if (delivery < current || stateOf(word) === STATES.lent) return { how: ACK_STATUS.stale, delivery: current };
+  return { how: stateOf(word) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, spot };
 }
 
 /** `value`: the job's result. */

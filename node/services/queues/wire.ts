@@ -6,11 +6,11 @@ import { FieldError } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { MsgpackReader } from '../../../protocol/reader.js';
-import { QUEUES } from '../../../protocol/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { createScratch, MsgpackWriter } from '../../../protocol/writer.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
-const { value: many } = QUEUES.limits.messages_per_command_max;
+const { value: many } = QUEUE_SERVICE.limits.messages_per_command_max;
 
 const scratch = createScratch();
 const reader = new MsgpackReader('the argument');

@@ -3,9 +3,9 @@ import { encode } from '../../../protocol/codec.js';
 import { tuple, u32, u53 } from '../../../protocol/fields.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { writeAccess } from '../../../protocol/rights.js';
-import { LOCKS } from '../../../protocol/services/locks.js';
-import { SEMAPHORES } from '../../../protocol/services/semaphores.js';
-import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
+import { SEMAPHORE_SERVICE } from '../../../protocol/services/semaphores.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
 import type { ClientOf } from '../locks/refusals.js';
@@ -34,9 +34,9 @@ import { NULL_VALUE } from '../values.js';
 import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
 
 /** Limits that a test may turn down. */
-export type SemaphoreLimits = ValuesOf<typeof SEMAPHORES.limits>;
+export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 
-export const SEMAPHORE_LIMITS: SemaphoreLimits = valuesOf(SEMAPHORES.limits);
+export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE.limits);
 
 /** A semaphore. */
 export interface Semaphore {
@@ -72,8 +72,8 @@ const WAIT_ROW: WaiterRow<PermitWait> = {
 const HOLDERS_TOLD_MAX = 2;
 
 /** The semaphores of a cluster. */
-export class Semaphores implements Service<typeof SEMAPHORES> {
-  readonly declaration = SEMAPHORES;
+export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
+  readonly declaration = SEMAPHORE_SERVICE;
   /** Notifies a holder whose permits were taken because its user has lost the permission. */
   onForbidden: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
   readonly #rows: Table<string, Semaphore>;
@@ -84,7 +84,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   readonly #waiters: Waiters<PermitWait>;
   readonly #clientOf: ClientOf;
   readonly #limits: SemaphoreLimits;
-  readonly handlers: Handlers<typeof SEMAPHORES> = {
+  readonly handlers: Handlers<typeof SEMAPHORE_SERVICE> = {
     'sem.set': (argument, _command, _at, effects) => this.#set(argument, effects),
     'sem.acquire': (argument, command, at, effects) => this.#acquire(command, argument, at, effects),
     'sem.release': (argument, { session }, _at, effects) => this.#release(session, argument, effects),
@@ -112,7 +112,7 @@ export class Semaphores implements Service<typeof SEMAPHORES> {
   #find(name: string): Outcome {
     const row = this.#rows.get(name);
     if (row === undefined) return result(NULL_VALUE);
-    const holders = new Page(LOCKS.limits.lock_rows_max.value);
+    const holders = new Page(LOCK_SERVICE.limits.lock_rows_max.value);
     for (const [[of, session, owner], permits] of this.#holders.scan([name, 0, 0])) {
       if (of !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }

@@ -6,15 +6,15 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { isPrintable } from '../../../protocol/printable.js';
 import type { Permission } from '../../../protocol/rights.js';
 import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secret.js';
-import { type ValuesOf, valuesOf } from '../../../protocol/services/service.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import {
-  AUTHORITIES,
   AUTHORITY_ID_BYTES,
-  packRights,
-  RIGHTS,
+  PERMISSION_LIST,
+  packPermissions,
+  SECRET_AUTHORITIES,
   SECRET_HASH_BYTES,
-  USERS,
-  unpackRights,
+  USER_SERVICE,
+  unpackPermissions,
 } from '../../../protocol/services/users.js';
 import type { Revocation } from '../entry.js';
 import { stringKey } from '../keys.js';
@@ -57,19 +57,19 @@ export interface UserChange {
 export type OnUserChange = (change: UserChange) => void;
 
 /** Limits that a test may turn down. */
-export type UserLimits = ValuesOf<typeof USERS.limits>;
+export type UserLimits = LimitValues<typeof USER_SERVICE.limits>;
 
 /** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
 const END: Field<number> = {
   typeName: u53.typeName,
   check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
 };
-const ROW = tuple(RIGHTS, list(bytes(SECRET_HASH_BYTES), USERS.limits.secrets_max.value), END);
+const ROW = tuple(PERMISSION_LIST, list(bytes(SECRET_HASH_BYTES), USER_SERVICE.limits.secrets_max.value), END);
 const USER_ROW: RowForm<string, User> = {
   since: 4,
   // Only `user.secret` records an authority, so the fourth item (rows version 5) never appears before the switch.
   pack: ({ rights, secrets, ends, authorities }) => [
-    packRights(rights),
+    packPermissions(rights),
     secrets,
     ends,
     ...(authorities === undefined ? [] : [authorities]),
@@ -78,9 +78,9 @@ const USER_ROW: RowForm<string, User> = {
     const hasAuthorities = Array.isArray(packed) && packed.length === 4;
     const [rights, secrets, ends] = ROW.check(hasAuthorities ? packed.slice(0, 3) : packed);
     const [, , , authorities] = hasAuthorities ? packed : [];
-    const ids = hasAuthorities ? AUTHORITIES.check(authorities) : [];
+    const ids = hasAuthorities ? SECRET_AUTHORITIES.check(authorities) : [];
     return {
-      rights: unpackRights(rights),
+      rights: unpackPermissions(rights),
       ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
       ends: saturate(ends),
     };
@@ -90,15 +90,15 @@ const USER_ROW: RowForm<string, User> = {
 /** Compared where there is no such user, so that this takes no less time. */
 const NO_HASH = Buffer.alloc(SECRET_HASH_BYTES);
 
-export class Users implements Service<typeof USERS> {
-  readonly declaration = USERS;
+export class Users implements Service<typeof USER_SERVICE> {
+  readonly declaration = USER_SERVICE;
   readonly #table: Table<string, User>;
   readonly #limits: UserLimits;
   readonly #sessions: Sessions;
   readonly #changed: OnUserChange;
   /** Told from the rows: when the first of them ends. */
   #next = Number.POSITIVE_INFINITY;
-  readonly handlers: Handlers<typeof USERS> = {
+  readonly handlers: Handlers<typeof USER_SERVICE> = {
     'user.set': (argument, _command, at) => this.#set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
     'user.authorities': (argument) => this.#listAuthorities(argument),
@@ -113,7 +113,7 @@ export class Users implements Service<typeof USERS> {
   constructor(
     tables: Tables,
     sessions: Sessions,
-    limits: UserLimits = valuesOf(USERS.limits),
+    limits: UserLimits = toLimitValues(USER_SERVICE.limits),
     changed: OnUserChange = () => {},
   ) {
     this.#sessions = sessions;
@@ -163,7 +163,7 @@ export class Users implements Service<typeof USERS> {
     const page = new Page(Math.min(most, this.#limits.user_rows_max));
     for (const [name, { rights, secrets, ends }] of this.#table.scan(after)) {
       if (name === after) continue;
-      if (!page.add([name, packRights(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
+      if (!page.add([name, packPermissions(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
     }
     return page;
   }
@@ -194,7 +194,7 @@ export class Users implements Service<typeof USERS> {
     if (!USER_NAME_PATTERN.test(name)) return refusal('INVALID', `a user name must be ${USER_NAME_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES)
       return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
-    const rights = packed === null ? known?.rights : unpackRights(packed);
+    const rights = packed === null ? known?.rights : unpackPermissions(packed);
     if (rights === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
     if (!rights.every(({ names }) => isPrintable(names)))
       return refusal('INVALID', 'the names in a permission must not contain control characters');
@@ -210,7 +210,7 @@ export class Users implements Service<typeof USERS> {
       this.#changed({ user: name, revocation });
     }
     this.restored();
-    return result(encode([packRights(rights), secrets.length]));
+    return result(encode([packPermissions(rights), secrets.length]));
   }
 
   #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
@@ -225,7 +225,7 @@ export class Users implements Service<typeof USERS> {
     const secrets = [copySecret(hash, authority), ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), ends: user.ends });
     this.#changed({ user: name, revocation: null });
-    return result(encode([packRights(user.rights), secrets.length]));
+    return result(encode([packPermissions(user.rights), secrets.length]));
   }
 
   #listAuthorities([after, most]: ArgumentOf<'user.authorities'>): Outcome {

@@ -4,7 +4,7 @@
  * the value before it.
  */
 import { discountClockDrift } from '../../clock.js';
-import type { Cause, LineState } from '../../services/cache.js';
+import type { LineChangeCause, LineState } from '../../services/cache.js';
 import type { CacheAction, ControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
 import { CacheHistory } from './history.js';
 import { CacheLine, type CacheWrite, type LineRecord, type WriteCondition } from './line.js';
@@ -561,7 +561,7 @@ export class CacheController<R> {
     return line.recalledTo === 'I' || line.isOwned;
   }
 
-  #transition(line: CacheLine<R>, to: LineState, cause: Cause, now_ms: number): void {
+  #transition(line: CacheLine<R>, to: LineState, cause: LineChangeCause, now_ms: number): void {
     const from = line.state;
     line.state = to;
     this.history.recordTransition(line, from, cause, now_ms);

@@ -1,6 +1,6 @@
 /** What has happened to the lines of a cache, for people who watch it. */
 import { deleteOldest } from '../../maps.js';
-import type { Cause, LineEvent, LineState } from '../../services/cache.js';
+import type { LineChangeCause, LineEvent, LineState } from '../../services/cache.js';
 import type { CacheLine } from './line.js';
 import { TRANSITIONS } from './transitions.js';
 
@@ -10,7 +10,7 @@ const INVALIDATED_KEYS_MAX = 1000;
 const RECENT_CHANGES_MAX = 30;
 
 /** Every possible change of state: from, to, and why. */
-export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, cause: Cause])[] = [
+export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, cause: LineChangeCause])[] = [
   ...(Object.keys(TRANSITIONS) as LineState[]).flatMap((from) =>
     (Object.keys(TRANSITIONS[from]) as LineEvent[]).flatMap((event) =>
       TRANSITIONS[from][event].to.filter((to) => to !== from).map((to) => [from, to, event] as const),
@@ -25,7 +25,7 @@ export interface LineChange {
   readonly key: string;
   readonly state: LineState;
   readonly version: number;
-  readonly cause: Cause;
+  readonly cause: LineChangeCause;
   /** Monotonic ms. */
   readonly at_ms: number;
 }
@@ -53,7 +53,12 @@ export class CacheHistory {
   readonly #recentChanges = new Map<string, LineChange>();
 
   /** `line` is in another state from now on. */
-  recordTransition({ key, state, newest: { version } }: CacheLine, from: LineState, cause: Cause, at_ms: number): void {
+  recordTransition(
+    { key, state, newest: { version } }: CacheLine,
+    from: LineState,
+    cause: LineChangeCause,
+    at_ms: number,
+  ): void {
     if (from !== 'I') this.linesByState[from]--;
     if (state !== 'I') this.linesByState[state]++;
     if (from === state) return;

@@ -9,8 +9,8 @@ import type { Env } from '../../env.js';
 import { ConcordError } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../groups.js';
 import { getOrInsert } from '../../maps.js';
-import { CACHE_TTL_MS, type LineState } from '../../services/cache.js';
-import { OF_CACHE } from '../../services/sessions.js';
+import { CACHE_SESSION_TTL_MS, type LineState } from '../../services/cache.js';
+import { CACHE_SESSION_MARKER } from '../../services/sessions.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../shards.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, SendBlocker } from '../links/links.js';
@@ -126,8 +126,8 @@ export class CacheHost<R> implements ClientService {
   constructor(settings: HostSettings, env: Env, handlers: HostHandlers<R>) {
     const { clientId, cluster } = settings;
     // `timeout_ms` is for calls of programs, and this cache makes none.
-    const session = { clientId, ttl_ms: CACHE_TTL_MS, follow: true, purpose: OF_CACHE };
-    this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_TTL_MS }, env);
+    const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
+    this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
     this.#connection.watch(this);
     this.alarms = this.#connection.timers;
     this.links = this.#connection.links;

@@ -4,7 +4,7 @@ import { isUnavailable } from '../../errors.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../groups.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
-import { CACHE } from '../../services/cache.js';
+import { CACHE_SERVICE } from '../../services/cache.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/receipts.js';
@@ -13,7 +13,7 @@ import type { KeysOptions } from './types.js';
 
 type KeyPage = ResultOf<'line.keys'>;
 
-const PAGE_SIZE = CACHE.limits.lines_per_command_max.value;
+const PAGE_SIZE = CACHE_SERVICE.limits.lines_per_command_max.value;
 
 /** Keys that begin with `prefix`. `has`: whether these keys have values, asked of the caches. */
 export async function* listKeys(

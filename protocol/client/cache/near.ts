@@ -3,7 +3,7 @@
 import { types } from 'node:util';
 import { type HeapTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
-import { CACHE_CLIENT, type LineState } from '../../services/cache.js';
+import { CACHE_CLIENT_PREFIX, type LineState } from '../../services/cache.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import {
   checkFunction,
@@ -75,7 +75,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     this.#remote = remote;
     this.#host = new CacheHost(
       {
-        clientId: deriveClientId(CACHE_CLIENT.near, settings.clientId),
+        clientId: deriveClientId(CACHE_CLIENT_PREFIX.near, settings.clientId),
         // The full name of the cluster keeps out another cluster of the same name.
         cluster: links.buildHello('').cluster,
         // The given addresses may be the only way to the cluster, or they may be gone by now.

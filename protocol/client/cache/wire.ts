@@ -3,12 +3,12 @@ import { decodeBody } from '../../body-value.js';
 import { decode, encode } from '../../codec.js';
 import { ConcordError } from '../../errors.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../../fields.js';
-import { CACHE, HELD, SAME_EXPIRY, TAKE } from '../../services/cache.js';
+import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../services/cache.js';
 import { encodeValue } from '../../user-value.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
 import type { CacheWrite, LineRecord } from './line.js';
 
-const { operations } = CACHE;
+const { operations } = CACHE_SERVICE;
 
 /** Numbers of the operations on lines. */
 export const LINE_OPERATIONS = {
@@ -21,7 +21,7 @@ export const LINE_OPERATIONS = {
 } as const;
 
 export function encodeTake(mode: TakeMode, backup: number): Buffer {
-  return encode([TAKE[mode], backup]);
+  return encode([TAKE_MODE[mode], backup]);
 }
 
 /** The lines that one command gives back. For a value that expires it tells the time that is left now. */
@@ -30,7 +30,7 @@ export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer
     gives.map(({ key, grant, keep, backup, record }) => [
       key,
       grant,
-      HELD[keep],
+      HOLD_STATE[keep],
       backup,
       record && toWireRecord(record, now_ms),
     ]),
@@ -56,7 +56,7 @@ function timeLeft(record: LineRecord, now_ms: number): number {
 export function decodeGrant(response: unknown): LineGrant {
   const [grant, state, record, backup] = checkResponse('line.take', response);
   const [value, version, expire_left_ms] = record;
-  return { grant, state: state === HELD.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
+  return { grant, state: state === HOLD_STATE.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
 }
 
 /** Which of the lines were given. @throws ConcordError INTERNAL */
@@ -69,7 +69,7 @@ export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
   return encode([record.value, record.version, timeLeft(record, now_ms)]);
 }
 
-const BACKUP_RECORD = tuple(orNull(bytes(CACHE.limits.value_bytes_max.value)), u53, u53);
+const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
 
 /** The record that another node has sent; undefined when it cannot be read. */
 export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
@@ -141,7 +141,7 @@ function checkResponse<N extends CheckedOperation>(
   }
 }
 
-const VALUE_BYTES_MAX = CACHE.limits.value_bytes_max.value;
+const VALUE_BYTES_MAX = CACHE_SERVICE.limits.value_bytes_max.value;
 
 /** @throws ConcordError INVALID, TOO_BIG */
 export function encodeCacheValue(value: unknown): Buffer {

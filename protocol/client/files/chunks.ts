@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
-import { FILES, HASH_BYTES } from '../../services/files.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../services/files.js';
 import { describeSystemError } from '../../system-message.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
@@ -14,7 +14,7 @@ import type { FileSource } from './types.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
-export const CHUNK_BYTES = FILES.limits.chunk_bytes_max.value;
+export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
 export function hashChunk(bytes: Buffer): Buffer {
   return createHash('sha256').update(bytes).digest();

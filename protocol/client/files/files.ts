@@ -4,7 +4,7 @@ import { ConcordError } from '../../errors.js';
 import type { FieldError, FieldValue } from '../../fields.js';
 import { findPathProblem } from '../../file-path.js';
 import { COORDINATION_DESTINATION } from '../../groups.js';
-import { DESCRIPTION, FILE_CLIENT, FILES, SPREAD } from '../../services/files.js';
+import { FILE_CLIENT_PREFIX, FILE_DESCRIPTION, FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../services/files.js';
 import { onAbort } from '../session/abort.js';
 import {
   checkOptions,
@@ -37,7 +37,7 @@ import type {
 } from './types.js';
 import { createFileHasher, FileUpload, fileTooBigError } from './upload.js';
 
-const { operations, limits } = FILES;
+const { operations, limits } = FILE_SERVICE;
 
 export class RemoteFiles implements Files, ClientService {
   readonly #connection: ClusterConnection;
@@ -192,7 +192,7 @@ export class RemoteFiles implements Files, ClientService {
       const { env, links, settings } = this.#connection;
       // Connections that are opened after the client was closed would stay open.
       this.#connection.checkCall(undefined);
-      const clientId = deriveClientId(FILE_CLIENT, settings.clientId);
+      const clientId = deriveClientId(FILE_CLIENT_PREFIX, settings.clientId);
       // The full name of the cluster keeps out another cluster of the same name.
       this.#cachedChunkClient = new ChunkClient(
         env,
@@ -212,7 +212,8 @@ export class RemoteFiles implements Files, ClientService {
 
   #prepareWrite(path: string, options: PutOptions, total: number | null): FileWrite {
     const { copies = 'quorum' } = options;
-    if (!SPREAD.includes(copies)) throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
+    if (!FILE_DURABILITY_LEVELS.includes(copies))
+      throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
     return { path, copies, options, resolved: this.#check(path, options), total, description };
@@ -261,7 +262,7 @@ function mergeDescription(
   const description = [contentType ?? previousType, (metadata ?? undefined) === undefined ? previousEntries : entries];
   checkLengths(contentType, entries);
   try {
-    return DESCRIPTION.check(description);
+    return FILE_DESCRIPTION.check(description);
   } catch (error) {
     const { code = 'INVALID', message } = error as FieldError;
     throw new ConcordError(code, `invalid \`contentType\` or \`metadata\`: ${message}`);

@@ -3,7 +3,7 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { FieldValue } from '../../fields.js';
 import { COORDINATION_DESTINATION } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
-import { type DESCRIPTION, FILES } from '../../services/files.js';
+import { type FILE_DESCRIPTION, FILE_SERVICE } from '../../services/files.js';
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
@@ -11,13 +11,13 @@ import type { ChunkClient, FileCopies } from './nodes.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { StagedFile } from './upload.js';
 
-const { operations } = FILES;
+const { operations } = FILE_SERVICE;
 
 /** How often the chunks of a file are spread over the nodes, when `c` refuses them as too old or on too few nodes. */
 export const REPLICATE_ATTEMPTS_MAX = 5;
 
 export type FileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
-export type FileDescription = FieldValue<typeof DESCRIPTION>;
+export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
 /** A call that writes a file. */
 export interface FileWrite {

@@ -3,7 +3,7 @@ import { CallbackTimer, type TimerHeap } from '../../alarms.js';
 import type { Env } from '../../env.js';
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import { COORDINATION_GROUP } from '../../groups.js';
-import { FILES } from '../../services/files.js';
+import { FILE_SERVICE } from '../../services/files.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
@@ -147,7 +147,7 @@ export class ChunkClient {
   }
 
   async #touch(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
-    const { value: batchSize } = FILES.limits.hashes_per_message_max;
+    const { value: batchSize } = FILE_SERVICE.limits.hashes_per_message_max;
     for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
       for (let i = 0; i < hashes.length; i += batchSize)
         await this.#queryChunks(node, hashes.slice(i, i + batchSize), {

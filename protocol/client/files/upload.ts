@@ -1,7 +1,7 @@
 /** Sends the bytes of a file to the nodes. Each chunk stays in memory until two nodes have it, so that any one node may be lost meanwhile. */
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { FILES } from '../../services/files.js';
+import { FILE_SERVICE } from '../../services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import type { ChunkClient, ChunkOptions } from './nodes.js';
@@ -11,7 +11,7 @@ import { ResumableSha256 } from './sha256.js';
 const CHUNKS_IN_FLIGHT_MAX = 8;
 /** A shorter chunk is sent at once: to ask first whether two nodes have it would take longer. */
 const PROBE_BYTES_MIN = 16_384;
-const FILE_BYTES_MAX = FILES.limits.file_bytes_max.value;
+const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
 /** After these refusals another node may take the chunk. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([

@@ -1,6 +1,6 @@
 /** News of locks. One command of the session waits at the cluster until something happens to its locks that the client has not asked for. */
 import { CallbackTimer } from '../../alarms.js';
-import { FORBIDDEN_NEWS, LOCK_NEWS } from '../../services/locks.js';
+import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
@@ -12,8 +12,8 @@ const POLL_TIMEOUT_MS = 2 ** 31 - 1;
 /** Pause after a refusal, ms. */
 const RETRY_DELAY_MS = 1000;
 
-const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_NEWS> = new Map(
-  Object.entries(LOCK_NEWS).map(([kind, code]) => [code, kind as keyof typeof LOCK_NEWS]),
+const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
+  Object.entries(LOCK_EVENT_KINDS).map(([kind, code]) => [code, kind as keyof typeof LOCK_EVENT_KINDS]),
 );
 
 /** Waits for news while locks are held. */
@@ -75,7 +75,7 @@ export class LockEventPoller {
       const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
       if (seq <= this.#lastSeq) continue;
       this.#lastSeq = seq;
-      if (code === FORBIDDEN_NEWS) this.#onForbidden(owner, lock, token);
+      if (code === PERMISSION_LOST_EVENT) this.#onForbidden(owner, lock, token);
       const kind = EVENT_KINDS.get(code);
       if (kind !== undefined) this.#onEvent({ kind, lock, token, owner, ms });
     }

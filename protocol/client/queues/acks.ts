@@ -2,14 +2,14 @@
 import { ConcordError } from '../../errors.js';
 import type { FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
-import { ACKED, QUEUES } from '../../services/queues.js';
+import { ACK_STATUS, QUEUE_SERVICE } from '../../services/queues.js';
 import { ACK_POLICY } from '../session/call.js';
 import { responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 import type { DeliveryKey, InFlightMessages } from './in-hand.js';
 
 /** The answer to each acknowledgement. */
-export type AckResults = FieldValue<(typeof QUEUES.operations)['queue.ack']['result']>;
+export type AckResults = FieldValue<(typeof QUEUE_SERVICE.operations)['queue.ack']['result']>;
 
 interface PendingAck {
   readonly key: DeliveryKey;
@@ -17,7 +17,7 @@ interface PendingAck {
   reject(error: unknown): void;
 }
 
-const ACKS_PER_COMMAND_MAX = QUEUES.limits.messages_per_command_max.value;
+const ACKS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
 export class AckBatcher {
   readonly #inFlight: InFlightMessages;
@@ -94,8 +94,8 @@ export function toAckError(
   [id, delivery]: DeliveryKey,
   result: AckResults[number] | undefined,
 ): ConcordError | undefined {
-  const [status, present] = result ?? [ACKED.unknown, 0];
-  if (status === ACKED.stale)
+  const [status, present] = result ?? [ACK_STATUS.unknown, 0];
+  if (status === ACK_STATUS.stale)
     return new ConcordError(
       'STALE_RECEIPT',
       `stale receipt: message ${id} in queue ${queue} was redelivered (current delivery: ${present})`,
@@ -103,7 +103,7 @@ export function toAckError(
         details: { queue, id, delivery, present },
       },
     );
-  if (status === ACKED.unknown)
+  if (status === ACK_STATUS.unknown)
     return new ConcordError(
       'NOT_FOUND',
       `unknown receipt: queue ${queue} has no record of delivery ${delivery} of message ${id}`,
@@ -114,6 +114,6 @@ export function toAckError(
   return undefined;
 }
 
-export function isLateAck([status]: AckResults[number] = [ACKED.unknown, 0]): boolean {
-  return status === ACKED.late;
+export function isLateAck([status]: AckResults[number] = [ACK_STATUS.unknown, 0]): boolean {
+  return status === ACK_STATUS.late;
 }

@@ -1,8 +1,8 @@
 /** Arguments of programs about messages, checked. */
-import { PRIORITY, QUEUES } from '../../services/queues.js';
+import { PRIORITY, QUEUE_SERVICE } from '../../services/queues.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
-const { messages_per_command_max, visibility_ms_max } = QUEUES.limits;
+const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 
 /** 0 leaves the time to the queue. @throws ConcordError INVALID */
 export function checkVisibility(value: number | null | undefined): number {

@@ -5,14 +5,14 @@
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
-import { PRIORITY, QUEUES } from '../../services/queues.js';
+import { PRIORITY, QUEUE_SERVICE } from '../../services/queues.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { createRejecter } from '../session/failing.js';
 import { responseNumber, responseValue } from '../session/receipts.js';
 import type { CallOptions } from '../session/types.js';
 
 /** Most messages, and most bytes of them, in one command. Larger ones gain nothing by it. */
-const BATCH_MESSAGES_MAX = QUEUES.limits.messages_per_command_max.value;
+const BATCH_MESSAGES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const BATCH_BYTES_MAX = 64 << 10;
 /** A cluster that does not know this yet is asked again after so long, ms: by then its nodes may have been updated. */
 const BATCHING_RETRY_MS = 10_000;

@@ -5,7 +5,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Destination } from '../../groups.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../operations.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { callListener } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
@@ -43,7 +43,7 @@ const REASONS = {
 /** How long one command waits for news, ms. Then the next one does. */
 const LONG_POLL_MS = 30_000;
 const BACKOFF_MS = { first: 100, last: 5000 };
-const EVENTS_PER_POLL_MAX = QUEUES.limits.messages_per_command_max.value;
+const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** After these errors no second attempt helps. */
 const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 

@@ -6,7 +6,7 @@ import { ConcordError } from '../../errors.js';
 import { clipText, type FieldValue } from '../../fields.js';
 import type { Destination } from '../../groups.js';
 import type { ArgumentOf } from '../../operations.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
 import { emitErrorWarning } from '../callbacks.js';
 import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
@@ -23,8 +23,8 @@ import { checkJobValueSize } from './results.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 import { withFallback } from './upkeep.js';
 
-type QueueOperations = (typeof QUEUES)['operations'];
-const REASON_LENGTH_MAX = QUEUES.limits.reason_length_max.value;
+type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
+const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
 /** A message as it arrives: [id, body, delivery, failures]. */
 export type WireMessage = FieldValue<QueueOperations['queue.consume']['result']>[number];
@@ -296,7 +296,7 @@ export function describeError(error: unknown): [reason: string, stack: string] {
     const { message, stack } = Object(error) as { readonly message?: unknown; readonly stack?: unknown };
     return [
       clipText(typeof message === 'string' && message !== '' ? message : String(error), REASON_LENGTH_MAX),
-      clipText(typeof stack === 'string' ? stack : '', QUEUES.limits.stack_length_max.value),
+      clipText(typeof stack === 'string' ? stack : '', QUEUE_SERVICE.limits.stack_length_max.value),
     ];
   } catch {
     return ['the thrown value cannot be converted to a string', ''];

@@ -5,7 +5,7 @@
  */
 import { CallbackTimer, UNSET_SLOT } from '../../alarms.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { responseValue } from '../session/receipts.js';
 import type { QueueContext } from './message.js';
 import type { WorkerTask } from './task.js';
@@ -13,7 +13,7 @@ import type { WorkerTask } from './task.js';
 const POLL_INTERVAL_MS = 1000;
 /** The interval while the nodes run release 0.2.0, which cannot answer. */
 const LEGACY_POLL_INTERVAL_MS = 30_000;
-const IDS_PER_QUERY_MAX = QUEUES.limits.messages_per_command_max.value;
+const IDS_PER_QUERY_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
 export class RemovalPoller<Job> {
   readonly #context: QueueContext;

@@ -5,10 +5,10 @@
 import { decodeBody } from '../../body-value.js';
 import { ConcordError } from '../../errors.js';
 import { clipText } from '../../fields.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 
-const VALUE_BYTES_MAX = QUEUES.limits.job_value_bytes_max.value;
-const REASON_LENGTH_MAX = QUEUES.limits.reason_length_max.value;
+const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
+const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 /** ext 16: the lead byte, two bytes of length, and the type. */
 const EXT_16 = 0xc8;
 const HEADER_BYTES = 4;

@@ -3,7 +3,7 @@ import { decodeBody } from '../../body-value.js';
 
 import type { Destination } from '../../groups.js';
 import type { ResultOf } from '../../operations.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -15,7 +15,7 @@ import type { Schedule, ScheduleOptions } from './types.js';
 type SchedulePage = ResultOf<'queue.schedules'>;
 type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'readAt'>;
 
-const PAGE_SIZE = QUEUES.limits.messages_per_command_max.value;
+const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
 /** Makes a schedule, or changes the one of that name. @throws ConcordError INVALID */
 export async function setSchedule(

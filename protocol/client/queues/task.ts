@@ -3,7 +3,7 @@
 import { CallbackTimer } from '../../alarms.js';
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../operations.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { encodeValue } from '../../user-value.js';
 import { tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
@@ -16,7 +16,7 @@ import { checkJobValueSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
 
 /** Time for which a message without a limit is asked for, ms: it ends earlier, when the handler returns or the session ends. */
-const VISIBILITY_MS_MAX = QUEUES.limits.visibility_ms_max.value;
+const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
 /** After this part of the time it is extended. */
 const EXTEND_FRACTION = 1 / 3;
 /** Pause before the next attempt to extend it, ms. */

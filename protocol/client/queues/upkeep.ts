@@ -6,17 +6,17 @@ import type { Destination } from '../../groups.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../operations.js';
 import {
   fromPositional,
-  isOff,
+  isSettingDisabled,
   mapSettings,
   QUEUE_DEFAULTS,
+  type QueueSettingDeclaration,
+  type QueueSettingsChange,
+  type QueueSettingValue,
+  type QueueSettingValues,
   SETTING_ENTRIES,
-  type Setting,
-  type SettingsChange,
-  type SettingValue,
-  type SettingValues,
   toPositional,
 } from '../../services/queue-settings.js';
-import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUES } from '../../services/queues.js';
+import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_SERVICE } from '../../services/queues.js';
 import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/receipts.js';
@@ -33,7 +33,7 @@ type BulkResult = ResultOf<'queue.purge'>;
 
 /** Messages that are shown when nobody says how many. */
 const DEFAULT_PEEK_COUNT = 20;
-const PAGE_SIZE = QUEUES.limits.messages_per_command_max.value;
+const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The last version of log entries without `queue.configure`: that of release 0.2.0. */
 const LEGACY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
@@ -113,17 +113,17 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
       changes.length === 0
         ? this.#connection.readAt(this.#target(), 'queue.settings', [], options, responseValue<NamedSettings>)
         : this.#run('queue.configure', [changes], options, responseValue<NamedSettings>);
-    const stored = await withFallback<SettingsChange>(request.then(Object.fromEntries), () =>
+    const stored = await withFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
       this.#settingsLegacy(Object.fromEntries(changes), options),
     );
     return mapSettings((setting, name) => {
       const value = stored[name] ?? setting.default;
-      return isOff(setting, value) ? 0 : value;
-    }) as SettingValues;
+      return isSettingDisabled(setting, value) ? 0 : value;
+    }) as QueueSettingValues;
   };
 
   /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
-  async #settingsLegacy(change: SettingsChange, options: CallOptions | undefined): Promise<SettingsChange> {
+  async #settingsLegacy(change: QueueSettingsChange, options: CallOptions | undefined): Promise<QueueSettingsChange> {
     for (const [name, setting] of SETTING_ENTRIES)
       if (setting.since > LEGACY_VERSION && (change[name] ?? setting.default) !== setting.default)
         throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
@@ -283,7 +283,7 @@ function toQueuedMessage<Job>([
 }
 
 /** Converts a caller's value to the one that a shard stores. @throws ConcordError INVALID */
-function encodeSetting(name: string, setting: Setting, value: SettingValue): SettingValue {
+function encodeSetting(name: string, setting: QueueSettingDeclaration, value: QueueSettingValue): QueueSettingValue {
   if (setting.type === 'flag')
     return typeof value === 'boolean'
       ? value

@@ -1,7 +1,7 @@
 /** A worker: takes messages of a queue and calls the handler with each. No message is lost, whatever becomes of the handler or of this program. */
 import { CallbackTimer } from '../../alarms.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { QUEUES } from '../../services/queues.js';
+import { QUEUE_SERVICE } from '../../services/queues.js';
 import { callListener, emitErrorWarning } from '../callbacks.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
@@ -78,7 +78,7 @@ export class QueueWorker<Job> {
     this.#context = context;
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
-    this.#limit_ms = checkDuration('limit_ms', options.limit_ms, QUEUES.limits.visibility_ms_max.value);
+    this.#limit_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
     if (this.#limit_ms > 0 && this.#limit_ms < LIMIT_MS_MIN)
       throwInvalid(
         `\`limit_ms\` must be 0 (no limit) or at least ${LIMIT_MS_MIN}, got ${describeValue(options.limit_ms)}`,

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { JobNews } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/codec.js';
 import type { Permission } from '../../../protocol/rights.js';
-import { ACKED } from '../../../protocol/services/queues.js';
+import { ACK_STATUS } from '../../../protocol/services/queues.js';
 import { checkAttempt } from './access-check.js';
 import type { Answer, LogPoint } from './answers.js';
 import { checkPrefix } from './backup-check.js';
@@ -24,7 +24,7 @@ const deliver = (ms: number, ...ids: number[]) =>
     [],
     ids.map((id) => [id, encode(0), 1, 0]),
   );
-const finish = (ms: number, id: number, how: number = ACKED.done) =>
+const finish = (ms: number, id: number, how: number = ACK_STATUS.done) =>
   answer(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [how, 1]);
 
 describe('rate limit checker', () => {
@@ -55,7 +55,11 @@ describe('message group checker', () => {
   });
 
   it('rejects two jobs of a group in flight, out-of-order delivery, and advancing after a stale ack', () => {
-    for (const rest of [[deliver(3, 1, 2)], [deliver(3, 2)], [deliver(3, 1), finish(4, 1, ACKED.stale), deliver(5, 2)]])
+    for (const rest of [
+      [deliver(3, 1, 2)],
+      [deliver(3, 2)],
+      [deliver(3, 1), finish(4, 1, ACK_STATUS.stale), deliver(5, 2)],
+    ])
       expect(() => checkGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
   });
 });

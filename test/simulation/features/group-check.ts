@@ -1,5 +1,5 @@
 /** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
-import { ACKED } from '../../../protocol/services/queues.js';
+import { ACK_STATUS } from '../../../protocol/services/queues.js';
 import { BrokenPromise } from '../promise.js';
 import type { Answer } from './answers.js';
 
@@ -62,7 +62,7 @@ export interface Completion {
 
 /** The acknowledgements that a command got accepted, including those of jobs that were already completed. */
 export function completionsIn({ operation, argument, result }: Answer): Completion[] {
-  const isAccepted = (how: number | undefined) => how === ACKED.done || how === ACKED.late;
+  const isAccepted = (how: number | undefined) => how === ACK_STATUS.done || how === ACK_STATUS.late;
   if (operation === 'queue.finish') {
     const [id, delivery, value] = argument;
     return isAccepted(result[0]) ? [{ id, delivery, value }] : [];

@@ -6,7 +6,7 @@ import type { ClientIdentity } from '../../../protocol/env.js';
 import { COORDINATION_GROUP } from '../../../protocol/groups.js';
 import type { Permission } from '../../../protocol/rights.js';
 import { hashSecret } from '../../../protocol/secret.js';
-import { packRights, unpackRights } from '../../../protocol/services/users.js';
+import { packPermissions, unpackPermissions } from '../../../protocol/services/users.js';
 import type { Calls } from '../calls.js';
 import { BrokenPromise } from '../promise.js';
 import type { Work } from '../workload.js';
@@ -102,7 +102,7 @@ export class UserWork implements Work {
     const answers = context.cluster.groups.flatMap((group) => context.answers(group));
     for (const { operation, name, argument, result, at } of answers) {
       const { index } = at;
-      if (operation === 'user.set') grants.get(argument[0])?.push({ index, rights: unpackRights(result[0]) });
+      if (operation === 'user.set') grants.get(argument[0])?.push({ index, rights: unpackPermissions(result[0]) });
       if (operation === 'user.remove') grants.get(argument[0])?.push({ index, rights: null });
       if (!RESOURCES.some(({ names }) => names === name)) continue;
       const written = operation === 'queue.enqueue' || operation === 'line.write' ? argument[0] : null;
@@ -135,7 +135,7 @@ export class UserWork implements Work {
     const { dice } = this.#context;
     const draw = (resource: Resource): Permission[] =>
       dice.happens(0.2) ? [] : [{ ...resource, level: dice.one(['read', 'write', 'write']) }];
-    const rights = packRights([...RESOURCES, INBOX].flatMap(draw));
+    const rights = packPermissions([...RESOURCES, INBOX].flatMap(draw));
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
