@@ -222,8 +222,8 @@ function certificateText(credentials: Credentials): string {
   return `\nThe certificate is valid for ${credentials.name}, as server and client, and expires on ${dayOf(credentials)}.\n`;
 }
 
-function dayOf({ ends_at }: Credentials): string {
-  return new Date(ends_at).toISOString().slice(0, 10);
+function dayOf({ expires_at }: Credentials): string {
+  return new Date(expires_at).toISOString().slice(0, 10);
 }
 
 /** Bytes of the log to keep in memory. Other entries are read from disk when needed. */

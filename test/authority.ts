@@ -1,7 +1,7 @@
 /** Certificate authorities as companies have them, including faulty ones. Needs no `openssl`. */
 import { createHash, generateKeyPairSync, type KeyPairKeyObjectResult, randomBytes, sign } from 'node:crypto';
 import type { PemFiles } from '../protocol/tls/credentials.js';
-import { der, objectId, pem, text } from '../protocol/tls/self-signed.js';
+import { der, derObjectId, derString, toCertificatePem } from '../protocol/tls/self-signed.js';
 
 const DAY_MS = 86_400_000;
 const SEQUENCE = 0x30;
@@ -57,18 +57,18 @@ export class Authority {
 
   #issue(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
     const { from = -1, days = 30, purposes, usage = 'digitalSignature', permitted, digest = 'sha256' } = options;
-    const algorithm = der(SEQUENCE, objectId(SIGNATURES[digest]));
-    const ids = purposes?.split(',').map((purpose) => objectId(PURPOSES[purpose as keyof typeof PURPOSES]));
+    const algorithm = der(SEQUENCE, derObjectId(SIGNATURES[digest]));
+    const ids = purposes?.split(',').map((purpose) => derObjectId(PURPOSES[purpose as keyof typeof PURPOSES]));
     const extensions = [
       extension('551d13', der(SEQUENCE, ...(isCa ? [TRUE] : []))),
       extension('551d0f', der(0x03, Buffer.from(USAGES[usage], 'hex'))),
       extension('551d0e', der(0x04, keyIdOf(keys))),
       extension('551d23', der(SEQUENCE, der(0x80, keyIdOf(this.keys)))),
       ...(ids === undefined ? [] : [extension('551d25', der(SEQUENCE, ...ids))]),
-      ...(isCa ? [] : [extension('551d11', der(SEQUENCE, text(0x82, name)))]),
+      ...(isCa ? [] : [extension('551d11', der(SEQUENCE, derString(0x82, name)))]),
       ...(permitted === undefined
         ? []
-        : [extension('551d1e', der(SEQUENCE, der(0xa0, der(SEQUENCE, text(0x82, permitted)))))]),
+        : [extension('551d1e', der(SEQUENCE, der(0xa0, der(SEQUENCE, derString(0x82, permitted)))))]),
     ];
     const content = der(
       SEQUENCE,
@@ -82,12 +82,12 @@ export class Authority {
       der(0xa3, der(SEQUENCE, ...extensions)),
     );
     const signature = der(0x03, Buffer.from([0]), sign(digest, content, this.keys.privateKey));
-    return pem(der(SEQUENCE, content, algorithm, signature));
+    return toCertificatePem(der(SEQUENCE, content, algorithm, signature));
   }
 }
 
 function extension(id: string, value: Buffer): Buffer {
-  return der(SEQUENCE, objectId(id), der(0x04, value));
+  return der(SEQUENCE, derObjectId(id), der(0x04, value));
 }
 
 function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
@@ -97,9 +97,9 @@ function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
 }
 
 function distinguishedName(name: string): Buffer {
-  return der(SEQUENCE, der(0x31, der(SEQUENCE, objectId('550403'), text(0x0c, name))));
+  return der(SEQUENCE, der(0x31, der(SEQUENCE, derObjectId('550403'), derString(0x0c, name))));
 }
 
 function timeIn(days: number): Buffer {
-  return text(0x18, new Date(Date.now() + days * DAY_MS).toISOString().replace(/[-:T]|\.\d+/g, ''));
+  return derString(0x18, new Date(Date.now() + days * DAY_MS).toISOString().replace(/[-:T]|\.\d+/g, ''));
 }

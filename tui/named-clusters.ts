@@ -10,7 +10,7 @@ import { parseSecrets } from '../protocol/secret-text.js';
 import { unquotedAddressHint } from '../protocol/setting-text.js';
 import { describeSystemError } from '../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../protocol/text.js';
-import { rootOf } from '../protocol/tls/chain.js';
+import { keyIdOf } from '../protocol/tls/chain.js';
 import { ownHome } from './cluster/user-folder.js';
 import { nearest } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
@@ -69,7 +69,7 @@ export function withKnownMembers(
 /** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
 function isSecretFor(secretFile: string, certFile: string): boolean {
   try {
-    const root = rootOf(new X509Certificate(readFileSync(certFile)));
+    const root = keyIdOf(new X509Certificate(readFileSync(certFile)));
     return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.authorityId.equals(root));
   } catch {
     // The login reports an unusable secret.

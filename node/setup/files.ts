@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { stringify } from 'yaml';
 import { syncDirectory } from '../../protocol/durable-folder.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
+import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
 import { SETUP_HEADER } from '../startup/founding.js';
 
@@ -26,7 +26,7 @@ export interface Owner {
 /** Writes certificate, key and settings. Only `owner` may read the key. The settings are written last: if they exist, the node can start. */
 export function writeNode(files: PemFiles, settings: NodeSettings, owner: Owner): void {
   mkdirSync(CERTIFICATES, { recursive: true });
-  const paths = pemPaths(CERTIFICATES);
+  const paths = pemPathsIn(CERTIFICATES);
   writePemFiles(paths, files);
   for (const path of [CERTIFICATES, ...Object.values(paths)]) chownSync(path, owner.uid, owner.gid);
   for (const path of [...Object.values(paths), CERTIFICATES]) syncDirectory(path);

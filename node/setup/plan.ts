@@ -7,11 +7,11 @@ import { connect } from '../../protocol/client/index.js';
 import { parseInvitation } from '../../protocol/client/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { quoteForPasting } from '../../protocol/setting-text.js';
-import { pemPaths } from '../../protocol/tls/certificate-files.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { type NodeConfig, readConfig, surroundings } from '../config.js';
 import type { Given } from '../requests/invited.js';
 import { INVITED } from '../requests/needs.js';
@@ -41,9 +41,9 @@ export async function planFirstNode(options: SetupOptions): Promise<Plan> {
     throw usage('a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later');
   const badName = (why: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${why}`);
   if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
-  const certificate = selfSigned(cluster);
+  const certificate = createSelfSigned(cluster);
   await Promise.resolve()
-    .then(() => checkCredentials(credentialsOf(certificate, '')))
+    .then(() => checkCredentials(parseCredentials(certificate, '')))
     .catch((error: Error) => Promise.reject(badName(error.message)));
   const advertise = options.advertise || chooseAddress(options.listen, surroundings().addresses);
   const config = validate({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
@@ -69,7 +69,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   const listen = options.listen ?? (await wildcardFor(advertise));
   const config = validate({ id: given.id, ...options, cluster: given.cluster, advertise, listen });
   await checkHttp(config, async () => {
-    const close = await listenWithTls(new TlsNetwork(credentialsOf(given, given.tls_name)), listen);
+    const close = await listenWithTls(new TlsNetwork(parseCredentials(given, given.tls_name)), listen);
     await cluster.admin(INVITED, { reach: advertise }).finally(close);
   });
   const settings = { ...settingsOf(config, options), join: given.nodes, tls_name: given.tls_name };
@@ -90,7 +90,7 @@ export function validate(options: SetupOptions): NodeConfig {
     );
   const placeholder = `localhost:${DEFAULT_PORT}`;
   const flags = flagsOf({ id: 'n1', data: DEFAULT_DATA, ...options, listen, advertise: advertise || placeholder });
-  const files = Object.entries(pemPaths(CERTIFICATES)).map(([name, path]) => `--${name}=${path}`);
+  const files = Object.entries(pemPathsIn(CERTIFICATES)).map(([name, path]) => `--${name}=${path}`);
   return readConfig([...flags, ...files, `--join=${placeholder}`], '');
 }
 

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { pemPaths } from '../../protocol/tls/certificate-files.js';
+import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { checkStopped, clearData } from './data-directory.js';
 import { CERTIFICATES, replaceFile } from './files.js';
 import { removeService, removeServiceUser } from './service.js';
@@ -39,7 +39,7 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
     clearData(data);
   }
   const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
-  for (const path of [...Object.values(pemPaths(CERTIFICATES)), ...addresses]) rmSync(path, { force: true });
+  for (const path of [...Object.values(pemPathsIn(CERTIFICATES)), ...addresses]) rmSync(path, { force: true });
   for (const directory of directories) removeIfEmpty(directory);
   // Files that remain must not pass to whichever user gets the same uid next.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();

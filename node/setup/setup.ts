@@ -205,7 +205,7 @@ async function introduced(config: NodeConfig, isFirst: boolean): Promise<string>
   if (credentials === null) throw new ConcordError('START_FAILED', 'the node has no certificate');
   const { id, advertise: address, cluster: name } = config;
   await using cluster = await connected(credentials, address);
-  const common = { tls_name: credentials.name, authorityId: credentials.root };
+  const common = { tls_name: credentials.name, authorityId: credentials.rootId };
   const known = await introduce(cluster, common, caller(), { id, cluster: name, address });
   if (isFirst)
     return [

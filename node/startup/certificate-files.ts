@@ -7,10 +7,15 @@ import { access, constants, open, readFile, rename, rm, stat } from 'node:fs/pro
 import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
-import { authoritiesOf, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
+import { describeAuthorities, joinNames, type NodeAuthorities } from '../../protocol/tls/authorities.js';
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
-import { beginOf, endOf } from '../../protocol/tls/chain.js';
-import { type Credentials, certificatesIn, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { validFromMs, validToMs } from '../../protocol/tls/chain.js';
+import {
+  type Credentials,
+  extractCertificates,
+  type PemFiles,
+  parseCredentials,
+} from '../../protocol/tls/credentials.js';
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
 import { isInvitation, type User } from '../services/users/users.js';
@@ -48,7 +53,7 @@ async function validated(credentials: Credentials): Promise<Credentials> {
 
 /** The next time after `now` at which a certificate in the files becomes valid or expires, ms since 1970. */
 function nextChange({ cert, ca }: PemFiles, now: number): number {
-  const times = certificatesIn(cert + ca).flatMap((one) => [beginOf(one), endOf(one)]);
+  const times = extractCertificates(cert + ca).flatMap((one) => [validFromMs(one), validToMs(one)]);
   return Math.min(...times.filter((time) => time > now));
 }
 
@@ -79,7 +84,7 @@ export class CertificateKeeper implements OwnCertificate {
   }
 
   get ends_at(): number {
-    return this.#network.ends_at;
+    return this.#network.expires_at;
   }
 
   get files(): PemFiles {
@@ -87,7 +92,7 @@ export class CertificateKeeper implements OwnCertificate {
   }
 
   get authorities(): NodeAuthorities {
-    return authoritiesOf(this.#network.credentials, Date.now(), [...this.#formerRoots]);
+    return describeAuthorities(this.#network.credentials, Date.now(), [...this.#formerRoots]);
   }
 
   get refusal(): string | null {
@@ -113,11 +118,11 @@ export class CertificateKeeper implements OwnCertificate {
       const previous = this.#network.credentials;
       const isChanged = NAMES.some((name) => found[name] !== previous[name]);
       if (isChanged || now >= this.#stale_at) {
-        const credentials = credentialsOf(found, this.#paths.tls_name, now);
+        const credentials = parseCredentials(found, this.#paths.tls_name, now);
         next_at = nextChange(found, now);
-        this.#network.use(await validated(credentials));
+        this.#network.setCredentials(await validated(credentials));
         this.#stale_at = next_at;
-        if (!credentials.root.equals(previous.root)) this.#formerRoots.add(previous.root.toString('hex'));
+        if (!credentials.rootId.equals(previous.rootId)) this.#formerRoots.add(previous.rootId.toString('hex'));
         if (isChanged || credentials.chain !== previous.chain) this.#handlers.changed(credentials, previous);
       }
       this.#refusal = null;
@@ -152,7 +157,7 @@ export class CertificateKeeper implements OwnCertificate {
       () => {
         done(null);
         // The answer goes out first: whoever has asked may have shown the certificate that is forgotten by now.
-        setTimeout(() => this.#network.leaveStrangers(), ANSWERED_MS).unref();
+        setTimeout(() => this.#network.disconnectUntrustedPeers(), ANSWERED_MS).unref();
       },
       (error: unknown) => done(error instanceof ConcordError ? error : this.#unwritable(error)),
     );
@@ -162,7 +167,7 @@ export class CertificateKeeper implements OwnCertificate {
     // Before anything is replaced: of three files that cannot be, none shall be.
     await Promise.all(NAMES.map((name) => access(dirname(this.#paths[name]), constants.W_OK)));
     try {
-      await validated(credentialsOf(files, this.name));
+      await validated(parseCredentials(files, this.name));
     } catch (error) {
       throw new ConcordError(
         'INVALID',
@@ -223,7 +228,7 @@ export function describeLockout(
   users: Iterable<readonly [name: string, user: User]>,
 ): { count: number; users: string; advice: string } | null {
   const works = ({ secrets, authorities }: User, { authorities: served }: Credentials) =>
-    secrets.some((_, i) => served.some((id) => id.equals(authorities?.[i] ?? previous.root)));
+    secrets.some((_, i) => served.some((id) => id.equals(authorities?.[i] ?? previous.rootId)));
   const names = [...users]
     .filter(([, user]) => !isInvitation(user) && works(user, previous) && !works(user, newer))
     .map(([name]) => name);

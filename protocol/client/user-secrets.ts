@@ -3,7 +3,7 @@ import { isUnknownCommand } from '../errors.js';
 import type { ResultOf } from '../operations.js';
 import { hashSecret, type Secret } from '../secret.js';
 import { USER_SERVICE } from '../services/users.js';
-import type { UserSecrets } from '../tls/authorities.js';
+import type { UserAuthorities } from '../tls/authorities.js';
 import { listUsers } from './listings.js';
 import type { CallOptions, CallResponse, Cluster } from './types.js';
 
@@ -23,14 +23,14 @@ export async function addSecret(
 }
 
 export interface SecretListing {
-  readonly users: readonly UserSecrets[];
+  readonly users: readonly UserAuthorities[];
   /** False if the cluster is too old to record authorities. */
   readonly recordsCas: boolean;
 }
 
 /** The list of an invitation is empty. */
 export async function listSecrets(cluster: Cluster, options?: CallOptions): Promise<SecretListing> {
-  const users: UserSecrets[] = [];
+  const users: UserAuthorities[] = [];
   try {
     for (;;) {
       const [after = ''] = users.at(-1) ?? [];

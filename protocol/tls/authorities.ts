@@ -1,11 +1,11 @@
 /** Decides which certificate authority new secrets are for, and which users are not ready for it. */
 import { X509Certificate } from 'node:crypto';
-import { anchorsOf, beginOf, endOf, rootOf, subjectOf } from './chain.js';
+import { findAnchors, keyIdOf, subjectOf, validFromMs, validToMs } from './chain.js';
 import type { Credentials } from './credentials.js';
-import { certificatesIn } from './pem.js';
-import { newestOf } from './renewal.js';
+import { extractCertificates } from './pem.js';
+import { findNewestCertificate } from './renewal.js';
 
-export interface Authority {
+export interface AuthorityInfo {
   /** As secrets contain it, in hexadecimal. */
   readonly id: string;
   readonly subject: string;
@@ -16,7 +16,7 @@ export interface Authority {
 /** The authorities of one node. All IDs are in hexadecimal. */
 export interface NodeAuthorities {
   /** The trust anchors in `ca` that have not expired. */
-  readonly trusted: readonly Authority[];
+  readonly trusted: readonly AuthorityInfo[];
   /** The trust anchor of the node's certificate. */
   readonly root: string;
   /** Every key in the chain that the node sends: a secret for any of them works. */
@@ -28,16 +28,21 @@ export interface NodeAuthorities {
 }
 
 /** A user, and the authority of each secret, the newest first; null if unknown. */
-export type UserSecrets = readonly [user: string, authorities: readonly (string | null)[]];
+export type UserAuthorities = readonly [user: string, authorities: readonly (string | null)[]];
 
-export function authoritiesOf(credentials: Credentials, now: number, former: readonly string[] = []): NodeAuthorities {
-  const idOf = (certificate: X509Certificate) => rootOf(certificate).toString('hex');
-  const trusted = new Map<string, Authority>();
+export function describeAuthorities(
+  credentials: Credentials,
+  now: number,
+  former: readonly string[] = [],
+): NodeAuthorities {
+  const idOf = (certificate: X509Certificate) => keyIdOf(certificate).toString('hex');
+  const trusted = new Map<string, AuthorityInfo>();
   // A renewed copy does not make an authority newer, so the earliest copy counts.
-  for (const one of anchorsOf(certificatesIn(credentials.ca)).sort((a, b) => beginOf(b) - beginOf(a)))
-    if (now < endOf(one)) trusted.set(idOf(one), { id: idOf(one), subject: subjectOf(one), begins_at: beginOf(one) });
-  const root = credentials.root.toString('hex');
-  const newest = newestOf([credentials]);
+  for (const anchor of findAnchors(extractCertificates(credentials.ca)).sort((a, b) => validFromMs(b) - validFromMs(a)))
+    if (now < validToMs(anchor))
+      trusted.set(idOf(anchor), { id: idOf(anchor), subject: subjectOf(anchor), begins_at: validFromMs(anchor) });
+  const root = credentials.rootId.toString('hex');
+  const newest = findNewestCertificate([credentials]);
   const renewal = newest && idOf(new X509Certificate(newest.cert));
   const served = credentials.authorities.map((id) => id.toString('hex'));
   return { trusted: [...trusted.values()], root, served, former, renewal: renewal === root ? null : renewal };
@@ -48,41 +53,41 @@ export function authoritiesOf(credentials: Credentials, now: number, former: rea
  * change, in any order, and can be a company's whole bundle. So the users' secrets decide if they can, and otherwise a
  * single other authority counts if it is not older than the current one.
  */
-export function nextAuthority(node: NodeAuthorities, users: readonly UserSecrets[]): string | null {
+export function findNextAuthority(node: NodeAuthorities, users: readonly UserAuthorities[]): string | null {
   if (node.renewal !== null) return node.renewal;
   const others = node.trusted.filter(({ id }) => !node.served.includes(id));
   const isCurrent = (id: string | null | undefined) => id === null || node.served.includes(id ?? '');
   const chosen = others.find(({ id }) => users.some(([, [newer, older]]) => newer === id && isCurrent(older)));
   if (chosen !== undefined) return chosen.id;
-  const [only] = others;
-  if (only === undefined || others.length > 1 || node.former.includes(only.id)) return null;
-  if (users.some(([, [newer, older]]) => newer === node.root && older === only.id)) return null;
+  const [candidate] = others;
+  if (candidate === undefined || others.length > 1 || node.former.includes(candidate.id)) return null;
+  if (users.some(([, [newer, older]]) => newer === node.root && older === candidate.id)) return null;
   const current = node.trusted.find(({ id }) => id === node.root);
-  return only.begins_at > (current?.begins_at ?? 0) || isTie(only, current, users) ? only.id : null;
+  return candidate.begins_at > (current?.begins_at ?? 0) || winsTie(candidate, current, users) ? candidate.id : null;
 }
 
 /** Scripts create both authorities within a second. The one that users already have secrets for is then the old one. */
-function isTie(other: Authority, current: Authority | undefined, users: readonly UserSecrets[]): boolean {
+function winsTie(other: AuthorityInfo, current: AuthorityInfo | undefined, users: readonly UserAuthorities[]): boolean {
   const wasIssued = users.some(([, [newer, older]]) => newer === current?.id && older === null);
   return other.begins_at === current?.begins_at && !wasIssued;
 }
 
 /** Users who have secrets, but none that is known to be for `authority`. */
-export function usersWithout(authority: string, users: readonly UserSecrets[]): string[] {
+export function findUsersWithoutSecret(authority: string, users: readonly UserAuthorities[]): string[] {
   return users.filter(([, ids]) => ids.length > 0 && !ids.includes(authority)).map(([user]) => user);
 }
 
 /** Users whose secrets are all known to be for authorities that are not `served`. */
-export function lockedOutUsers(served: readonly string[], users: readonly UserSecrets[]): string[] {
+export function findLockedOutUsers(served: readonly string[], users: readonly UserAuthorities[]): string[] {
   return users
     .filter(([, ids]) => ids.length > 0 && ids.every((id) => id !== null && !served.includes(id)))
     .map(([user]) => user);
 }
 
-const NAMES_MAX = 20;
+const SHOWN_NAMES_MAX = 20;
 
 /** Joins names for a message, and counts those beyond the first 20. */
 export function joinNames(names: readonly string[]): string {
-  const more = names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : '';
-  return names.slice(0, NAMES_MAX).join(', ') + more;
+  const suffix = names.length > SHOWN_NAMES_MAX ? ` and ${names.length - SHOWN_NAMES_MAX} more` : '';
+  return names.slice(0, SHOWN_NAMES_MAX).join(', ') + suffix;
 }

@@ -1,8 +1,8 @@
 /** Reads and writes the three files of a certificate: the certificate itself, its key, and its authorities. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { type Credentials, credentialsOf, type PemFiles } from './credentials.js';
-import { decodePem, type PemName } from './pem.js';
+import { type Credentials, type PemFiles, parseCredentials } from './credentials.js';
+import { decodePem, type PemSettingName } from './pem.js';
 
 /** The paths of the three files. */
 type PemPaths = PemFiles;
@@ -14,13 +14,13 @@ export interface CertificatePaths extends PemPaths {
 
 /** @throws Error when a file cannot be read, or when they do not fit together */
 export function readCredentials(paths: CertificatePaths): Credentials {
-  const read = (name: PemName) => decodePem(name, readFileSync(paths[name]));
-  return credentialsOf({ cert: read('cert'), key: read('key'), ca: read('ca') }, paths.tls_name);
+  const read = (name: PemSettingName) => decodePem(name, readFileSync(paths[name]));
+  return parseCredentials({ cert: read('cert'), key: read('key'), ca: read('ca') }, paths.tls_name);
 }
 
 /** Where the files are in a folder. */
-export function pemPaths(folder: string): PemPaths {
-  const path = (name: string) => resolve(join(folder, `${name}.pem`));
+export function pemPathsIn(directory: string): PemPaths {
+  const path = (name: string) => resolve(join(directory, `${name}.pem`));
   return { cert: path('cert'), key: path('key'), ca: path('ca') };
 }
 

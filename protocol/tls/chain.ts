@@ -8,37 +8,37 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { anchorPem } from './dialer.js';
-import { certificatesIn } from './pem.js';
+import { extractCertificates } from './pem.js';
 
 const ID_BYTES = 16;
 /** Maximum number of certificates in a chain. */
-export const CHAIN_MAX = 10;
+export const CHAIN_LENGTH_MAX = 10;
 /** Limits the search, which is exponential in the number of cross-signed copies. */
 const PATHS_MAX = 500;
 
 /** The ID by which secrets name an authority: the first 16 bytes of the SHA-256 of its public key. */
-export function rootOf({ publicKey }: X509Certificate): Buffer {
+export function keyIdOf({ publicKey }: X509Certificate): Buffer {
   const key = publicKey.export({ type: 'spki', format: 'der' });
   return createHash('sha256').update(key).digest().subarray(0, ID_BYTES);
 }
 
-export const beginOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
-export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+export const validFromMs = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
+export const validToMs = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
 export function isValidAt(certificate: X509Certificate, now: number): boolean {
-  return beginOf(certificate) <= now && now < endOf(certificate);
+  return validFromMs(certificate) <= now && now < validToMs(certificate);
 }
 
 /** The subject on one line. cert-manager leaves it empty by default. */
 export function subjectOf({ subject, subjectAltName }: X509Certificate): string {
-  return oneLine(subject || subjectAltName);
+  return toSingleLine(subject || subjectAltName);
 }
 
 export function issuerOf({ issuer }: X509Certificate): string {
-  return oneLine(issuer);
+  return toSingleLine(issuer);
 }
 
-function oneLine(name: string | undefined): string {
+function toSingleLine(name: string | undefined): string {
   return name?.replaceAll('\n', ', ') || 'no name';
 }
 
@@ -51,33 +51,34 @@ export function isSelfSigned(certificate: X509Certificate): boolean {
   return isIssuedBy(certificate, certificate);
 }
 
-export function anchorsOf(ca: readonly X509Certificate[]): X509Certificate[] {
-  return ca.filter((one) => isSelfSigned(one) || (one.ca && !ca.some((issuer) => isIssuedBy(one, issuer))));
+export function findAnchors(ca: readonly X509Certificate[]): X509Certificate[] {
+  return ca.filter((cert) => isSelfSigned(cert) || (cert.ca && !ca.some((issuer) => isIssuedBy(cert, issuer))));
 }
 
 /** Every path from `leaf` upwards through `pool`, of every length. */
-function pathsFrom(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
+function findPaths(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
   const paths = [[leaf]];
   for (const path of paths) {
     const last = path.at(-1) ?? leaf;
-    if (paths.length >= PATHS_MAX || path.length >= CHAIN_MAX || isSelfSigned(last)) continue;
+    if (paths.length >= PATHS_MAX || path.length >= CHAIN_LENGTH_MAX || isSelfSigned(last)) continue;
     for (const issuer of pool)
-      if (isIssuedBy(last, issuer) && !path.some((one) => isSameAuthority(one, issuer))) paths.push([...path, issuer]);
+      if (isIssuedBy(last, issuer) && !path.some((cert) => isSameAuthority(cert, issuer)))
+        paths.push([...path, issuer]);
   }
   return paths;
 }
 
-function isSameAuthority(one: X509Certificate, other: X509Certificate): boolean {
-  return one.subject === other.subject && one.publicKey.equals(other.publicKey);
+function isSameAuthority(cert: X509Certificate, other: X509Certificate): boolean {
+  return cert.subject === other.subject && cert.publicKey.equals(other.publicKey);
 }
 
-export interface Chain {
+export interface CertificateChain {
   /** The certificates to send, the leaf first. Includes the root, for clients that know only its key. */
-  readonly sent: readonly X509Certificate[];
+  readonly certificates: readonly X509Certificate[];
   /** The trust anchor that new secrets name. */
   readonly anchor: X509Certificate;
   /** When the last path to a trust anchor expires, ms since 1970. */
-  readonly ends_at: number;
+  readonly expires_at: number;
 }
 
 /** Prefers certificates that are valid at `now`, but does not require them. @throws Error if there is no chain */
@@ -86,39 +87,47 @@ export function buildChain(
   intermediates: readonly X509Certificate[],
   ca: readonly X509Certificate[],
   now: number,
-): Chain {
-  const anchors = new Set(anchorsOf(ca).map(({ fingerprint256 }) => fingerprint256));
-  const isAnchor = (one: X509Certificate | undefined) => anchors.has(one?.fingerprint256 ?? '');
-  const paths = pathsFrom(leaf, sorted([...ca, ...intermediates]));
+): CertificateChain {
+  const anchors = new Set(findAnchors(ca).map(({ fingerprint256 }) => fingerprint256));
+  const isAnchor = (cert: X509Certificate | undefined) => anchors.has(cert?.fingerprint256 ?? '');
+  const paths = findPaths(leaf, sortByExpiry([...ca, ...intermediates]));
   const trusted = paths.filter((path) => isAnchor(path.at(-1)));
-  const isValid = (path: readonly X509Certificate[]) => path.slice(1).every((one) => isValidAt(one, now));
+  const isValid = (path: readonly X509Certificate[]) => path.slice(1).every((cert) => isValidAt(cert, now));
   const usable = trusted.some(isValid) ? trusted.filter(isValid) : trusted;
-  const end = (path: readonly X509Certificate[]) => Math.min(...path.map(endOf));
+  const expiryOf = (path: readonly X509Certificate[]) => Math.min(...path.map(validToMs));
   const isRooted = (path: readonly X509Certificate[]) => Number(isSelfSigned(path.at(-1) ?? leaf));
   // Of a cross-signed pair, the nearer root is the one that stays.
-  const [best] = [...usable].sort((a, b) => isRooted(b) - isRooted(a) || a.length - b.length || end(b) - end(a));
-  if (best === undefined) throw new Error(describeGap(paths));
+  const [best] = [...usable].sort(
+    (a, b) => isRooted(b) - isRooted(a) || a.length - b.length || expiryOf(b) - expiryOf(a),
+  );
+  if (best === undefined) throw new Error(describeBrokenChain(paths));
   // The longest chain has the most keys, and so serves the secrets of the most authorities.
   const [longest = best] = paths
     .filter((path) => isValid(path) && path.some(isAnchor))
-    .sort((a, b) => b.length - a.length || isRooted(b) - isRooted(a) || lastEnd(b) - lastEnd(a) || end(b) - end(a));
+    .sort(
+      (a, b) =>
+        b.length - a.length ||
+        isRooted(b) - isRooted(a) ||
+        sumOfExpiries(b) - sumOfExpiries(a) ||
+        expiryOf(b) - expiryOf(a),
+    );
   const anchor = best.at(-1) ?? leaf;
-  const sent = longest.some((one) => isSameAuthority(one, anchor)) ? longest : best;
-  return { sent, anchor, ends_at: Math.max(...usable.map(end)) };
+  const certificates = longest.some((cert) => isSameAuthority(cert, anchor)) ? longest : best;
+  return { certificates, anchor, expires_at: Math.max(...usable.map(expiryOf)) };
 }
 
 /** Breaks the tie between copies of an authority that all outlast the leaf. */
-function lastEnd(path: readonly X509Certificate[]): number {
-  return path.reduce((sum, one) => sum + endOf(one), 0);
+function sumOfExpiries(path: readonly X509Certificate[]): number {
+  return path.reduce((sum, cert) => sum + validToMs(cert), 0);
 }
 
 /** Without duplicates, the longest-lived first. */
-function sorted(certificates: readonly X509Certificate[]): X509Certificate[] {
-  const unique = new Map(certificates.map((one) => [one.fingerprint256, one]));
-  return [...unique.values()].sort((a, b) => endOf(b) - endOf(a) || a.raw.compare(b.raw));
+function sortByExpiry(certificates: readonly X509Certificate[]): X509Certificate[] {
+  const unique = new Map(certificates.map((cert) => [cert.fingerprint256, cert]));
+  return [...unique.values()].sort((a, b) => validToMs(b) - validToMs(a) || a.raw.compare(b.raw));
 }
 
-function describeGap(paths: readonly (readonly X509Certificate[])[]): string {
+function describeBrokenChain(paths: readonly (readonly X509Certificate[])[]): string {
   const top = paths.at(-1)?.at(-1);
   if (top === undefined || isSelfSigned(top))
     return `cert is not signed by a CA in the ca file: add its root certificate${top ? ` "${subjectOf(top)}"` : ''} to the ca file`;
@@ -132,21 +141,21 @@ export interface TrustOptions {
 }
 
 /** Leaves out what has expired at `now`: OpenSSL follows the first issuer that it finds, and does not try another. */
-export function trustOptions(pem: string, now = Date.now()): TrustOptions {
-  const all = sorted(certificatesIn(pem));
-  const anchors = anchorsOf(all);
-  const current = all.filter((one) => now < endOf(one));
-  const kept = current.filter(
-    (one) =>
-      anchors.includes(one) ||
-      (one.ca && pathsFrom(one, current).some((path) => path.some((issuer) => anchors.includes(issuer)))),
+export function buildTrustOptions(pem: string, now = Date.now()): TrustOptions {
+  const certificates = sortByExpiry(extractCertificates(pem));
+  const anchors = findAnchors(certificates);
+  const unexpired = certificates.filter((cert) => now < validToMs(cert));
+  const trusted = unexpired.filter(
+    (cert) =>
+      anchors.includes(cert) ||
+      (cert.ca && findPaths(cert, unexpired).some((path) => path.some((issuer) => anchors.includes(issuer)))),
   );
   // With an empty `ca`, Node would trust its built-in roots. The original text yields the right error instead.
-  if (kept.length === 0) return { ca: pem, allowPartialTrustChain: false };
-  const partial = kept.filter((one) => anchors.includes(one) && !isSelfSigned(one));
+  if (trusted.length === 0) return { ca: pem, allowPartialTrustChain: false };
+  const partialAnchors = trusted.filter((cert) => anchors.includes(cert) && !isSelfSigned(cert));
   return {
-    ca: kept.map((one) => (partial.includes(one) ? anchorPem(one) : one.toString())).join(''),
-    allowPartialTrustChain: partial.length > 0,
+    ca: trusted.map((cert) => (partialAnchors.includes(cert) ? anchorPem(cert) : cert.toString())).join(''),
+    allowPartialTrustChain: partialAnchors.length > 0,
   };
 }
 
@@ -154,13 +163,17 @@ export function trustOptions(pem: string, now = Date.now()): TrustOptions {
  * Returns the certificates that the peer sent: its own first, then each issuer. The chain ends before an issuer whose
  * signature does not verify, because a peer can send any certificate.
  */
-export function sentBy(socket: TLSSocket): X509Certificate[] {
+export function readPeerChain(socket: TLSSocket): X509Certificate[] {
   const chain: X509Certificate[] = [];
-  for (let one = socket.getPeerCertificate(true); one?.raw !== undefined; one = one.issuerCertificate) {
-    const certificate = new X509Certificate(one.raw);
+  for (
+    let peerCert = socket.getPeerCertificate(true);
+    peerCert?.raw !== undefined;
+    peerCert = peerCert.issuerCertificate
+  ) {
+    const certificate = new X509Certificate(peerCert.raw);
     if (chain.at(-1)?.verify(certificate.publicKey) === false) break;
     chain.push(certificate);
-    if (one.issuerCertificate === one || chain.length === CHAIN_MAX) break;
+    if (peerCert.issuerCertificate === peerCert || chain.length === CHAIN_LENGTH_MAX) break;
   }
   return chain;
 }

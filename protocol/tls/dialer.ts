@@ -40,45 +40,53 @@ export interface DialHandlers {
 }
 
 /** Calls exactly one of the handlers, later. Returns a function that cancels the attempt. */
-export type Dial = (place: { host: string; port: number }, trust: TrustSettings, handlers: DialHandlers) => () => void;
+export type Dial = (
+  endpoint: { host: string; port: number },
+  trust: TrustSettings,
+  handlers: DialHandlers,
+) => () => void;
 
 export function createDialer({ tls, X509Certificate, createHash, anchorPem }: DialerModules): Dial {
-  const CHAIN_MAX = 10;
-  const CACHE_MAX = 256;
+  const CHAIN_LENGTH_MAX = 10;
+  const CACHE_ENTRIES_MAX = 256;
   const minVersion = 'TLSv1.3';
   /** Trust anchors by the ID of their key, and the ID that each address had last. */
   const anchors = new Map<string, tlsModule.SecureContext>();
   const lastIds = new Map<string, string>();
-  const givenContexts = new Map<string, tlsModule.SecureContext>();
+  const contextsByCa = new Map<string, tlsModule.SecureContext>();
 
-  function remember<V>(cache: Map<string, V>, key: string, value: V): V {
-    if (cache.size >= CACHE_MAX) cache.clear();
+  function addToCache<V>(cache: Map<string, V>, key: string, value: V): V {
+    if (cache.size >= CACHE_ENTRIES_MAX) cache.clear();
     cache.set(key, value);
     return value;
   }
 
   /** As `rootOf` in chain.ts, in hexadecimal. */
-  function idOf({ publicKey }: Certificate): string {
+  function keyIdOf({ publicKey }: Certificate): string {
     const key = publicKey.export({ type: 'spki', format: 'der' });
     return createHash('sha256').update(key).digest('hex').slice(0, 32);
   }
 
   /** As `sentBy` in chain.ts. */
-  function chainOf(socket: tlsModule.TLSSocket): Certificate[] {
+  function readPeerChain(socket: tlsModule.TLSSocket): Certificate[] {
     const chain: Certificate[] = [];
-    for (let one = socket.getPeerCertificate(true); one?.raw !== undefined; one = one.issuerCertificate) {
-      const certificate = new X509Certificate(one.raw);
+    for (
+      let peerCert = socket.getPeerCertificate(true);
+      peerCert?.raw !== undefined;
+      peerCert = peerCert.issuerCertificate
+    ) {
+      const certificate = new X509Certificate(peerCert.raw);
       if (chain.at(-1)?.verify(certificate.publicKey) === false) break;
       chain.push(certificate);
-      if (one.issuerCertificate === one || chain.length === CHAIN_MAX) break;
+      if (peerCert.issuerCertificate === peerCert || chain.length === CHAIN_LENGTH_MAX) break;
     }
     return chain;
   }
 
-  return (place, { name, ca, allowPartialTrustChain = false, secrets = [] }, handlers) => {
-    const address = `${place.host} ${place.port}`;
+  return (endpoint, { name, ca, allowPartialTrustChain = false, secrets = [] }, handlers) => {
+    const address = `${endpoint.host} ${endpoint.port}`;
     const secretFor = (id: string | undefined) => secrets.find(({ authority }) => authority === id)?.text;
-    let current: tlsModule.TLSSocket;
+    let activeSocket: tlsModule.TLSSocket;
     let isCancelled = false;
 
     /** `onOpen` returns false to close the connection instead of keeping it. */
@@ -87,8 +95,8 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       onOpen: (socket: tlsModule.TLSSocket) => boolean,
       onClose: (error: Error | null) => void,
     ): void {
-      const socket = tls.connect({ ...place, ...options, servername: name, minVersion });
-      current = socket;
+      const socket = tls.connect({ ...endpoint, ...options, servername: name, minVersion });
+      activeSocket = socket;
       let failure: Error | null = null;
       let isKept = false;
       socket.on('error', (error) => {
@@ -103,9 +111,9 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       });
     }
 
-    function verify(
+    function connectVerified(
       secureContext: tlsModule.SecureContext,
-      choose: (socket: tlsModule.TLSSocket) => string | undefined,
+      chooseSecret: (socket: tlsModule.TLSSocket) => string | undefined,
       onClose: (error: Error | null) => void,
     ): void {
       // As `isFor` in credentials.ts.
@@ -114,62 +122,62 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
           ? new Error(`the server's certificate is not valid for cluster ${name}`)
           : undefined;
       const onOpen = (socket: tlsModule.TLSSocket) => {
-        handlers.open(socket, choose(socket));
+        handlers.open(socket, chooseSecret(socket));
         return true;
       };
       connect({ secureContext, checkServerIdentity, rejectUnauthorized: true }, onOpen, onClose);
     }
 
-    function discover(): void {
-      let found: Certificate | undefined;
+    function discoverAnchor(): void {
+      let anchor: Certificate | undefined;
       let issuer: string | undefined;
       const onOpen = (socket: tlsModule.TLSSocket) => {
-        const chain = chainOf(socket);
-        found = chain.find((one) => secretFor(idOf(one)) !== undefined);
+        const chain = readPeerChain(socket);
+        anchor = chain.find((cert) => secretFor(keyIdOf(cert)) !== undefined);
         issuer = chain.at(-1)?.subject?.replaceAll('\n', ', ') ?? 'no name';
         return false;
       };
       connect({ rejectUnauthorized: false }, onOpen, (error) => {
-        if (found === undefined) {
+        if (anchor === undefined) {
           const cause = `the server's CA is "${issuer}"; if the cluster's CA has changed, ask an operator for a new secret`;
-          const stranger = new Error(
+          const wrongClusterError = new Error(
             `the server is not a node of ${name}, the cluster that this secret is for: ${cause}`,
           );
-          handlers.failed(issuer === undefined ? error : stranger);
+          handlers.failed(issuer === undefined ? error : wrongClusterError);
           return;
         }
-        const id = idOf(found);
-        const isPartial = found.issuer !== found.subject || !found.verify(found.publicKey);
-        const pem = isPartial ? anchorPem(found) : found.toString();
+        const id = keyIdOf(anchor);
+        const isPartial = anchor.issuer !== anchor.subject || !anchor.verify(anchor.publicKey);
+        const pem = isPartial ? anchorPem(anchor) : anchor.toString();
         const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
-        remember(anchors, id, context);
-        remember(lastIds, address, id);
-        verify(context, () => secretFor(id), handlers.failed);
+        addToCache(anchors, id, context);
+        addToCache(lastIds, address, id);
+        connectVerified(context, () => secretFor(id), handlers.failed);
       });
     }
 
     if (ca !== '' || secrets.length === 0) {
       const context =
-        givenContexts.get(ca) ??
-        remember(givenContexts, ca, tls.createSecureContext({ minVersion, ca, allowPartialTrustChain }));
-      const choose = (socket: tlsModule.TLSSocket) =>
-        secretFor(chainOf(socket).map(idOf).find(secretFor)) ?? secrets[0]?.text;
-      verify(context, choose, handlers.failed);
+        contextsByCa.get(ca) ??
+        addToCache(contextsByCa, ca, tls.createSecureContext({ minVersion, ca, allowPartialTrustChain }));
+      const chooseSecret = (socket: tlsModule.TLSSocket) =>
+        secretFor(readPeerChain(socket).map(keyIdOf).find(secretFor)) ?? secrets[0]?.text;
+      connectVerified(context, chooseSecret, handlers.failed);
     } else {
       const candidates = [lastIds.get(address), ...secrets.map(({ authority }) => authority)];
-      const id = candidates.find((one) => anchors.has(one ?? '') && secretFor(one) !== undefined);
+      const id = candidates.find((candidate) => anchors.has(candidate ?? '') && secretFor(candidate) !== undefined);
       const context = anchors.get(id ?? '');
       // An error of the operating system has an errno. Any other error can mean that the node has a new certificate.
       const retry = (error: NodeJS.ErrnoException | null) =>
         error === null || error.errno !== undefined || error instanceof AggregateError || error.code === 'ECONNRESET'
           ? handlers.failed(error)
-          : discover();
-      if (context === undefined) discover();
-      else verify(context, () => secretFor(id), retry);
+          : discoverAnchor();
+      if (context === undefined) discoverAnchor();
+      else connectVerified(context, () => secretFor(id), retry);
     }
     return () => {
       isCancelled = true;
-      current.destroy();
+      activeSocket.destroy();
     };
   };
 }

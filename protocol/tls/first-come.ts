@@ -4,24 +4,24 @@
  */
 const { setImmediate } = globalThis;
 
-export class FirstCome {
-  readonly #first: (() => void)[] = [];
-  readonly #others: (() => void)[] = [];
+export class HandshakeQueue {
+  readonly #priorityQueue: (() => void)[] = [];
+  readonly #normalQueue: (() => void)[] = [];
   #isBusy = false;
 
   /** `isFirst`: begin before all others that are not. */
-  add(begin: () => void, isFirst: boolean): void {
-    (isFirst ? this.#first : this.#others).push(begin);
+  add(start: () => void, hasPriority: boolean): void {
+    (hasPriority ? this.#priorityQueue : this.#normalQueue).push(start);
     if (this.#isBusy) return;
     this.#isBusy = true;
-    setImmediate(() => this.#next());
+    setImmediate(() => this.#startNext());
   }
 
-  #next(): void {
-    const begin = this.#first.shift() ?? this.#others.shift();
-    this.#isBusy = begin !== undefined;
-    if (begin === undefined) return;
-    setImmediate(() => this.#next());
-    begin();
+  #startNext(): void {
+    const start = this.#priorityQueue.shift() ?? this.#normalQueue.shift();
+    this.#isBusy = start !== undefined;
+    if (start === undefined) return;
+    setImmediate(() => this.#startNext());
+    start();
   }
 }

@@ -1,30 +1,30 @@
 /** A connection that can be used before it is open: writes and calls wait until then. */
 import type { Socket } from '../env.js';
 
-export class LateSocket implements Socket {
+export class DeferredSocket implements Socket {
   readonly remote: string;
-  readonly #giveUp: () => void;
+  readonly #abort: () => void;
   #socket: Socket | null = null;
-  readonly #early: Buffer[] = [];
+  readonly #pendingWrites: Buffer[] = [];
   #isPaused = false;
   #hasEnded = false;
 
   /** `giveUp` is called when the connection is destroyed before it is open. */
-  constructor(remote: string, giveUp: () => void) {
+  constructor(remote: string, abort: () => void) {
     this.remote = remote;
-    this.#giveUp = giveUp;
+    this.#abort = abort;
   }
 
   /** The connection is open. */
-  become(socket: Socket): void {
+  attach(socket: Socket): void {
     this.#socket = socket;
-    for (const data of this.#early.splice(0)) socket.write(data);
+    for (const data of this.#pendingWrites.splice(0)) socket.write(data);
     if (this.#isPaused) socket.pause();
     if (this.#hasEnded) socket.end();
   }
 
   buffered(): number {
-    return this.#socket?.buffered() ?? this.#early.reduce((sum, { length }) => sum + length, 0);
+    return this.#socket?.buffered() ?? this.#pendingWrites.reduce((sum, { length }) => sum + length, 0);
   }
 
   ended(): boolean {
@@ -33,7 +33,7 @@ export class LateSocket implements Socket {
 
   write(data: Buffer): boolean {
     if (this.#socket !== null) return this.#socket.write(data);
-    this.#early.push(data);
+    this.#pendingWrites.push(data);
     return false;
   }
 
@@ -53,7 +53,7 @@ export class LateSocket implements Socket {
   }
 
   destroy(): void {
-    if (this.#socket === null) this.#giveUp();
+    if (this.#socket === null) this.#abort();
     else this.#socket.destroy();
   }
 }

@@ -3,44 +3,44 @@ import { X509Certificate } from 'node:crypto';
 import { decodeAsciiText } from '../secret-text.js';
 
 /** The setting that names a file. */
-export type PemName = 'cert' | 'key' | 'ca';
+export type PemSettingName = 'cert' | 'key' | 'ca';
 
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+const CERTIFICATE_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const DER_SEQUENCE = 0x30;
 /** A PKCS#12 file is a sequence that begins with the version number 3. */
-const PKCS12 = /^30(?:80|81..|82....|83......)020103/;
+const PKCS12_HEADER = /^30(?:80|81..|82....|83......)020103/;
 
 /** Decodes UTF-8 or UTF-16, with any line ends. @throws Error if the file is in a binary format */
-export function decodePem(name: PemName, bytes: Buffer): string {
+export function decodePem(name: PemSettingName, bytes: Buffer): string {
   const text = decodeAsciiText(bytes)
     .replace(/\uFEFF/g, '')
     .replace(/\r\n?/g, '\n');
   if (bytes[0] !== DER_SEQUENCE || text.includes('-----BEGIN ')) return text;
-  if (PKCS12.test(bytes.toString('hex', 0, 8))) {
-    const part = { cert: '-nokeys', key: '-nocerts -nodes', ca: '-nokeys -cacerts' }[name];
+  if (PKCS12_HEADER.test(bytes.toString('hex', 0, 8))) {
+    const flags = { cert: '-nokeys', key: '-nocerts -nodes', ca: '-nokeys -cacerts' }[name];
     throw new Error(
-      `${name} is a PKCS#12 file, not PEM: convert it with \`openssl pkcs12 -in FILE ${part} -out ${name}.pem\``,
+      `${name} is a PKCS#12 file, not PEM: convert it with \`openssl pkcs12 -in FILE ${flags} -out ${name}.pem\``,
     );
   }
-  const tool = name === 'key' ? 'pkey' : 'x509';
+  const subcommand = name === 'key' ? 'pkey' : 'x509';
   throw new Error(
-    `${name} is in DER format, not PEM: convert it with \`openssl ${tool} -inform DER -in FILE -out ${name}.pem\``,
+    `${name} is in DER format, not PEM: convert it with \`openssl ${subcommand} -inform DER -in FILE -out ${name}.pem\``,
   );
 }
 
 /** All certificates in a PEM text. @throws Error if one is invalid */
-export function certificatesIn(pem: string): X509Certificate[] {
+export function extractCertificates(pem: string): X509Certificate[] {
   // The blocks are wrapped anew, because templates indent them, or replace their line ends by spaces.
-  return (pem.match(CERTIFICATE) ?? []).map(
+  return (pem.match(CERTIFICATE_BLOCK) ?? []).map(
     (block) => new X509Certificate(Buffer.from(block.replace(/-----[A-Z ]+-----/g, ''), 'base64')),
   );
 }
 
 /** The certificates of a node's file, at least one. @throws Error that names the cause and the next step */
-export function parseCertificates(name: PemName, pem: string): [X509Certificate, ...X509Certificate[]] {
+export function parseCertificates(name: PemSettingName, pem: string): [X509Certificate, ...X509Certificate[]] {
   let certificates: X509Certificate[];
   try {
-    certificates = certificatesIn(pem);
+    certificates = extractCertificates(pem);
   } catch (error) {
     throw new Error(
       `${name} cannot be read: a certificate in it is corrupt (${(error as Error).message}); copy it again`,

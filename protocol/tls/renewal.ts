@@ -3,65 +3,67 @@
  * other shows. All that is known of a renewal stands in the three files of the nodes, so whoever reads those can go on with it.
  */
 import type { X509Certificate } from 'node:crypto';
-import { certificatesIn, keyOf, type PemFiles } from './credentials.js';
+import { extractCertificates, findPrivateKey, type PemFiles } from './credentials.js';
 
 /** `trust` the new certificate beside the old one, `show` it, `forget` the old one. */
-export const STEPS = ['trust', 'show', 'forget'] as const;
-export type Step = (typeof STEPS)[number];
+export const RENEWAL_STEPS = ['trust', 'show', 'forget'] as const;
+export type RenewalStep = (typeof RENEWAL_STEPS)[number];
 
 /** A certificate that vouches for itself, and its key. */
-export interface Pair {
+export interface CertificateWithKey {
   readonly cert: string;
   readonly key: string;
 }
 
 /** The files after a step. A step that they have behind them changes nothing. */
-export function take(step: Step, files: PemFiles, { cert, key }: Pair): PemFiles {
+export function applyRenewalStep(step: RenewalStep, files: PemFiles, { cert, key }: CertificateWithKey): PemFiles {
   if (step === 'show') return { ...files, cert };
   if (step === 'forget') return { cert, key, ca: cert };
-  const newest = only(cert);
-  const trusts = certificatesIn(files.ca).some((one) => isSame(one, newest));
+  const newest = firstCertificate(cert);
+  const isTrusted = extractCertificates(files.ca).some((trusted) => isSameCertificate(trusted, newest));
   return {
     cert: files.cert,
-    key: keyOf(newest, files.key) === undefined ? files.key + key : files.key,
-    ca: trusts ? files.ca : files.ca + cert,
+    key: findPrivateKey(newest, files.key) === undefined ? files.key + key : files.key,
+    ca: isTrusted ? files.ca : files.ca + cert,
   };
 }
 
-export function hasTaken(step: Step, files: PemFiles, newest: Pair): boolean {
-  const { cert, key, ca } = take(step, files, newest);
-  return isSameText(cert, files.cert) && isSameText(key, files.key) && isSameText(ca, files.ca);
+export function isStepApplied(step: RenewalStep, files: PemFiles, newest: CertificateWithKey): boolean {
+  const { cert, key, ca } = applyRenewalStep(step, files, newest);
+  return isSamePem(cert, files.cert) && isSamePem(key, files.key) && isSamePem(ca, files.ca);
 }
 
 /**
  * The certificate to which the nodes change over, or have changed: the last one that any of them trusts. Null when another authority has made it, which then
  * renews it too.
  */
-export function newestOf(nodes: readonly PemFiles[]): Pair | null {
-  const trusted = nodes.map(({ ca }) => certificatesIn(ca));
-  const newest = trusted.reduce((most, some) => (some.length > most.length ? some : most), []).at(-1);
-  const isOwn = nodes.every(({ cert }, i) => trusted[i]?.some((one) => isSame(one, only(cert))));
-  if (newest === undefined || !isOwn) return null;
-  const key = nodes.map((files) => keyOf(newest, files.key)).find((one) => one !== undefined);
-  return key === undefined ? null : { cert: newest.toString(), key: ended(key) };
+export function findNewestCertificate(nodes: readonly PemFiles[]): CertificateWithKey | null {
+  const trusted = nodes.map(({ ca }) => extractCertificates(ca));
+  const newest = trusted.reduce((longest, list) => (list.length > longest.length ? list : longest), []).at(-1);
+  const isSelfIssued = nodes.every(({ cert }, i) =>
+    trusted[i]?.some((candidate) => isSameCertificate(candidate, firstCertificate(cert))),
+  );
+  if (newest === undefined || !isSelfIssued) return null;
+  const key = nodes.map((files) => findPrivateKey(newest, files.key)).find((candidate) => candidate !== undefined);
+  return key === undefined ? null : { cert: newest.toString(), key: withFinalNewline(key) };
 }
 
-function only(pem: string): X509Certificate {
-  const [first] = certificatesIn(pem);
+function firstCertificate(pem: string): X509Certificate {
+  const [first] = extractCertificates(pem);
   if (first === undefined) throw new Error('the PEM text contains no certificate');
   return first;
 }
 
-function isSame(one: X509Certificate, other: X509Certificate): boolean {
-  return one.fingerprint256 === other.fingerprint256;
+function isSameCertificate(a: X509Certificate, b: X509Certificate): boolean {
+  return a.fingerprint256 === b.fingerprint256;
 }
 
 /** What stands around the blocks of a file says nothing. */
-function isSameText(one: string, other: string): boolean {
-  const blocks = (text: string) => text.match(/-----BEGIN [\s\S]+?-----END [^-]+-----/g)?.join();
-  return blocks(one) === blocks(other);
+function isSamePem(a: string, b: string): boolean {
+  const blocksOf = (text: string) => text.match(/-----BEGIN [\s\S]+?-----END [^-]+-----/g)?.join();
+  return blocksOf(a) === blocksOf(b);
 }
 
-function ended(text: string): string {
+function withFinalNewline(text: string): string {
   return text.endsWith('\n') ? text : `${text}\n`;
 }

@@ -6,24 +6,24 @@ import type { ClientIdentity, Network, Socket, SocketHandlers, TrustSettings } f
 import { ConcordError } from '../errors.js';
 import { type SecretSource, SecretStore } from '../secret-store.js';
 import { connectOptionsFor, flattenAggregateError, forwardSocketEvents, realNetwork, wrapSocket } from '../tcp.js';
-import { type TrustOptions, trustOptions } from './chain.js';
+import { buildTrustOptions, type TrustOptions } from './chain.js';
 import { anchorPem, createDialer } from './dialer.js';
-import { LateSocket } from './late-socket.js';
-import { readable } from './network.js';
+import { DeferredSocket } from './late-socket.js';
+import { clarifyTlsError } from './network.js';
 
 export type { SecretSource };
 
 export class SecretNetwork implements Network {
   readonly identity: ClientIdentity;
   readonly #store: SecretStore;
-  readonly #given: TrustOptions | null;
+  readonly #explicitTrust: TrustOptions | null;
   readonly #dial = createDialer({ tls, X509Certificate, createHash, anchorPem });
 
   /** `ca`: authorities to trust instead of the one in the secret, PEM. @throws ConcordError INVALID */
   constructor(source: SecretSource | SecretStore, ca?: string) {
     this.#store = SecretStore.from(source);
-    this.#given = ca === undefined ? null : parseCa(String(ca));
-    const trust = () => this.#trust();
+    this.#explicitTrust = ca === undefined ? null : parseCa(String(ca));
+    const trust = () => this.#currentTrust();
     this.identity = {
       user: this.#store.current[0].user,
       secret: () => Buffer.from(this.#store.current[0].text),
@@ -37,34 +37,34 @@ export class SecretNetwork implements Network {
   connect(address: string, handlers: SocketHandlers): Socket {
     // The plain network reports an invalid address through the handlers.
     if (!isAddress(address)) return realNetwork().connect(address, handlers);
-    const close = (error: Error | null) => handlers.close(readable(flattenAggregateError(error)));
-    const cancel = this.#dial(connectOptionsFor(address, handlers), this.#trust(), {
+    const close = (error: Error | null) => handlers.close(clarifyTlsError(flattenAggregateError(error)));
+    const cancel = this.#dial(connectOptionsFor(address, handlers), this.#currentTrust(), {
       open(socket, secret) {
         socket.on('data', (chunk) => handlers.data(chunk));
         forwardSocketEvents(socket, { drain: () => handlers.drain(), close });
-        late.become(wrapSocket(socket, address));
+        deferred.attach(wrapSocket(socket, address));
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));
       },
       failed: close,
     });
-    const late = new LateSocket(address, cancel);
-    return late;
+    const deferred = new DeferredSocket(address, cancel);
+    return deferred;
   }
 
-  listen(...asked: Parameters<Network['listen']>): void {
-    realNetwork().listen(...asked);
+  listen(...args: Parameters<Network['listen']>): void {
+    realNetwork().listen(...args);
   }
 
-  #trust(): TrustSettings {
+  #currentTrust(): TrustSettings {
     const { current } = this.#store;
     const secrets = current.map(({ authorityId, text }) => ({ authority: authorityId.toString('hex'), text }));
-    return { name: current[0].tls_name, ca: '', ...this.#given, secrets };
+    return { name: current[0].tls_name, ca: '', ...this.#explicitTrust, secrets };
   }
 }
 
 function parseCa(pem: string): TrustOptions {
   try {
-    return trustOptions(pem);
+    return buildTrustOptions(pem);
   } catch (error) {
     throw new ConcordError('INVALID', `\`ca\` has a corrupt certificate: ${(error as Error).message}`);
   }

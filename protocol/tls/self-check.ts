@@ -2,16 +2,16 @@
 import type { X509Certificate } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import tls from 'node:tls';
-import { beginOf, endOf, subjectOf } from './chain.js';
+import { subjectOf, validFromMs, validToMs } from './chain.js';
 import type { Credentials } from './credentials.js';
-import { clientOptions, contextOf, serverOptions } from './network.js';
-import { certificatesIn } from './pem.js';
+import { createTlsContext, tlsClientOptions, tlsServerOptions } from './network.js';
+import { extractCertificates } from './pem.js';
 
 /** Only a bug can stall a handshake in memory. */
-const HANDSHAKE_MS_MAX = 10_000;
+const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /** The DER encoding of the key usage extension, up to its first byte of bits. The first bit is digitalSignature. */
-const KEY_USAGE = /0603551d0f(?:0101..)?04..03..0.(..)/;
+const KEY_USAGE_PATTERN = /0603551d0f(?:0101..)?04..03..0.(..)/;
 const DIGITAL_SIGNATURE = 0x80;
 
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
@@ -30,38 +30,40 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
 
 /** @throws Error that names the cause and the next step, if nodes or clients could not connect */
 export async function checkCredentials(credentials: Credentials): Promise<void> {
-  const chain = certificatesIn(credentials.chain);
-  checkDates(chain, Date.now());
+  const chain = extractCertificates(credentials.chain);
+  checkValidityPeriods(chain, Date.now());
   try {
-    await handshake(credentials, contextOf(credentials), true);
+    await runHandshake(credentials, createTlsContext(credentials), true);
     // A client with a secret trusts only the certificate of the chain that has the secret's key.
-    const anchor = chain[credentials.authorities.findIndex((id) => id.equals(credentials.root))];
+    const anchor = chain[credentials.authorities.findIndex((id) => id.equals(credentials.rootId))];
     const ca = anchor?.toString() ?? credentials.ca;
-    await handshake(credentials, contextOf({ ca }), false);
+    await runHandshake(credentials, createTlsContext({ ca }), false);
   } catch (error) {
     const { message, reason = message } = error as Error & { reason?: string };
-    const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsage(chain);
+    const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsageProblem(chain);
     throw new Error(`a TLS handshake with cert fails (${reason.trim()}): ${remedy}`);
   }
 }
 
-function checkDates(chain: readonly X509Certificate[], now: number): void {
+function checkValidityPeriods(chain: readonly X509Certificate[], now: number): void {
   for (const [index, certificate] of chain.entries()) {
     const kind = certificate.subject === certificate.issuer ? 'root' : 'intermediate';
-    const which = index === 0 ? 'cert' : `the ${kind} certificate "${subjectOf(certificate)}"`;
-    const time = (ms: number) => new Date(ms).toISOString().replace('.000', '');
-    if (now >= endOf(certificate))
-      throw new Error(`${which} expired at ${time(endOf(certificate))}: renew it, or correct this machine's clock`);
-    if (now < beginOf(certificate))
+    const label = index === 0 ? 'cert' : `the ${kind} certificate "${subjectOf(certificate)}"`;
+    const formatTime = (ms: number) => new Date(ms).toISOString().replace('.000', '');
+    if (now >= validToMs(certificate))
       throw new Error(
-        `${which} is not yet valid: wait until ${time(beginOf(certificate))}, or correct this machine's clock`,
+        `${label} expired at ${formatTime(validToMs(certificate))}: renew it, or correct this machine's clock`,
+      );
+    if (now < validFromMs(certificate))
+      throw new Error(
+        `${label} is not yet valid: wait until ${formatTime(validFromMs(certificate))}, or correct this machine's clock`,
       );
   }
 }
 
 /** OpenSSL reports all of these as an unsupported purpose or an invalid CA, without naming the certificate. */
-function describeUsage([leaf, ...issuers]: readonly X509Certificate[]): string {
-  const bits = KEY_USAGE.exec(leaf?.raw.toString('hex') ?? '')?.[1];
+function describeUsageProblem([leaf, ...issuers]: readonly X509Certificate[]): string {
+  const bits = KEY_USAGE_PATTERN.exec(leaf?.raw.toString('hex') ?? '')?.[1];
   if (bits !== undefined && (Number.parseInt(bits, 16) & DIGITAL_SIGNATURE) === 0)
     return 'its key usage does not allow signing; have it issued with digitalSignature';
   for (const issuer of issuers) {
@@ -73,17 +75,17 @@ function describeUsage([leaf, ...issuers]: readonly X509Certificate[]): string {
   return 'have the certificate issued again; `openssl verify -CAfile CA -untrusted CERT CERT` shows the details';
 }
 
-async function handshake(credentials: Credentials, context: tls.SecureContext, isPeer: boolean): Promise<void> {
-  const server = tls.createServer(serverOptions(credentials));
-  const [near, far] = streamPair();
+async function runHandshake(credentials: Credentials, context: tls.SecureContext, isPeer: boolean): Promise<void> {
+  const server = tls.createServer(tlsServerOptions(credentials));
+  const [clientSide, serverSide] = createStreamPair();
   let timer: NodeJS.Timeout | undefined;
   try {
     await new Promise<void>((resolve, reject) => {
-      timer = setTimeout(() => reject(new Error('timeout')), HANDSHAKE_MS_MAX);
+      timer = setTimeout(() => reject(new Error('timeout')), HANDSHAKE_TIMEOUT_MS);
       server.on('tlsClientError', reject);
       const accepted = new Promise<tls.TLSSocket>((done) => server.on('secureConnection', done));
-      server.emit('connection', far);
-      const client = tls.connect({ socket: near, ...clientOptions(credentials.name, context) });
+      server.emit('connection', serverSide);
+      const client = tls.connect({ socket: clientSide, ...tlsClientOptions(credentials.name, context) });
       client.on('error', reject);
       client.once('secureConnect', async () => {
         const socket = await accepted;
@@ -94,13 +96,13 @@ async function handshake(credentials: Credentials, context: tls.SecureContext, i
     });
   } finally {
     clearTimeout(timer);
-    near.destroy();
-    far.destroy();
+    clientSide.destroy();
+    serverSide.destroy();
   }
 }
 
-function streamPair(): [Duplex, Duplex] {
-  const end = (other: () => Duplex) =>
+function createStreamPair(): [Duplex, Duplex] {
+  const createEnd = (other: () => Duplex) =>
     new Duplex({
       read() {},
       write(chunk, _, done) {
@@ -109,7 +111,7 @@ function streamPair(): [Duplex, Duplex] {
         done();
       },
     });
-  const near: Duplex = end(() => far);
-  const far: Duplex = end(() => near);
-  return [near, far];
+  const clientSide: Duplex = createEnd(() => serverSide);
+  const serverSide: Duplex = createEnd(() => clientSide);
+  return [clientSide, serverSide];
 }

@@ -8,14 +8,14 @@ import type { PemFiles } from './credentials.js';
 const SEQUENCE = 0x30;
 const SET = 0x31;
 const OBJECT_ID = 0x06;
-const OCTETS = 0x04;
-const BITS = 0x03;
+const OCTET_STRING = 0x04;
+const BIT_STRING = 0x03;
 const INTEGER = 0x02;
-const TRUE = Buffer.from('0101ff', 'hex');
+const CRITICAL = Buffer.from('0101ff', 'hex');
 
 /** Valid from 1970 and without an end (RFC 5280, 4.1.2.5), so that it works on machines with a wrong clock. */
-const BEGIN = '700101000000Z';
-const NO_END = '99991231235959Z';
+const NOT_BEFORE = '700101000000Z';
+const NOT_AFTER = '99991231235959Z';
 /** Encoded object identifiers. */
 const ECDSA_WITH_SHA256 = '2a8648ce3d040302';
 const COMMON_NAME = '550403';
@@ -23,31 +23,31 @@ const SUBJECT_ALT_NAME = '551d11';
 const BASIC_CONSTRAINTS = '551d13';
 const KEY_USAGE = '551d0f';
 const EXTENDED_KEY_USAGE = '551d25';
-const FOR_SERVERS = '2b06010505070301';
-const FOR_CLIENTS = '2b06010505070302';
+const SERVER_AUTH = '2b06010505070301';
+const CLIENT_AUTH = '2b06010505070302';
 
 /** Makes a new key, and its certificate for this DNS name. */
-export function selfSigned(name: string): PemFiles {
+export function createSelfSigned(name: string): PemFiles {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  const algorithm = der(SEQUENCE, objectId(ECDSA_WITH_SHA256));
+  const algorithm = der(SEQUENCE, derObjectId(ECDSA_WITH_SHA256));
   const serial = randomBytes(16);
   // These bits keep the serial number positive and its length fixed.
   serial[0] = ((serial[0] ?? 0) & 0x3f) | 0x40;
   // The subject is unique: of two certificates with the same subject in `ca`, OpenSSL finds only the first.
   const subject = der(
     SEQUENCE,
-    der(SET, der(SEQUENCE, objectId(COMMON_NAME), text(0x0c, `${name} ${serial.toString('hex', 0, 4)}`))),
+    der(SET, der(SEQUENCE, derObjectId(COMMON_NAME), derString(0x0c, `${name} ${serial.toString('hex', 0, 4)}`))),
   );
   const extensions = [
-    der(SEQUENCE, objectId(BASIC_CONSTRAINTS), TRUE, der(OCTETS, der(SEQUENCE))),
+    der(SEQUENCE, derObjectId(BASIC_CONSTRAINTS), CRITICAL, der(OCTET_STRING, der(SEQUENCE))),
     // digitalSignature.
-    der(SEQUENCE, objectId(KEY_USAGE), TRUE, der(OCTETS, der(BITS, Buffer.from('0780', 'hex')))),
+    der(SEQUENCE, derObjectId(KEY_USAGE), CRITICAL, der(OCTET_STRING, der(BIT_STRING, Buffer.from('0780', 'hex')))),
     der(
       SEQUENCE,
-      objectId(EXTENDED_KEY_USAGE),
-      der(OCTETS, der(SEQUENCE, objectId(FOR_SERVERS), objectId(FOR_CLIENTS))),
+      derObjectId(EXTENDED_KEY_USAGE),
+      der(OCTET_STRING, der(SEQUENCE, derObjectId(SERVER_AUTH), derObjectId(CLIENT_AUTH))),
     ),
-    der(SEQUENCE, objectId(SUBJECT_ALT_NAME), der(OCTETS, der(SEQUENCE, text(0x82, name)))),
+    der(SEQUENCE, derObjectId(SUBJECT_ALT_NAME), der(OCTET_STRING, der(SEQUENCE, derString(0x82, name)))),
   ];
   const content = der(
     SEQUENCE,
@@ -56,13 +56,13 @@ export function selfSigned(name: string): PemFiles {
     der(INTEGER, serial),
     algorithm,
     subject,
-    der(SEQUENCE, text(0x17, BEGIN), text(0x18, NO_END)),
+    der(SEQUENCE, derString(0x17, NOT_BEFORE), derString(0x18, NOT_AFTER)),
     subject,
     publicKey.export({ type: 'spki', format: 'der' }),
     der(0xa3, der(SEQUENCE, ...extensions)),
   );
-  const signature = der(BITS, Buffer.from([0]), sign('sha256', content, privateKey));
-  const cert = pem(der(SEQUENCE, content, algorithm, signature));
+  const signature = der(BIT_STRING, Buffer.from([0]), sign('sha256', content, privateKey));
+  const cert = toCertificatePem(der(SEQUENCE, content, algorithm, signature));
   return { cert, key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(), ca: cert };
 }
 
@@ -70,19 +70,19 @@ export function selfSigned(name: string): PemFiles {
 export function der(tag: number, ...parts: Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
-  const size = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
-  return Buffer.concat([Buffer.from([tag, ...size]), content]);
+  const lengthBytes = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
+  return Buffer.concat([Buffer.from([tag, ...lengthBytes]), content]);
 }
 
-export function text(tag: number, content: string): Buffer {
+export function derString(tag: number, content: string): Buffer {
   return der(tag, Buffer.from(content));
 }
 
-export function objectId(hex: string): Buffer {
+export function derObjectId(hex: string): Buffer {
   return der(OBJECT_ID, Buffer.from(hex, 'hex'));
 }
 
-export function pem(certificate: Buffer): string {
+export function toCertificatePem(certificate: Buffer): string {
   const lines = certificate.toString('base64').match(/.{1,64}/g) ?? [];
   return `-----BEGIN CERTIFICATE-----\n${lines.join('\n')}\n-----END CERTIFICATE-----\n`;
 }

@@ -10,8 +10,8 @@ import { expect } from 'chai';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { Authority } from '../authority.js';
 import { TestCluster } from './cluster.js';
@@ -87,7 +87,7 @@ describe('certificate rotation under load @long', () => {
     const first = oldCa.certify(NAME);
     const flagsOf = (id: string) => {
       mkdirSync(join(folder, id));
-      const paths = pemPaths(join(folder, id));
+      const paths = pemPathsIn(join(folder, id));
       writePemFiles(paths, first);
       return Object.entries(paths).flatMap(([name, path]) => [`--${name}`, path]);
     };
@@ -107,9 +107,9 @@ describe('certificate rotation under load @long', () => {
     const secretIn = (output: string) => /\S+@concord\/\S{43}/.exec(output)?.[0] ?? expect.fail(output);
 
     // The operator's secret is as release 0.2.0 issued it, without a recorded authority.
-    const credentials = credentialsOf(first);
+    const credentials = parseCredentials(first);
     const root = await cluster.client({ env: { ...realEnv(), network: new TlsNetwork(credentials) } });
-    const { text } = generateSecret('ann', { tls_name: NAME, authorityId: credentials.root });
+    const { text } = generateSecret('ann', { tls_name: NAME, authorityId: credentials.rootId });
     await root.command('user.set', ['ann', [['operate', '', '']], 0, hashSecret(text), 0]);
     await root.close();
     store('ann', text);
@@ -124,7 +124,7 @@ describe('certificate rotation under load @long', () => {
         const node = cluster.node(id);
         const reloads = () => node.log().filter(({ msg }) => msg === 'certificate renewed').length;
         const before = reloads();
-        writePemFiles(pemPaths(join(folder, id)), files);
+        writePemFiles(pemPathsIn(join(folder, id)), files);
         process.kill(node.pid, 'SIGHUP');
         await until(`${id} has reloaded its files`, () => reloads() > before);
         await load.advance();

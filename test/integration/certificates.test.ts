@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { realEnv } from '../../protocol/tcp.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { Authority } from '../authority.js';
 import { TestCluster } from './cluster.js';
@@ -23,7 +23,7 @@ describe('nodes with certificates', () => {
     for (const name of names) writeFileSync(join(folder, name), files[name]);
   };
   /** As a node asks others. */
-  const env = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(credentialsOf(files)) });
+  const env = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
 
   before(async () => {
     authority = new Authority();
@@ -47,7 +47,7 @@ describe('nodes with certificates', () => {
   });
 
   it('rejects a client without TLS, and a client with a certificate for another name', async () => {
-    const stranger = { ...realEnv(), network: new TlsNetwork(credentialsOf(authority.certify('wiki.example'), '')) };
+    const stranger = { ...realEnv(), network: new TlsNetwork(parseCredentials(authority.certify('wiki.example'), '')) };
     await refusal(cluster.client(), 'TLS_NEEDED');
     await refusal(cluster.client({ timeout_ms: 1000, env: stranger }), 'UNREACHABLE');
   });

@@ -7,9 +7,9 @@ import { parsePermissions } from '../../protocol/rights.js';
 import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { packPermissions } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { credentialsOf } from '../../protocol/tls/credentials.js';
+import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { type ClusterOptions, TestCluster } from './cluster.js';
 
 const NAMES = ['cert', 'key', 'ca'] as const;
@@ -18,7 +18,7 @@ export class CertifiedCluster implements AsyncDisposable {
   readonly cluster: TestCluster;
   /** It shows the certificate of a node. */
   readonly operator: Cluster;
-  readonly #own = credentialsOf(FILES);
+  readonly #own = parseCredentials(FILES);
   readonly #folder: string;
 
   private constructor(cluster: TestCluster, operator: Cluster, folder: string) {
@@ -45,7 +45,7 @@ export class CertifiedCluster implements AsyncDisposable {
   async user(name: string, may: string): Promise<string> {
     const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
-    const { text } = generateSecret(name, { tls_name: this.#own.name, authorityId: this.#own.root });
+    const { text } = generateSecret(name, { tls_name: this.#own.name, authorityId: this.#own.rootId });
     await this.operator.command('user.set', [name, packPermissions(rights), 0, hashSecret(text), 0]);
     return text;
   }
@@ -56,11 +56,11 @@ export class CertifiedCluster implements AsyncDisposable {
   }
 }
 
-const FILES = selfSigned('concord');
+const FILES = createSelfSigned('concord');
 
 /** The world of a client that shows the certificate of a node. */
 export function nodeEnv() {
-  return { ...realEnv(), network: new TlsNetwork(credentialsOf(FILES)) };
+  return { ...realEnv(), network: new TlsNetwork(parseCredentials(FILES)) };
 }
 
 /** Writes the three files into a folder, and tells a node of them. */

@@ -10,11 +10,11 @@ import { parsePermissions } from '../../protocol/rights.js';
 import { generateSecret } from '../../protocol/secret.js';
 import { packPermissions } from '../../protocol/services/users.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { newestOf, take } from '../../protocol/tls/renewal.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { applyRenewalStep, findNewestCertificate } from '../../protocol/tls/renewal.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { rootsOf } from '../../tui/session/roots.js';
 import { keepSecret, renew } from '../../tui/shell/renew-mode.js';
 import { TestCluster } from './cluster.js';
@@ -24,13 +24,13 @@ import { until } from './until.js';
 const NAME = 'concord';
 
 describe('concord certs renew', () => {
-  const old = selfSigned(NAME);
+  const old = createSelfSigned(NAME);
   let folder: string;
   let cluster: TestCluster;
   /** Shows the certificate of a node. */
   let root: Cluster;
 
-  const certified = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(credentialsOf(files)) });
+  const certified = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
   const filesOf = async (of: Cluster, node: string) => (await of.admin('certificate', {}, { node })).value as PemFiles;
   /** Another secret, as the word `user` draws it, below those that the user has in his file. */
   const giveSecret = async (user: string, may: string) => {
@@ -47,7 +47,7 @@ describe('concord certs renew', () => {
     folder = mkdtempSync(join(tmpdir(), 'concord-renewal-'));
     const flagsOf = (id: string) => {
       mkdirSync(join(folder, id));
-      const paths = pemPaths(join(folder, id));
+      const paths = pemPathsIn(join(folder, id));
       writePemFiles(paths, old);
       return Object.entries(paths).flatMap(([name, path]) => [`--${name}`, path]);
     };
@@ -84,10 +84,10 @@ describe('concord certs renew', () => {
 
     // One node shows it, then somebody pulls the plug of the terminal.
     const files = await filesOf(operator, 'n2');
-    const next = newestOf([files]);
+    const next = findNewestCertificate([files]);
     if (next === null) throw new Error('no new certificate was found');
     expect(next.cert).not.to.equal(old.cert);
-    await operator.admin('certificate', take('show', files, next), { node: 'n2' });
+    await operator.admin('certificate', applyRenewalStep('show', files, next), { node: 'n2' });
     const later = await client('worker');
     await later.queue('jobs').produce('with either secret');
 

@@ -1,6 +1,6 @@
 /** Which authority new secrets are for, and what `doctor` reports during a change of CA. */
 import { expect } from 'chai';
-import { nextAuthority, type UserSecrets } from '../../protocol/tls/authorities.js';
+import { findNextAuthority, type UserAuthorities } from '../../protocol/tls/authorities.js';
 import { authorityReport } from '../../tui/doctor/authorities.js';
 import type { NodeCertificate } from '../../tui/session/roots.js';
 
@@ -18,7 +18,7 @@ function node(id: string, trusted: string, served: string, more: Partial<NodeCer
   };
 }
 
-function usersOf(secrets: Record<string, string>): UserSecrets[] {
+function usersOf(secrets: Record<string, string>): UserAuthorities[] {
   return Object.entries(secrets).map(([user, ids]) => [user, [...ids].map((id) => (id === '?' ? null : id))]);
 }
 
@@ -34,7 +34,7 @@ describe('choice of the next certificate authority', () => {
   ];
   for (const [title, one, secrets, expected] of cases)
     it(`selects ${title}`, () => {
-      expect(nextAuthority(one, usersOf({ ann: secrets }))).to.equal(expected);
+      expect(findNextAuthority(one, usersOf({ ann: secrets }))).to.equal(expected);
     });
 });
 

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CertificateKeeper, describeLockout, readCertificates } from '../../node/startup/certificate-files.js';
-import { pemPaths } from '../../protocol/tls/certificate-files.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { Authority, type CertificateOptions, newKeys } from '../authority.js';
 import { until } from '../integration/until.js';
@@ -28,7 +28,7 @@ describe('certificate file validation', () => {
   after(() => rmSync(folder, { recursive: true }));
 
   const write = (files: Files) => {
-    const paths = pemPaths(folder);
+    const paths = pemPathsIn(folder);
     for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(paths[name], files[name]);
     return { ...paths, tls_name: '' };
   };
@@ -112,14 +112,14 @@ describe('certificate file validation', () => {
     ]);
     for (const ca of [copies.join(''), copies.reverse().join('')]) {
       const credentials = await readCertificates(write({ ...issued, ca }));
-      expect(credentials?.ends_at).to.be.above(Date.now() + 29 * DAY_MS);
+      expect(credentials?.expires_at).to.be.above(Date.now() + 29 * DAY_MS);
     }
   });
 
   describe('certificate reload', () => {
     const start = () => {
       const events: string[] = [];
-      const keeper = new CertificateKeeper(write(good), new TlsNetwork(credentialsOf(good)), {
+      const keeper = new CertificateKeeper(write(good), new TlsNetwork(parseCredentials(good)), {
         changed: () => events.push('changed'),
         unfit: ({ message }) => events.push(message),
       });
@@ -147,16 +147,16 @@ describe('certificate file validation', () => {
     });
 
     it('names the users that a certificate from another CA would lock out', () => {
-      const [older, newer] = [credentialsOf(good), credentialsOf(new Authority('Other').certify(NAME))];
+      const [older, newer] = [parseCredentials(good), parseCredentials(new Authority('Other').certify(NAME))];
       const user = (...authorities: (Buffer | null)[]) => ({
         rights: [],
         ends: 0,
         authorities,
         secrets: authorities.map(() => Buffer.alloc(32)),
       });
-      const users = Object.entries({ old: user(older.root), ready: user(newer.root, null), unknown: user(null) });
+      const users = Object.entries({ old: user(older.rootId), ready: user(newer.rootId, null), unknown: user(null) });
       expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });
-      expect(describeLockout(credentialsOf(root.certify(NAME)), older, users)).to.equal(null);
+      expect(describeLockout(parseCredentials(root.certify(NAME)), older, users)).to.equal(null);
     });
   });
 });

@@ -1,7 +1,7 @@
 /** What certificate, key and authorities say together, and what is wrong when they do not fit. */
 import { expect } from 'chai';
-import { credentialsOf } from '../../protocol/tls/credentials.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { parseCredentials } from '../../protocol/tls/credentials.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { Authority } from '../authority.js';
 
 describe('TLS credentials of a node', () => {
@@ -11,27 +11,28 @@ describe('TLS credentials of a node', () => {
   });
 
   it('accepts a self-signed certificate that never expires', () => {
-    const files = selfSigned('concord');
-    const { name, chain, root, ends_at } = credentialsOf(files);
+    const files = createSelfSigned('concord');
+    const { name, chain, rootId, expires_at } = parseCredentials(files);
     expect({ name, chain }).to.deep.equal({ name: 'concord', chain: files.cert });
-    expect(root).to.have.length(16);
-    expect(new Date(ends_at).getUTCFullYear()).to.equal(9999);
+    expect(rootId).to.have.length(16);
+    expect(new Date(expires_at).getUTCFullYear()).to.equal(9999);
   });
 
   it('accepts a certificate signed by a CA, and includes the root CA in the chain for clients to identify it', () => {
     const files = authority.certify('concord.example');
     const other = authority.certify('concord.example', { between: true });
-    const [one, two] = [files, other].map((some) => credentialsOf(some));
+    const [one, two] = [files, other].map((some) => parseCredentials(some));
     expect(one?.name).to.equal('concord.example');
-    expect(one?.root).to.deep.equal(two?.root);
+    expect(one?.rootId).to.deep.equal(two?.rootId);
     expect(two?.chain.match(/BEGIN/g)).to.have.length(3);
-    expect((one?.ends_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
+    expect((one?.expires_at ?? 0) - Date.now()).to.be.within(29 * 86_400_000, 30 * 86_400_000);
   });
 
   it('rejects a certificate, key and CA that do not match, and reports the reason', () => {
     const files = authority.certify('a.example');
-    const other = selfSigned('a.example');
-    const wrong = (change: Partial<typeof files>, name?: string) => () => credentialsOf({ ...files, ...change }, name);
+    const other = createSelfSigned('a.example');
+    const wrong = (change: Partial<typeof files>, name?: string) => () =>
+      parseCredentials({ ...files, ...change }, name);
     expect(wrong({ key: other.key })).to.throw('key does not match cert');
     expect(wrong({ ca: other.ca })).to.throw('cert is not signed by a CA in the ca file');
     expect(wrong({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');

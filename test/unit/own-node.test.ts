@@ -7,8 +7,8 @@ import { expect } from 'chai';
 import { MemberAddressWriter } from '../../node/startup/member-addresses.js';
 import { readMemberAddresses } from '../../protocol/member-addresses.js';
 import { generateSecret } from '../../protocol/secret.js';
-import { rootOf } from '../../protocol/tls/chain.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { keyIdOf } from '../../protocol/tls/chain.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { withKnownMembers } from '../../tui/named-clusters.js';
 import { findOwnNode, ownConnection } from '../../tui/own-node.js';
 
@@ -60,14 +60,14 @@ describe('discovery of the node on this machine', () => {
 
   it("adds the recorded member addresses to a stale named cluster if its secret matches the node's certificate", () => {
     const [file, secretFile] = [join(folder, 'members.txt'), join(folder, 'concord.secret')];
-    const { cert } = selfSigned('concord');
+    const { cert } = createSelfSigned('concord');
     writeFileSync(file, 'new:1\nb:1\n');
     writeFileSync(join(folder, 'cert.pem'), cert);
     const addressesWith = (authorityId: Buffer) => {
       writeFileSync(secretFile, `${generateSecret('ann', { tls_name: 'concord', authorityId }).text}\n`);
       return withKnownMembers({ addresses: ['old:1'], secretFile }, file);
     };
-    expect(addressesWith(rootOf(new X509Certificate(cert)))).to.deep.equal(['old:1', 'new:1', 'b:1']);
+    expect(addressesWith(keyIdOf(new X509Certificate(cert)))).to.deep.equal(['old:1', 'new:1', 'b:1']);
     expect(addressesWith(Buffer.alloc(16))).to.deep.equal(['old:1']);
   });
 });

@@ -1,18 +1,18 @@
 /** The certificate that nodes share is renewed step by step: at no moment does one of them show what another does not trust. */
 import { expect } from 'chai';
-import { certificatesIn, credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
-import { hasTaken, newestOf, STEPS, take } from '../../protocol/tls/renewal.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { extractCertificates, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
+import { applyRenewalStep, findNewestCertificate, isStepApplied, RENEWAL_STEPS } from '../../protocol/tls/renewal.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { Authority } from '../authority.js';
 
-const old = selfSigned('concord');
-const next = selfSigned('concord');
+const old = createSelfSigned('concord');
+const next = createSelfSigned('concord');
 
 /** Whether each of these nodes trusts what each shows. */
 function understand(nodes: readonly PemFiles[]): boolean {
-  const shown = nodes.map((files) => certificatesIn(credentialsOf(files).chain)[0]?.fingerprint256);
+  const shown = nodes.map((files) => extractCertificates(parseCredentials(files).chain)[0]?.fingerprint256);
   return nodes.every(({ ca }) => {
-    const trusted = certificatesIn(ca).map((one) => one.fingerprint256);
+    const trusted = extractCertificates(ca).map((one) => one.fingerprint256);
     return shown.every((one) => one !== undefined && trusted.includes(one));
   });
 }
@@ -20,34 +20,34 @@ function understand(nodes: readonly PemFiles[]): boolean {
 describe('rotation of the shared certificate', () => {
   it('keeps all nodes trusting each other, and can resume from any interrupted state', () => {
     const nodes: PemFiles[] = [old, old, old];
-    for (const step of STEPS)
+    for (const step of RENEWAL_STEPS)
       for (const [i, files] of nodes.entries()) {
-        nodes[i] = take(step, files, next);
+        nodes[i] = applyRenewalStep(step, files, next);
         expect(understand(nodes), `${step} on node ${i}`).to.equal(true);
-        expect(newestOf(nodes)).to.deep.equal({ cert: next.cert, key: next.key });
-        expect(nodes.every((one) => hasTaken(step, one, next))).to.equal(i === 2);
+        expect(findNewestCertificate(nodes)).to.deep.equal({ cert: next.cert, key: next.key });
+        expect(nodes.every((one) => isStepApplied(step, one, next))).to.equal(i === 2);
       }
     expect(nodes).to.deep.equal([next, next, next]);
   });
 
   it("keeps a node's CA, certificate and key files consistent while they are replaced one at a time", () => {
     let files: PemFiles = old;
-    for (const step of STEPS) {
-      const wanted = take(step, files, next);
+    for (const step of RENEWAL_STEPS) {
+      const wanted = applyRenewalStep(step, files, next);
       for (const name of ['ca', 'cert', 'key'] as const) {
         files = { ...files, [name]: wanted[name] };
-        expect(() => credentialsOf(files), `${step}, ${name}`).not.to.throw();
+        expect(() => parseCredentials(files), `${step}, ${name}`).not.to.throw();
       }
     }
   });
 
   it('reports every step as done for a node that has finished the rotation', () => {
-    const done = STEPS.reduce((files, step) => take(step, files, next), old);
-    for (const step of STEPS) expect(hasTaken(step, done, next)).to.equal(true);
+    const done = RENEWAL_STEPS.reduce((files, step) => applyRenewalStep(step, files, next), old);
+    for (const step of RENEWAL_STEPS) expect(isStepApplied(step, done, next)).to.equal(true);
   });
 
   it('does not rotate a certificate that an external CA issued', () => {
     const authority = new Authority();
-    expect(newestOf([authority.certify('concord')])).to.equal(null);
+    expect(findNewestCertificate([authority.certify('concord')])).to.equal(null);
   });
 });

@@ -3,14 +3,14 @@ import net from 'node:net';
 import { expect } from 'chai';
 import type { Listener, Network, Socket, SocketHandlers } from '../../protocol/env.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { credentialsOf } from '../../protocol/tls/credentials.js';
+import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { Authority } from '../authority.js';
 import { envCompliance } from './env-compliance.js';
 import { networkKnowing } from './trusting-network.js';
 
-const own = credentialsOf(selfSigned('concord'));
+const own = parseCredentials(createSelfSigned('concord'));
 
 envCompliance('with certificates', () => ({
   env: { ...realEnv(), network: new TlsNetwork(own) },
@@ -76,30 +76,30 @@ describe('TLS listener', () => {
   });
 
   it('does not authenticate a certificate from the same CA for a different name as a node', async () => {
-    const node = new TlsNetwork(credentialsOf(authority.certify('concord.example')));
+    const node = new TlsNetwork(parseCredentials(authority.certify('concord.example')));
     const address = await open(node);
-    const known = credentialsOf(authority.certify('wiki.example'));
+    const known = parseCredentials(authority.certify('wiki.example'));
     for (const name of ['wiki.example', '*.example']) {
-      const { cert, key: own_key } = authority.certify(name);
+      const { cert, key: privateKey } = authority.certify(name);
       // It knows whom it calls, and shows what it has.
-      const stranger = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, own_key });
+      const stranger = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
       expect(await told(stranger, address)).to.equal('not a node');
     }
   });
 
   it('does not authenticate a certificate with the right name from a different CA as a node', async () => {
     const node = new TlsNetwork(own);
-    const { chain, own_key } = credentialsOf(selfSigned(own.name));
+    const { chain, privateKey } = parseCredentials(createSelfSigned(own.name));
     // It trusts the cluster, whose certificate everybody can see.
-    const stranger = new TlsNetwork({ ...own, chain, own_key });
+    const stranger = new TlsNetwork({ ...own, chain, privateKey });
     expect(await told(stranger, await open(node))).to.equal('not a node');
   });
 
   it('is rejected by a client that expects a different cluster', async () => {
     const address = await open(new TlsNetwork(own));
-    const other = new TlsNetwork(credentialsOf(selfSigned('concord')));
+    const other = new TlsNetwork(parseCredentials(createSelfSigned('concord')));
     expect(await told(other, address)).to.match(/self-signed|certificate/);
-    const wiki = new TlsNetwork(credentialsOf(authority.certify('wiki.example')));
+    const wiki = new TlsNetwork(parseCredentials(authority.certify('wiki.example')));
     const known = networkKnowing({ name: 'concord.example', ca: authority.ca });
     expect(await told(known, await open(wiki))).to.equal(
       "the server's certificate is not valid for cluster concord.example",
@@ -119,14 +119,14 @@ describe('TLS listener', () => {
   });
 
   it('rotates its certificate without closing existing connections', async () => {
-    const [first, second] = [own, credentialsOf(selfSigned('concord'))];
+    const [first, second] = [own, parseCredentials(createSelfSigned('concord'))];
     const node = new TlsNetwork(first);
     const address = await open(node);
     const echoed: string[] = [];
     const socket = node.connect(address, { ...SILENT, data: (chunk) => void echoed.push(chunk.toString()) });
     socket.write(Buffer.from('?'));
     while (echoed.length < 1) await new Promise((resolve) => setTimeout(resolve, 1));
-    node.use(second);
+    node.setCredentials(second);
     expect(await told(new TlsNetwork(second), address)).to.equal('a node');
     expect(await told(new TlsNetwork(first), address)).to.match(/self-signed|certificate/);
     socket.write(Buffer.from('?'));

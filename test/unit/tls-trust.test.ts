@@ -6,8 +6,8 @@ import type { KeepaliveSession } from '../../protocol/client/session/deputy/depu
 import { programOfThread } from '../../protocol/client/session/deputy/in-thread.js';
 import type { Listener, Network, SocketHandlers } from '../../protocol/env.js';
 import { generateSecret } from '../../protocol/secret.js';
-import { trustOptions } from '../../protocol/tls/chain.js';
-import { certificatesIn, credentialsOf, type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
+import { buildTrustOptions } from '../../protocol/tls/chain.js';
+import { extractCertificates, keyIdOf, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { Authority } from '../authority.js';
@@ -18,7 +18,7 @@ const EXPIRED = { from: -9, days: -1 };
 const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 function secretFor({ ca }: Authority): string {
-  const [authorityId = Buffer.alloc(0)] = certificatesIn(ca).map(rootOf);
+  const [authorityId = Buffer.alloc(0)] = extractCertificates(ca).map(keyIdOf);
   return generateSecret('ann', { tls_name: NAME, authorityId }).text;
 }
 
@@ -45,7 +45,7 @@ describe('trust in certificate authorities', () => {
     for (const listener of listeners) listener.close(() => {});
   });
 
-  const peer = (files: PemFiles) => new TlsNetwork(credentialsOf(files));
+  const peer = (files: PemFiles) => new TlsNetwork(parseCredentials(files));
   const received: string[] = [];
   const listen = (network: Network) =>
     new Promise<string>((resolve, reject) =>
@@ -76,7 +76,7 @@ describe('trust in certificate authorities', () => {
 
   it('trusts an intermediate without allowPartialTrustChain, which Node.js 22.2 lacks', async () => {
     const [host, port] = (await listen(peer(issuing.certify(NAME)))).split(':');
-    const socket = tls.connect({ host, port: Number(port), servername: NAME, ca: trustOptions(issuing.ca).ca });
+    const socket = tls.connect({ host, port: Number(port), servername: NAME, ca: buildTrustOptions(issuing.ca).ca });
     await new Promise((resolve, reject) => socket.once('secureConnect', resolve).once('error', reject));
     socket.destroy();
   });
@@ -116,7 +116,7 @@ describe('trust in certificate authorities', () => {
     const clients = [undefined, root.ca + newRoot.ca].map((ca) => new SecretNetwork(`${newer}\n${older}`, ca));
     for (const client of clients)
       expect(await Promise.all([meet(client, first), meet(client, second)])).to.deep.equal([older, newer]);
-    changing.use(credentialsOf(newRoot.certify(NAME)));
+    changing.setCredentials(parseCredentials(newRoot.certify(NAME)));
     for (const client of clients) expect(await meet(client, first)).to.equal(newer);
   });
 

@@ -1,13 +1,13 @@
 /** A TLS network for tests. */
 import type { Network, TrustSettings } from '../../protocol/env.js';
 import { realNetwork } from '../../protocol/tcp.js';
-import { connectTo, contextOf } from '../../protocol/tls/network.js';
+import { connectTls, createTlsContext } from '../../protocol/tls/network.js';
 
 /** The network of a client without a certificate, which trusts nodes because of their authority. */
 export function networkKnowing({ name, ca }: TrustSettings): Network {
-  const context = contextOf({ ca });
+  const context = createTlsContext({ ca });
   return {
-    connect: (address, handlers) => connectTo(address, name, context, handlers),
+    connect: (address, handlers) => connectTls(address, name, context, handlers),
     listen: (...asked) => realNetwork().listen(...asked),
   };
 }

@@ -1,5 +1,5 @@
 /** What `doctor` reports about certificate files, a change of CA and the users' secrets. Pure. */
-import { joinNames, lockedOutUsers } from '../../protocol/tls/authorities.js';
+import { findLockedOutUsers, joinNames } from '../../protocol/tls/authorities.js';
 import { listOf } from '../names.js';
 import {
   type AuthoritySurvey,
@@ -27,7 +27,7 @@ export function authorityReport(survey: AuthoritySurvey): AuthorityReport {
 }
 
 function lockoutFindings({ nodes, users }: AuthoritySurvey): Finding[] {
-  const affected = nodes.map(({ id, served }) => ({ id, names: lockedOutUsers(served, users) }));
+  const affected = nodes.map(({ id, served }) => ({ id, names: findLockedOutUsers(served, users) }));
   const names = [...new Set(affected.flatMap(({ names }) => names))];
   if (names.length === 0) return [];
   const ids = listOf(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));

@@ -52,7 +52,7 @@ export async function ownMachine(file: string, running: Running): Promise<Machin
     nodes: [await nodeFacts(id, settings.data, unfit === '' ? [listen, http] : [], running)],
     settings: settings.numbers,
     // The node's own check reports an unusable certificate.
-    certificateEnds: tryOr(() => readCredentials(settings.files).ends_at, null),
+    certificateEnds: tryOr(() => readCredentials(settings.files).expires_at, null),
   };
 }
 

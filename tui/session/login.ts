@@ -33,7 +33,7 @@ export function loggedIn(login: Login): { readonly env: Env; readonly common: Co
   const within = (network: Network, common: Common) => ({ env: { ...env, network }, common });
   if (login.by === 'node') {
     const credentials = ownCredentials(login);
-    return within(ownNetwork(login, credentials), { tls_name: credentials.name, authorityId: credentials.root });
+    return within(ownNetwork(login, credentials), { tls_name: credentials.name, authorityId: credentials.rootId });
   }
   const variable = process.env['CONCORD_SECRET'] ?? '';
   if (login.by === 'variable' && variable === '') return { env, common: null };
@@ -60,7 +60,7 @@ function ownNetwork(paths: CertificatePaths, credentials: Credentials): Network 
   return {
     connect(...asked) {
       try {
-        network.use(ownCredentials(paths));
+        network.setCredentials(ownCredentials(paths));
       } catch {
         // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not throw.
       }

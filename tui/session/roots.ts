@@ -3,14 +3,14 @@ import type { CallOptions, Cluster } from '../../protocol/client/index.js';
 import { listSecrets, type SecretListing } from '../../protocol/client/user-secrets.js';
 import { ConcordError } from '../../protocol/errors.js';
 import {
-  type Authority,
-  authoritiesOf,
+  type AuthorityInfo,
+  describeAuthorities,
+  findNextAuthority,
+  findUsersWithoutSecret,
   joinNames,
   type NodeAuthorities,
-  nextAuthority,
-  usersWithout,
 } from '../../protocol/tls/authorities.js';
-import { credentialsOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { inOrder } from '../names.js';
 
 /** How long a member that is down may delay a survey, ms. */
@@ -53,7 +53,7 @@ export async function surveyAuthorities(cluster: Cluster, options?: CallOptions)
   const first = answered[0] ?? (await askNode(cluster, options));
   const nodes = answered.length > 0 ? answered : [first];
   for (const node of nodes) {
-    const next = nextAuthority(node, listing.users);
+    const next = findNextAuthority(node, listing.users);
     if (next !== null) return { ...listing, nodes, current: node.root, next };
   }
   return { ...listing, nodes, current: first.root, next: null };
@@ -67,18 +67,18 @@ async function askNode(cluster: Cluster, options?: CallOptions): Promise<NodeCer
     // Release 0.2.0 rejects the argument, and can only return its files.
     if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;
     const { value, node } = await cluster.admin('certificate', {}, options);
-    return { ...authoritiesOf(credentialsOf(value as PemFiles), Date.now()), id: node, refusal: null };
+    return { ...describeAuthorities(parseCredentials(value as PemFiles), Date.now()), id: node, refusal: null };
   }
 }
 
 /** The users who need a secret for `authority`. Where authorities are not recorded, a second secret has to do. */
 export function unreadyUsers(authority: string, { users, recordsCas }: SecretListing): string[] {
   return recordsCas
-    ? usersWithout(authority, users)
+    ? findUsersWithoutSecret(authority, users)
     : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
 }
 
-export function trustedAuthorities({ nodes }: AuthoritySurvey): Authority[] {
+export function trustedAuthorities({ nodes }: AuthoritySurvey): AuthorityInfo[] {
   return [...new Map(nodes.flatMap(({ trusted }) => trusted.map((one) => [one.id, one] as const))).values()];
 }
 

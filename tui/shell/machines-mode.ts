@@ -3,8 +3,8 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { pemPaths, writePemFiles } from '../../protocol/tls/certificate-files.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { ShellOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
@@ -37,7 +37,7 @@ export async function runInvite(options: ShellOptions): Promise<number> {
 /** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */
 export function runCerts(folder: string, options: ShellOptions): Promise<number> {
   const run = async () => {
-    const paths = pemPaths(folder);
+    const paths = pemPathsIn(folder);
     const there = Object.values(paths).find((path) => existsSync(path));
     if (there !== undefined)
       throw new ConcordError(
@@ -45,7 +45,7 @@ export function runCerts(folder: string, options: ShellOptions): Promise<number>
         `${there} already exists and was not replaced, because nodes with different certificates cannot connect to each other; choose an empty directory`,
       );
     mkdirSync(folder, { recursive: true });
-    writePemFiles(paths, selfSigned(options.cluster || 'concord'));
+    writePemFiles(paths, createSelfSigned(options.cluster || 'concord'));
     return paths;
   };
   return answered('certs', options, standardOutput(), run, (paths) => {

@@ -11,9 +11,15 @@ import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { generateSecret } from '../../protocol/secret.js';
 import { parseSecrets } from '../../protocol/secret-text.js';
 import { joinNames } from '../../protocol/tls/authorities.js';
-import { type PemFiles, rootOf } from '../../protocol/tls/credentials.js';
-import { hasTaken, newestOf, type Pair, type Step, take } from '../../protocol/tls/renewal.js';
-import { selfSigned } from '../../protocol/tls/self-signed.js';
+import { keyIdOf, type PemFiles } from '../../protocol/tls/credentials.js';
+import {
+  applyRenewalStep,
+  type CertificateWithKey,
+  findNewestCertificate,
+  isStepApplied,
+  type RenewalStep,
+} from '../../protocol/tls/renewal.js';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { inOrder, listOf } from '../names.js';
 import type { ShellOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
@@ -69,13 +75,13 @@ export async function renew(
     async ({ signal }) => {
       const members = new Members(cluster, signal);
       const found = await members.files();
-      const newest = newestOf([...found.values()]);
+      const newest = findNewestCertificate([...found.values()]);
       if (newest === null)
         throw new ConcordError(
           'INVALID',
           'this certificate was issued by an external CA and must be renewed there: see node/docs/certificates.md',
         );
-      const isUnderWay = [...found.values()].some((files) => !hasTaken('forget', files, newest));
+      const isUnderWay = [...found.values()].some((files) => !isStepApplied('forget', files, newest));
       // Whoever repeats the last line to be sure must not begin anew: no program has a secret for yet another certificate.
       if (!isUnderWay && isReady)
         throw new ConcordError(
@@ -84,7 +90,7 @@ export async function renew(
         );
       // Who cannot replace the files says so now, while nothing has changed yet.
       if (!isUnderWay) for (const [id, files] of found) await members.replace(id, files);
-      const next = isUnderWay ? newest : selfSigned(name);
+      const next = isUnderWay ? newest : createSelfSigned(name);
       await members.take('trust', next);
       await trusted();
       if (!isReady) return { members: members.ids, step: 'trust' };
@@ -98,8 +104,8 @@ export async function renew(
 }
 
 /** @throws ConcordError INVALID if a user has no secret for the new certificate */
-async function requireSecrets(cluster: Cluster, { cert }: Pair): Promise<void> {
-  const users = unreadyUsers(rootOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
+async function requireSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
+  const users = unreadyUsers(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
   if (users.length === 0) return;
   throw new ConcordError(
     'INVALID',
@@ -132,11 +138,11 @@ class Members {
   }
 
   /** Resolves when all have this step behind them. They are asked again after it: a machine may have joined meanwhile with the files of before. */
-  async take(step: Step, newest: Pair): Promise<void> {
+  async take(step: RenewalStep, newest: CertificateWithKey): Promise<void> {
     for (;;) {
-      const late = [...(await this.files())].filter(([, files]) => !hasTaken(step, files, newest));
+      const late = [...(await this.files())].filter(([, files]) => !isStepApplied(step, files, newest));
       if (late.length === 0) return;
-      for (const [id, files] of late) await this.replace(id, take(step, files, newest));
+      for (const [id, files] of late) await this.replace(id, applyRenewalStep(step, files, newest));
     }
   }
 
