@@ -5,16 +5,16 @@ import { pathToFileURL } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
 import { crc32 } from 'node:zlib';
-import { keepHeapTight } from './heap.js';
-import { optimizeNothing } from './optimizing.js';
+import { limitHeapGrowth } from './heap.js';
+import { disableOptimizer } from './optimizing.js';
 
 // What runs a thousand times a second is compiled after seconds and not minutes: the V8 of Node 20 waits three times as long by itself.
 // Later ones compile sooner, and complain about the option. Said before anything is compiled, since what is kept holds for the same options.
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=20000');
-keepHeapTight();
-optimizeNothing();
+limitHeapGrowth();
+disableOptimizer();
 
-export interface Compiled {
+export interface CompiledBundle {
   /** V8 took what was kept. */
   readonly taken: boolean;
   run(): void;
@@ -23,7 +23,7 @@ export interface Compiled {
 }
 
 /** What a bundle evaluates to (.ci/bundle.mjs). `here` is what `import.meta` is to a module. */
-type Program = (require: NodeJS.Require, here: Pick<ImportMeta, 'url' | 'resolve'>) => void;
+type BundleFunction = (require: NodeJS.Require, meta: Pick<ImportMeta, 'url' | 'resolve'>) => void;
 
 const CHECKSUM_BYTES = 4;
 
@@ -31,21 +31,21 @@ const CHECKSUM_BYTES = 4;
  * Loads a bundle, with its V8 code cache if that is valid for this process. The cache file holds the cache key, the
  * CRC-32 of the code, and the code. Without a valid cache, the bundle is compiled from source.
  */
-export function compile(path: string): Compiled {
+export function compile(path: string): CompiledBundle {
   const cachePath = `${path}.compiled`;
   const program = readFileSync(path);
   const key = cacheKey(program);
   // A bundle is ASCII, which is read fastest so.
   const script = new Script(program.toString('latin1'), { filename: path, cachedData: readCache(cachePath, key) });
   const require = createRequire(path);
-  const here = { url: pathToFileURL(path).href, resolve: (name: string) => pathToFileURL(require.resolve(name)).href };
+  const meta = { url: pathToFileURL(path).href, resolve: (name: string) => pathToFileURL(require.resolve(name)).href };
   return {
     taken: script.cachedDataRejected === false,
-    run: () => (script.runInThisContext() as Program)(require, here),
+    run: () => (script.runInThisContext() as BundleFunction)(require, meta),
     keep() {
       // The program may have said otherwise by now, and the next start begins with these options.
-      keepHeapTight();
-      optimizeNothing();
+      limitHeapGrowth();
+      disableOptimizer();
       const code = script.createCachedData();
       writeFileSync(cachePath, Buffer.concat([key, checksumOf(code), code]));
     },

@@ -11,42 +11,43 @@ import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 /** Time between two looks, ms. */
-const LOOK_MS = 4000;
+const CHECK_INTERVAL_MS = 4000;
 /** A heap is large from this share of the memory budget on, and small again below SMALL_SHARE. */
-const LARGE_SHARE = 5 / 8;
-const SMALL_SHARE = 1 / 2;
+const LARGE_HEAP_FRACTION = 5 / 8;
+const SMALL_HEAP_FRACTION = 1 / 2;
 /** A node is busy while its thread works more than this share of the time. */
-const BUSY_SHARE = 1 / 5;
+const BUSY_UTILIZATION = 1 / 5;
 /** By how much of what is alive memory may grow, %. */
-const GROWTH = { quiet: 30, busy: 300 } as const;
+const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
 /** The greatest heap that may grow so much. */
-const GROWING_BYTES_MAX = 64 << 20;
+const FAST_GROWTH_BYTES_MAX = 64 << 20;
 
 /** Said before anything is compiled: what V8 has kept of a program holds for the same options only (compiled.ts). */
-export function keepHeapTight(): void {
-  setFlagsFromString(growth(GROWTH.quiet));
+export function limitHeapGrowth(): void {
+  setFlagsFromString(growthFlag(HEAP_GROWTH_PERCENT.idle));
 }
 
 export function watchHeap(memory_budget: number): void {
   let isLarge = false;
-  let grows: number = GROWTH.quiet;
-  let before: EventLoopUtilization = performance.eventLoopUtilization();
-  const look = () => {
+  let currentGrowth: number = HEAP_GROWTH_PERCENT.idle;
+  let previous: EventLoopUtilization = performance.eventLoopUtilization();
+  const check = () => {
     const { total_heap_size } = getHeapStatistics();
     const now = performance.eventLoopUtilization();
-    const isBusy = performance.eventLoopUtilization(now, before).utilization > BUSY_SHARE;
-    before = now;
-    const may = isBusy && total_heap_size < GROWING_BYTES_MAX ? GROWTH.busy : GROWTH.quiet;
-    if (may !== grows) setFlagsFromString(growth(may));
-    grows = may;
-    const share = isLarge ? SMALL_SHARE : LARGE_SHARE;
-    if (total_heap_size > memory_budget * share === isLarge) return;
+    const isBusy = performance.eventLoopUtilization(now, previous).utilization > BUSY_UTILIZATION;
+    previous = now;
+    const targetGrowth =
+      isBusy && total_heap_size < FAST_GROWTH_BYTES_MAX ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
+    if (targetGrowth !== currentGrowth) setFlagsFromString(growthFlag(targetGrowth));
+    currentGrowth = targetGrowth;
+    const fraction = isLarge ? SMALL_HEAP_FRACTION : LARGE_HEAP_FRACTION;
+    if (total_heap_size > memory_budget * fraction === isLarge) return;
     isLarge = !isLarge;
     setFlagsFromString(isLarge ? '--optimize-for-size' : '--no-optimize-for-size');
   };
-  setInterval(look, LOOK_MS).unref();
+  setInterval(check, CHECK_INTERVAL_MS).unref();
 }
 
-function growth(percent: number): string {
+function growthFlag(percent: number): string {
   return `--heap-growing-percent=${percent}`;
 }

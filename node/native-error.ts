@@ -4,17 +4,17 @@
 export const GLIBC_MIN = '2.34';
 export const GLIBCXX_MIN = '3.4.29';
 
-const WAY_OUT = 'Use Debian 12, Ubuntu 22.04, RHEL 9 or newer, or the container image.';
+const REMEDY = 'Use Debian 12, Ubuntu 22.04, RHEL 9 or newer, or the container image.';
 
 /** Returns null if the error has another cause. */
 export function explainNativeError(error: unknown, platform = `${process.platform}-${process.arch}`): string | null {
   const { code, message = '' } = Object(error) as { code?: string; message?: string };
   const [cause] = message.split('\n');
   if (code === 'ERR_DLOPEN_FAILED' && /GLIBC_\d/.test(message))
-    return `lmdb needs glibc ${GLIBC_MIN} or newer, and this system's is older (${cause}). ${WAY_OUT}`;
+    return `lmdb needs glibc ${GLIBC_MIN} or newer, and this system's is older (${cause}). ${REMEDY}`;
   if (code === 'ERR_DLOPEN_FAILED' && /GLIBCXX_\d|CXXABI_\d|libstdc\+\+/.test(message))
-    return `lmdb needs libstdc++ with GLIBCXX_${GLIBCXX_MIN}, from GCC 11 or newer (${cause}). ${WAY_OUT}`;
-  if (code === 'ERR_DLOPEN_FAILED') return `the binary of lmdb cannot be loaded on ${platform} (${cause}). ${WAY_OUT}`;
+    return `lmdb needs libstdc++ with GLIBCXX_${GLIBCXX_MIN}, from GCC 11 or newer (${cause}). ${REMEDY}`;
+  if (code === 'ERR_DLOPEN_FAILED') return `the binary of lmdb cannot be loaded on ${platform} (${cause}). ${REMEDY}`;
   if (/No native build was found/.test(message))
     return (
       `no binary of lmdb is installed for ${platform}. Binaries exist for Linux and macOS on x64 and arm64. ` +

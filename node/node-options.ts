@@ -38,11 +38,11 @@ export interface NodeOptions extends NetworkOptions, MapPlan {
 /** What a node reports to the program that runs it. */
 export interface NodeHandlers {
   /** An event worth a line in the log. */
-  event(event: string, facts: Readonly<Record<string, unknown>>): void;
+  event(event: string, fields: Readonly<Record<string, unknown>>): void;
   /** Writes a changed identity to disk. The node goes on after `done`. */
-  remember(identity: Identity, done: () => void): void;
+  saveIdentity(identity: Identity, done: () => void): void;
   /** All checkpoints have been read. */
-  loaded(): void;
+  onStateLoaded(): void;
   /** The node has stopped because of an error. */
   fatal(error: Error): void;
 }

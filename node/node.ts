@@ -19,17 +19,17 @@ import { stoppedError } from './replicas/stop.js';
 import { type Serving, serve } from './requests/requests.js';
 import { OlderCopyError, StorageError } from './storage/errors.js';
 import { Subsystems } from './subsystems.js';
-import type { TurnHandlers } from './turn.js';
+import type { MainLoopHandlers } from './turn.js';
 import type { World } from './world/world.js';
 
 /** How long a stopping node tries to hand its leaderships over, ms. */
-const HAND_OVER_MS_MAX = 2000;
+const LEADERSHIP_TRANSFER_MS_MAX = 2000;
 /**
  * A stopping node refuses cache writes until none has arrived for `QUIET_MS`, but for at most `HEARD_MS_MAX`. If it closed its connections earlier, the clients
  * would not know whether the writes on their way were done.
  */
-const QUIET_MS = 50;
-const HEARD_MS_MAX = 500;
+const WRITE_IDLE_MS = 50;
+const WRITE_DRAIN_MS_MAX = 500;
 
 export class Node {
   /** Public for tests and the simulator, like `integrity`, `cache` and `files`. */
@@ -38,46 +38,50 @@ export class Node {
   readonly cache: NodeCache;
   readonly files: NodeFiles;
   readonly metrics: Metrics;
-  readonly #parts: Subsystems;
-  readonly #serving: Serving;
-  #dirty: Connection[] = [];
+  readonly #subsystems: Subsystems;
+  readonly #requestContext: Serving;
+  #unflushed: Connection[] = [];
   /** True during the end of a turn: messages are then collected and sent together. */
-  #isEnding = false;
+  #isEndingIteration = false;
   /** The next deadline of the groups, monotonic ms. */
   #deadline = Number.POSITIVE_INFINITY;
-  #bootstrapped = false;
-  #stopping = false;
+  #isBootstrapped = false;
+  #isStopping = false;
   /** When a client last sent a cache write, monotonic ms. */
-  #askedAt = Number.NEGATIVE_INFINITY;
+  #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
-  constructor(world: World, options: NodeOptions, found: Found, handlers: NodeHandlers) {
-    const loop: TurnHandlers = {
+  constructor(env: World, options: NodeOptions, recovered: Found, handlers: NodeHandlers) {
+    const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
-      end: (now, answersOnly) => this.#endOrDie(now, answersOnly),
+      endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),
     };
-    const parts = new Subsystems(world, options, found, handlers, loop, {
-      bootstrapped: () => this.#begin(),
-      up: (peer) => this.#peerUp(peer),
-      down: (peer, reason) => this.#peerDown(peer, reason),
-      moved: () => this.#announce(),
-      peerMessage: (peer, message) => this.#fromPeer(peer, message),
-      clientDown: (client) => this.#clientDown(client),
-      clientMessage: (client, message) => this.#fromClient(client, message),
-      dirty: (connection) => this.#markDirty(connection),
+    const subsystems = new Subsystems(env, options, recovered, handlers, loopHandlers, {
+      bootstrapped: () => this.#onBootstrapped(),
+      up: (peer) => this.#onPeerUp(peer),
+      down: (peer, reason) => this.#onPeerDown(peer, reason),
+      moved: () => this.#announceLeaders(),
+      peerMessage: (peer, message) => this.#onPeerMessage(peer, message),
+      clientDown: (client) => this.#onClientDown(client),
+      clientMessage: (client, message) => this.#onClientMessage(client, message),
+      dirty: (connection) => this.#scheduleFlush(connection),
     });
-    this.#parts = parts;
-    this.groups = parts.groups;
-    this.integrity = parts.integrity;
-    this.cache = parts.cache;
-    this.files = parts.files;
-    this.metrics = parts.metrics;
-    this.#serving = { ...parts, unfit: () => this.#unfit(), unfitForFiles: () => this.#unfitForFiles() };
+    this.#subsystems = subsystems;
+    this.groups = subsystems.groups;
+    this.integrity = subsystems.integrity;
+    this.cache = subsystems.cache;
+    this.files = subsystems.files;
+    this.metrics = subsystems.metrics;
+    this.#requestContext = {
+      ...subsystems,
+      unfit: () => this.#notReadyError(),
+      unfitForFiles: () => this.#filesNotReadyError(),
+    };
   }
 
   /** Starts the node. `done` gets the address on which it listens, or the error of the port. */
   start(done: (error: Error | null, address: string) => void): void {
-    const { keeper, network, handlers } = this.#parts;
-    keeper.load(() => handlers.loaded());
+    const { stateStorage, network, handlers } = this.#subsystems;
+    stateStorage.load(() => handlers.onStateLoaded());
     network.open((error, listener) => {
       if (listener !== null && error === null) {
         handlers.event('listening', { address: listener.address });
@@ -89,88 +93,89 @@ export class Node {
   /** Stops cleanly: hands leaderships over, answers what it can, and closes everything. */
   stop(done: () => void): void {
     // First gives back its cache lines, so that others need not wait until its session ends. That may need its vote, so it keeps serving meanwhile.
-    this.cache.close(() => this.#leave(done));
+    this.cache.close(() => this.#drain(done));
   }
 
-  #leave(done: () => void): void {
-    this.#stopping = true;
-    const began = this.#parts.now();
-    const stays = (id: string) => !this.cache.isStopping(id);
-    const wait = () => {
-      const now = this.#parts.now();
-      if (this.#parts.isHalted) return;
-      const isAsked = now < Math.min(this.#askedAt + QUIET_MS, began + HEARD_MS_MAX);
-      const waiting = (this.groups.handOver(now, stays) && now < began + HAND_OVER_MS_MAX) || isAsked;
-      this.#parts.turn.wake();
-      if (waiting) this.#parts.world.scheduler.after(5, wait);
+  #drain(done: () => void): void {
+    this.#isStopping = true;
+    const startedAt = this.#subsystems.now();
+    const isStaying = (id: string) => !this.cache.isStopping(id);
+    const poll = () => {
+      const now = this.#subsystems.now();
+      if (this.#subsystems.isHalted) return;
+      const hasRecentWrites = now < Math.min(this.#lastCacheWriteAt + WRITE_IDLE_MS, startedAt + WRITE_DRAIN_MS_MAX);
+      const mustWait =
+        (this.groups.handOver(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) || hasRecentWrites;
+      this.#subsystems.loop.wake();
+      if (mustWait) this.#subsystems.env.scheduler.after(5, poll);
       else this.#close(done);
     };
-    wait();
+    poll();
   }
 
   /** Stops at once, without finishing anything, and closes everything. */
   halt(done: () => void): void {
-    this.#parts.isHalted = true;
-    this.#parts.turn.stop();
+    this.#subsystems.isHalted = true;
+    this.#subsystems.loop.stop();
     this.cache.halt();
-    this.#shut(done);
+    this.#closeResources(done);
   }
 
   // --- what arrives -----------------------------------------------------------------------------------------------------------------
 
-  #begin(): void {
-    const { network, handlers, wake } = this.#parts;
+  #onBootstrapped(): void {
+    const { network, handlers, wake } = this.#subsystems;
     const { cluster, incarnation } = network.members.identity;
-    this.#bootstrapped = true;
+    this.#isBootstrapped = true;
     handlers.event('member', { cluster, incarnation });
-    const now = this.#parts.now();
-    for (const peer of network.peers.connected()) this.#connected(peer, now);
+    const now = this.#subsystems.now();
+    for (const peer of network.peers.connected()) this.#notifyConnected(peer, now);
     wake();
   }
 
-  #peerUp(peer: string): void {
-    const { handlers, network, now } = this.#parts;
+  #onPeerUp(peer: string): void {
+    const { handlers, network, now } = this.#subsystems;
     handlers.event('peer up', { peer, address: network.peers.addressOf(peer) });
-    if (this.#bootstrapped) this.#connected(peer, now());
-    this.#peersChanged();
+    if (this.#isBootstrapped) this.#notifyConnected(peer, now());
+    this.#onPeersChanged();
   }
 
-  #connected(peer: string, now: number): void {
+  #notifyConnected(peer: string, now: number): void {
     this.integrity.connected(peer);
-    this.groups.multi.connected(peer, now, this.#parts.network.members.features.electionOf(peer));
+    this.groups.multi.connected(peer, now, this.#subsystems.network.members.features.electionOf(peer));
   }
 
-  #peerDown(peer: string, reason: CloseReason): void {
-    this.#parts.handlers.event('peer down', { peer, reason: reason.message });
-    if (this.#bootstrapped) this.groups.multi.disconnected(peer, this.#parts.now());
-    this.#peersChanged();
+  #onPeerDown(peer: string, reason: CloseReason): void {
+    this.#subsystems.handlers.event('peer down', { peer, reason: reason.message });
+    if (this.#isBootstrapped) this.groups.multi.disconnected(peer, this.#subsystems.now());
+    this.#onPeersChanged();
   }
 
-  #peersChanged(): void {
+  #onPeersChanged(): void {
     this.cache.peersChanged();
-    this.#parts.layout.touch();
-    this.#parts.changed();
+    this.#subsystems.layout.touch();
+    this.#subsystems.notifyChanged();
   }
 
-  #fromPeer(peer: string, message: Message): void {
-    const { isHalted, fullDisk, layout, renewals, now, wake, wakeIfBusy } = this.#parts;
+  #onPeerMessage(peer: string, message: Message): void {
+    const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member introduces itself first, and that bootstraps this node.
-    if (isHalted || !this.#bootstrapped || fullDisk.ignores(message.kind)) return;
+    if (isHalted || !this.#isBootstrapped || diskGuard.ignores(message.kind)) return;
     if (isOfCaches(message)) this.cache.fromPeer(peer, message);
     else if (message.kind === 'room' || message.kind === 'behind') layout.touch();
-    else if (message.kind === 'overdue') renewals.report(peer, message.sessions, now());
+    else if (message.kind === 'overdue') renewalGate.report(peer, message.sessions, now());
     else if (message.kind === 'settled') layout.settled(message.shards);
-    else this.#toReplicas(peer, message);
+    else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
     else wake();
   }
 
-  #toReplicas(peer: string, message: Message): void {
-    const { status, keeper, network, now, fatal } = this.#parts;
+  #routeToReplicas(peer: string, message: Message): void {
+    const { status, stateStorage, network, now, fatal } = this.#subsystems;
     // The leader's status shows the progress of the other members.
     if (message.kind === 'append_reply') status.touch();
     try {
-      if (!keeper.receive(peer, message) && !this.integrity.receive(peer, message))
+      if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
         this.groups.multi.receive(peer, message as PeerMessage, now());
     } catch (error) {
       if (error instanceof ForgottenError) fatal(new OlderCopyError(error.message));
@@ -180,20 +185,20 @@ export class Node {
     }
   }
 
-  #fromClient(client: ClientConnection, message: Message): void {
+  #onClientMessage(client: ClientConnection, message: Message): void {
     // A pong is not a request, and gets no answer.
-    if (message.kind === 'pong' || this.#parts.isHalted) return;
+    if (message.kind === 'pong' || this.#subsystems.isHalted) return;
     // Clients send all other requests again to another node.
-    if (message.kind === 'cache_write') this.#askedAt = this.#parts.now();
-    serve(this.#serving, client, message);
-    if (message.kind === 'cache_read') this.#parts.turn.answer();
-    else this.#parts.turn.wake();
+    if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
+    serve(this.#requestContext, client, message);
+    if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
+    else this.#subsystems.loop.wake();
   }
 
-  #unfit(): ConcordError | null {
-    const { id } = this.#parts.options;
-    if (this.#stopping) return new ConcordError('STOPPING', `${id} is stopping`);
-    if (!this.#bootstrapped)
+  #notReadyError(): ConcordError | null {
+    const { id } = this.#subsystems.options;
+    if (this.#isStopping) return new ConcordError('STOPPING', `${id} is stopping`);
+    if (!this.#isBootstrapped)
       return new ConcordError(
         'NO_LEADER',
         `${id} is waiting for all initial members to connect, to bootstrap the cluster`,
@@ -205,17 +210,17 @@ export class Node {
   }
 
   // Other nodes have the same files. One that catches up after its start answers late: a file takes several answers.
-  #unfitForFiles(): ConcordError | null {
-    const unfit = this.#unfit();
-    if (unfit !== null) return unfit;
-    const { gossip } = this.#parts.network.members;
+  #filesNotReadyError(): ConcordError | null {
+    const error = this.#notReadyError();
+    if (error !== null) return error;
+    const { gossip } = this.#subsystems.network.members;
     if (this.files.isOpen && !(gossip.isBehind && gossip.readyPeers().length > 0)) return null;
-    return new ConcordError('NO_LEADER', `${this.#parts.options.id} has just started and is catching up`);
+    return new ConcordError('NO_LEADER', `${this.#subsystems.options.id} has just started and is catching up`);
   }
 
-  #clientDown(client: ClientConnection): void {
-    this.#parts.status.unsubscribe(client.connection);
-    this.#parts.status.touch();
+  #onClientDown(client: ClientConnection): void {
+    this.#subsystems.status.unsubscribe(client.connection);
+    this.#subsystems.status.touch();
     for (const replica of this.groups.replicas()) replica.detach(client);
   }
 
@@ -223,119 +228,119 @@ export class Node {
 
   #tick(now: number): void {
     // On a full disk it could not record a vote for itself, so it does not become a candidate.
-    if (this.#bootstrapped && !this.#parts.fullDisk.full) this.groups.multi.tick(now);
+    if (this.#isBootstrapped && !this.#subsystems.diskGuard.full) this.groups.multi.tick(now);
   }
 
   // Applying entries reads rows of the state store. A damaged row stops the node, and its next start repairs the data (startup/restarts.ts).
-  #endOrDie(now: number, answersOnly: boolean): number {
+  #endIterationOrFail(now: number, responsesOnly: boolean): number {
     try {
-      return this.#end(now, answersOnly);
+      return this.#endIteration(now, responsesOnly);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
-      this.#parts.fatal(error);
+      this.#subsystems.fatal(error);
       return Number.POSITIVE_INFINITY;
     }
   }
 
-  #end(now: number, answersOnly = false): number {
-    const { status, fullDisk } = this.#parts;
-    this.#isEnding = true;
+  #endIteration(now: number, responsesOnly = false): number {
+    const { status, diskGuard } = this.#subsystems;
+    this.#isEndingIteration = true;
     if (this.cache.answerReads(now)) status.touch();
-    if (this.#bootstrapped && !(answersOnly && now < this.#deadline)) {
-      fullDisk.turn(now);
+    if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
+      diskGuard.turn(now);
       this.#deadline = this.#advance(now);
     }
     status.turn(now);
-    this.#isEnding = false;
+    this.#isEndingIteration = false;
     this.#flush();
-    return Math.max(Math.min(this.#deadline, status.deadline()), fullDisk.notBefore(now));
+    return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.notBefore(now));
   }
 
   // Sends messages and writes entries first, so that other nodes and the disk work while this node applies committed entries.
   #advance(now: number): number {
-    const { network, layout, keeper, commands, admin, recallLimit, renewals } = this.#parts;
+    const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
     const { clocks, gossip } = network.members;
     clocks.turn(now);
-    const othersCame = layout.turn(now);
-    const ofRecalls = Math.min(recallLimit.turn(now), renewals.turn(now));
+    const haveMembersChanged = layout.turn(now);
+    const recallDeadline = Math.min(recallLimit.turn(now), renewalGate.turn(now));
     this.groups.propose(now);
     const output = this.groups.take();
     const { messages, changes, moved } = output;
     layout.take(output);
     for (const { to, message } of messages) network.peers.send(to, message);
-    keeper.take(output);
+    stateStorage.take(output);
     this.#flush();
-    this.#parts.disk.pump(this.groups.busy());
+    this.#subsystems.groupCommit.pump(this.groups.busy());
     for (const change of changes) {
-      this.#parts.handlers.event('role', { ...change });
+      this.#subsystems.handlers.event('role', { ...change });
       this.integrity.comparisons.leaderChanged(change.group);
     }
-    if (this.groups.apply()) this.#parts.turn.wake();
-    if (gossip.isBehind && this.unready() === null) gossip.setCaughtUp();
+    if (this.groups.apply()) this.#subsystems.loop.wake();
+    if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
     const { raft, applied } = this.groups.coordination;
     if (raft.leader !== '') {
       this.cache.turn(applied);
       this.files.turn();
-      if (!this.groups.coordination.suspended) this.#parts.addressReporter.turn(now);
+      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.turn(now);
     }
     commands.retry();
     admin.turn(now);
-    if (changes.length > 0 || othersCame) this.#announce();
-    if (moved) this.#parts.status.touch();
-    const wanted = Math.min(this.integrity.turn(now), keeper.turn());
-    const ofRequests = Math.min(commands.deadline(), admin.deadline(), ofRecalls);
-    return Math.min(wanted, ofRequests, this.groups.deadline(), layout.deadline(), clocks.deadline());
+    if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
+    if (moved) this.#subsystems.status.touch();
+    const storageDeadline = Math.min(this.integrity.turn(now), stateStorage.turn());
+    const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
+    return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
   }
 
-  #announce(): void {
-    const leaders = this.#parts.redirects.leaders();
-    for (const client of this.#parts.network.clients.all()) client.push(leaders);
+  #announceLeaders(): void {
+    const leaders = this.#subsystems.redirects.leaders();
+    for (const client of this.#subsystems.network.clients.all()) client.push(leaders);
   }
 
-  #markDirty(connection: Connection): void {
-    this.#dirty.push(connection);
-    if (!this.#isEnding) this.#parts.turn.answer();
+  #scheduleFlush(connection: Connection): void {
+    this.#unflushed.push(connection);
+    if (!this.#isEndingIteration) this.#subsystems.loop.wakeForResponses();
   }
 
   #flush(): void {
-    if (this.#dirty.length === 0) return;
-    const dirty = this.#dirty;
-    this.#dirty = [];
-    for (const connection of dirty) connection.flush();
+    if (this.#unflushed.length === 0) return;
+    const connections = this.#unflushed;
+    this.#unflushed = [];
+    for (const connection of connections) connection.flush();
   }
 
   // --- what it says of itself -----------------------------------------------------------------------------------------------------------
 
   /** The state of the node as it is now: for whoever watches it, also from outside in the simulator. */
   state(): NodeState {
-    return nodeState(this.#parts);
+    return nodeState(this.#subsystems);
   }
 
   /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */
-  failed(what: string, error: unknown): void {
-    this.integrity.failed(what, error);
+  reportException(source: string, error: unknown): void {
+    this.integrity.failed(source, error);
   }
 
   /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
-  unready(): string | null {
-    return this.#unfit()?.message ?? catchUpStatus(this.#parts);
+  notReadyReason(): string | null {
+    return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
   }
 
   // --- ends ---------------------------------------------------------------------------------------------------------------------------------
 
   #close(done: () => void): void {
-    this.#end(this.#parts.now());
-    this.#parts.turn.stop();
-    this.#parts.disk.drain(() => {
+    this.#endIteration(this.#subsystems.now());
+    this.#subsystems.loop.stop();
+    this.#subsystems.groupCommit.drain(() => {
       this.#flush();
-      this.#shut(done);
+      this.#closeResources(done);
     });
   }
 
-  #shut(done: () => void): void {
-    const { audit, network, log, keeper } = this.#parts;
+  #closeResources(done: () => void): void {
+    const { audit, network, log, stateStorage } = this.#subsystems;
     audit.close();
     this.integrity.comparisons.close();
-    this.files.close(() => network.close(() => log.close(() => keeper.close(done))));
+    this.files.close(() => network.close(() => log.close(() => stateStorage.close(done))));
   }
 }

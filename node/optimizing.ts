@@ -6,30 +6,30 @@ import { performance } from 'node:perf_hooks';
 import { setFlagsFromString } from 'node:v8';
 
 /** Time between two looks, ms. */
-const LOOK_MS = 250;
+const POLL_INTERVAL_MS = 250;
 /** What is still hot after this much work, ms, is what the node does all the time. */
-const WORK_MS = 800;
+const STARTUP_ACTIVE_MS = 800;
 
 /** Say it before anything is compiled: what V8 has kept of a program holds for the same options only (compiled.ts). */
-export function optimizeNothing(): void {
+export function disableOptimizer(): void {
   setFlagsFromString('--no-opt');
 }
 
 /** Looks until the start is over. */
 export function optimizeAfterStart(): void {
-  giveMemoryAway();
-  const look = setInterval(() => {
-    if (performance.eventLoopUtilization().active < WORK_MS) return;
-    clearInterval(look);
+  transferDummyBuffer();
+  const timer = setInterval(() => {
+    if (performance.eventLoopUtilization().active < STARTUP_ACTIVE_MS) return;
+    clearInterval(timer);
     setFlagsFromString('--opt');
-  }, LOOK_MS).unref();
+  }, POLL_INTERVAL_MS).unref();
 }
 
 /**
  * V8 takes it that no memory is ever given to another thread, until some is. Then it throws away all code that reads or writes Buffers, a hundred functions that
  * had just been optimized for a node under load. The first checkpoint gives memory to its thread, so a node does it once before anything is optimized.
  */
-function giveMemoryAway(): void {
-  const memory = new ArrayBuffer(1);
-  structuredClone(memory, { transfer: [memory] });
+function transferDummyBuffer(): void {
+  const buffer = new ArrayBuffer(1);
+  structuredClone(buffer, { transfer: [buffer] });
 }

@@ -9,10 +9,10 @@ import { NODE_ID_PATTERN, NODE_ID_RULE } from '../protocol/services/cluster.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../protocol/settings.js';
 
 /** A parsed value that is not checked yet, or an error that says how it must be written. */
-export type Given = unknown;
+export type ParsedSetting = unknown;
 
-const CLUSTER = /^[^#\p{Cc}]{1,64}$/u;
-const YES: Readonly<Record<string, boolean>> = {
+const CLUSTER_NAME = /^[^#\p{Cc}]{1,64}$/u;
+const BOOLEAN_VALUES: Readonly<Record<string, boolean>> = {
   '': true,
   true: true,
   yes: true,
@@ -23,28 +23,28 @@ const YES: Readonly<Record<string, boolean>> = {
 };
 
 /** Parses a word from the command line or a variable; undefined gives the default. `source` names the origin in error messages. */
-export function settingOf(setting: SettingDeclaration, word: string | undefined, source: string): Given {
-  const text = word ?? (setting.default === undefined ? undefined : String(setting.default));
+export function parseSetting(setting: SettingDeclaration, input: string | undefined, source: string): ParsedSetting {
+  const text = input ?? (setting.default === undefined ? undefined : String(setting.default));
   if (text === undefined) return undefined;
-  const wrong = (what: string) => new Error(source === '' ? what : `${source}: ${what}`);
+  const parseError = (message: string) => new Error(source === '' ? message : `${source}: ${message}`);
   switch (setting.kind) {
     case 'number': {
       const unit = unitOfSetting(setting);
-      if (unit === null) return /^\d+$/.test(text) ? Number(text) : wrong('expected an integer');
-      return parseQuantity(text, unit) ?? wrong(`expected an integer${orWithUnit(setting)}`);
+      if (unit === null) return /^\d+$/.test(text) ? Number(text) : parseError('expected an integer');
+      return parseQuantity(text, unit) ?? parseError(`expected an integer${formatUnitHint(setting)}`);
     }
     case 'yes':
-      return ownValue(YES, text) ?? wrong('expected true or false');
+      return ownValue(BOOLEAN_VALUES, text) ?? parseError('expected true or false');
     case 'addresses':
       return text === '' ? [] : text.split(',').map((address) => address.trim());
     case 'peers': {
       const peers = new Map<string, string>();
-      for (const part of text === '' ? [] : text.split(',')) {
-        const at = part.indexOf('=');
-        if (at < 1) return wrong('expected name=host:port pairs, separated by commas');
-        const name = part.slice(0, at).trim();
-        if (peers.has(name)) return wrong(`${name} is listed twice`);
-        peers.set(name, part.slice(at + 1).trim());
+      for (const pair of text === '' ? [] : text.split(',')) {
+        const separator = pair.indexOf('=');
+        if (separator < 1) return parseError('expected name=host:port pairs, separated by commas');
+        const name = pair.slice(0, separator).trim();
+        if (peers.has(name)) return parseError(`${name} is listed twice`);
+        peers.set(name, pair.slice(separator + 1).trim());
       }
       return peers;
     }
@@ -54,7 +54,7 @@ export function settingOf(setting: SettingDeclaration, word: string | undefined,
 }
 
 /** What is wrong with a value, or null. A mistake in a part of the value begins with the name of that part: `.n2: ...`. */
-export function checkSetting(setting: SettingDeclaration, value: unknown): string | null {
+export function validateSetting(setting: SettingDeclaration, value: unknown): string | null {
   const { kind, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   if (value === undefined) return 'is required';
   // An empty value is allowed where the default is empty.
@@ -62,48 +62,48 @@ export function checkSetting(setting: SettingDeclaration, value: unknown): strin
   switch (kind) {
     case 'number':
       if (Number.isInteger(value) && Number(value) >= min && Number(value) <= max) return null;
-      return `must be an integer from ${min} to ${max}${orWithUnit(setting)}`;
+      return `must be an integer from ${min} to ${max}${formatUnitHint(setting)}`;
     case 'yes':
       return typeof value === 'boolean' ? null : 'must be true or false';
     case 'address':
-      return wrongAddress(value);
+      return validateAddress(value);
     case 'addresses':
       if (!Array.isArray(value) || value.length > LIMITS.members_max)
         return `must be a list of at most ${LIMITS.members_max} host:port addresses`;
-      return value.map(wrongAddress).find((wrong) => wrong !== null) ?? null;
+      return value.map(validateAddress).find((problem) => problem !== null) ?? null;
     case 'peers':
       if (!(value instanceof Map)) return 'must be a map with one "name: host:port" entry per node';
       for (const [name, address] of value) {
-        const wrong = NODE_ID_PATTERN.test(String(name)) ? wrongAddress(address) : `must be ${NODE_ID_RULE}`;
-        if (wrong !== null) return `.${name}: ${wrong}`;
+        const problem = NODE_ID_PATTERN.test(String(name)) ? validateAddress(address) : `must be ${NODE_ID_RULE}`;
+        if (problem !== null) return `.${name}: ${problem}`;
       }
       return null;
     default:
-      return wrongText(setting, value);
+      return validateText(setting, value);
   }
 }
 
 function unitOfSetting(setting: SettingDeclaration): BaseUnit | null {
-  const [name = ''] = ALL_SETTINGS.find(([, one]) => one === setting) ?? [];
+  const [name = ''] = ALL_SETTINGS.find(([, candidate]) => candidate === setting) ?? [];
   return unitOf(name);
 }
 
-function orWithUnit(setting: SettingDeclaration): string {
+function formatUnitHint(setting: SettingDeclaration): string {
   const { min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   const unit = unitOfSetting(setting);
   return unit === null ? '' : `, or ${describeUnits(unit, min, max)}`;
 }
 
-function wrongAddress(value: unknown): string | null {
-  const fits = typeof value === 'string' && value.length <= LIMITS.address_length_max && isAddress(value);
-  return fits ? null : 'must be host:port';
+function validateAddress(value: unknown): string | null {
+  const isValid = typeof value === 'string' && value.length <= LIMITS.address_length_max && isAddress(value);
+  return isValid ? null : 'must be host:port';
 }
 
-function wrongText(setting: SettingDeclaration, value: unknown): string | null {
+function validateText(setting: SettingDeclaration, value: unknown): string | null {
   if (typeof value !== 'string' || value === '') return 'must be a non-empty string';
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
   if (setting === SETTINGS.id && !NODE_ID_PATTERN.test(value)) return `must be ${NODE_ID_RULE}`;
   if (setting === SETTINGS.zone && !ZONE_PATTERN.test(value)) return `must be ${ZONE_RULE}`;
-  if (setting === SETTINGS.cluster && !CLUSTER.test(value)) return 'must be 1 to 64 characters, without #';
+  if (setting === SETTINGS.cluster && !CLUSTER_NAME.test(value)) return 'must be 1 to 64 characters, without #';
   return null;
 }

@@ -42,15 +42,15 @@ import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
 import { ReleasedError } from './storage/errors.js';
 import type { Log, LogPlace } from './storage/log.js';
-import { Turn, type TurnHandlers } from './turn.js';
+import { MainLoop, type MainLoopHandlers } from './turn.js';
 import { rowsBehind, type StateStore } from './world/state-store.js';
 import type { World } from './world/world.js';
 
 /** Members that understand entries of this version also understand the messages by which a node stops. */
-const WITH_STOPS = 3;
-const HOLDS = FILE_SERVICE.operations['file.holds'].number;
+const CACHE_SHUTDOWN_VERSION = 3;
+const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
 /** Maximum time that an admin request waits until this node has applied what was committed before it, ms. */
-const CONFIRM_MS_MAX = 1000;
+const READ_INDEX_WAIT_MS_MAX = 1000;
 
 /** The network events that the main loop (node.ts) handles. */
 export type NetworkInput = Pick<
@@ -63,26 +63,26 @@ export type NetworkInput = Pick<
  * is created later only through a function, and must not call that function from its constructor.
  */
 export class Subsystems {
-  readonly world: World;
+  readonly env: World;
   readonly options: NodeOptions;
   readonly handlers: NodeHandlers;
   readonly log: Log;
   readonly #store: StateStore;
   readonly startedAt: number;
-  readonly turn: Turn;
+  readonly loop: MainLoop;
   readonly groups: Groups;
-  readonly keeper: StateKeeper;
+  readonly stateStorage: StateKeeper;
   readonly integrity: Integrity;
-  readonly fullDisk: FullDisk;
-  readonly disk: Disk;
+  readonly diskGuard: FullDisk;
+  readonly groupCommit: Disk;
   readonly audit: Audit;
-  readonly addresses: SessionAddresses;
+  readonly sessionAddresses: SessionAddresses;
   readonly commands: Commands;
   readonly reads: Reads;
   readonly admin: Admin;
   readonly status: StatusFeed;
   readonly cache: NodeCache;
-  readonly renewals = new RenewalGate();
+  readonly renewalGate = new RenewalGate();
   readonly recallLimit: RecallLimit;
   readonly files: NodeFiles;
   readonly network: Network;
@@ -94,42 +94,44 @@ export class Subsystems {
   isHalted = false;
 
   constructor(
-    world: World,
+    env: World,
     options: NodeOptions,
-    found: Found,
+    recovered: Found,
     handlers: NodeHandlers,
-    loop: TurnHandlers,
+    loopHandlers: MainLoopHandlers,
     input: NetworkInput,
   ) {
-    const { log, store } = found;
+    const { log, store } = recovered;
     const { id, identity } = options;
-    this.world = world;
+    this.env = env;
     this.options = options;
     this.handlers = handlers;
     this.log = log;
     this.#store = store;
     this.startedAt = this.now();
-    this.turn = new Turn(world.scheduler, loop);
-    const skipped = new SkippedEntries(identity.skipped ?? [], (all, done) => this.#members.saveSkipped(all, done));
-    this.groups = this.#createGroups(found, skipped);
-    this.keeper = this.#createKeeper(found);
+    this.loop = new MainLoop(env.scheduler, loopHandlers);
+    const skipped = new SkippedEntries(identity.skipped ?? [], (entries, done) =>
+      this.#members.saveSkipped(entries, done),
+    );
+    this.groups = this.#createGroups(recovered, skipped);
+    this.stateStorage = this.#createStateStorage(recovered);
     this.integrity = this.#createIntegrity(skipped);
-    this.fullDisk = new FullDisk(
+    this.diskGuard = new FullDisk(
       log,
       this.groups,
       options.raft.election_ms,
-      this.#lacksSpace,
+      this.#isLowOnSpace,
       () => this.#members.gossip,
     );
-    this.disk = new Disk(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
-    this.audit = new Audit(world.scheduler, handlers.event);
-    this.addresses = new SessionAddresses(this.groups);
+    this.groupCommit = new Disk(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
+    this.audit = new Audit(env.scheduler, handlers.event);
+    this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
     this.reads = new Reads(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(
       () => nodeState(this),
-      (error) => this.failed('status', error),
+      (error) => this.reportException('status', error),
     );
     this.cache = this.#createCache();
     this.recallLimit = this.#createRecallLimit();
@@ -141,27 +143,27 @@ export class Subsystems {
     this.metrics = nodeMetrics(this);
   }
 
-  readonly now = (): number => this.world.scheduler.now();
-  readonly wake = (): void => this.turn.wake();
+  readonly now = (): number => this.env.scheduler.now();
+  readonly wake = (): void => this.loop.wake();
   readonly replica = (group: string): Replica | undefined => this.groups.replica(group);
-  readonly notLeader = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
-  readonly failed = (what: string, error: unknown): ConcordError => this.integrity.failed(what, error);
-  readonly #lacksSpace = (): boolean => this.log.space() !== 'ok' || this.#store.full;
+  readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
+  readonly reportException = (source: string, error: unknown): ConcordError => this.integrity.failed(source, error);
+  readonly #isLowOnSpace = (): boolean => this.log.space() !== 'ok' || this.#store.full;
 
   /** Most heartbeat responses and completed disk writes commit nothing, and need no loop iteration. */
   readonly wakeIfBusy = (): void => {
-    if (this.groups.isBusy) this.turn.wake();
+    if (this.groups.isBusy) this.loop.wake();
   };
 
   /** Schedules a loop iteration that also checks the node's status for changes. */
-  readonly changed = (): void => {
+  readonly notifyChanged = (): void => {
     this.status.touch();
-    this.turn.wake();
+    this.loop.wake();
   };
 
   readonly fatal = (error: Error): void => {
     this.isHalted = true;
-    this.turn.stop();
+    this.loop.stop();
     this.handlers.fatal(error);
   };
 
@@ -170,35 +172,35 @@ export class Subsystems {
   }
 
   #createGroups({ store, heads, recovered }: Found, skipped: SkippedEntries): Groups {
-    const { options, world } = this;
-    const spaceOf = (group: string) => this.keeper.checkpoints.of(group)?.space ?? 0;
-    const settings: GroupsOptions = {
+    const { options, env } = this;
+    const spaceOf = (group: string) => this.stateStorage.checkpoints.of(group)?.space ?? 0;
+    const groupsOptions: GroupsOptions = {
       self: options.id,
       firstMembers: options.firstMembers,
       shards: options.shards,
       settings: options.raft,
-      random: world.random,
+      random: env.random,
       recovered,
       heads,
       repairing: options.identity.repairing,
       memory_budget: options.budgets.memory_budget,
-      hasLogins: world.certificate !== undefined,
+      hasLogins: env.certificate !== undefined,
       limits: { ...limitsFor(options.files ?? FILE_SETTINGS), ...options.limits },
     };
-    return new Groups(settings, {
+    return new Groups(groupsOptions, {
       now: this.now,
       wake: this.wake,
       wall: ({ configuration }) => this.#members.clocks.time(configuration),
       spread: ({ configuration }) => this.#members.clocks.spread(configuration),
       outdated: (raft, version) => this.#members.features.outdated(version, (id) => raft.hasVoter(id)),
-      read: (place, done) => this.#readRun(place, done),
+      read: (location, done) => this.#readEntryBatch(location, done),
       forgotten: (version) => this.files.forgotten(version),
       row: (group, key) => store.get(spaceOf(group), key),
       rowsBehind: (group, key) => rowsBehind(store, spaceOf(group), key),
       usersChanged: (users) => recheck(this, users),
-      scheduleProblem: (facts) => this.handlers.event('schedule problem', facts),
+      scheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
-        failed: this.failed,
+        failed: this.reportException,
         stopped: (replica, error) => this.integrity.stops.stopped(replica, error),
         isSkipped: (group, { index, term }) => skipped.has(group, index, term),
         digest: (replica, at) => this.integrity.comparisons.applied(replica, at),
@@ -207,10 +209,10 @@ export class Subsystems {
     });
   }
 
-  #createKeeper(found: Found): StateKeeper {
+  #createStateStorage(recovered: Found): StateKeeper {
     const { budgets, identity } = this.options;
-    const kept = { ...found, groups: this.groups, budgets, isDamaged: identity.repairing.length > 0 };
-    return new StateKeeper(this.world, kept, {
+    const storageOptions = { ...recovered, groups: this.groups, budgets, isDamaged: identity.repairing.length > 0 };
+    return new StateKeeper(this.env, storageOptions, {
       wake: this.wake,
       fatal: this.fatal,
       event: this.handlers.event,
@@ -230,73 +232,75 @@ export class Subsystems {
     const host: IntegrityHost = {
       self: id,
       groups: this.groups,
-      keeper: this.keeper,
+      keeper: this.stateStorage,
       now: this.now,
-      changed: this.changed,
+      changed: this.notifyChanged,
       event: this.handlers.event,
       peers: () => this.network.peers.connected().filter(isCurrent),
       isOutdated: (peer) => this.network.peers.isUp(peer) && !isCurrent(peer),
       send: (to, message) => isCurrent(to) && this.network.peers.send(to, message),
       fatal: (error) => this.isHalted || this.fatal(error),
     };
-    return new Integrity(host, skipped, stateCopier(this.world.files, this.#store, data), compare_ms);
+    return new Integrity(host, skipped, stateCopier(this.env.files, this.#store, data), compare_ms);
   }
 
   #createCommands(): Commands {
-    const { now, notLeader, groups, audit, addresses } = this;
+    const { now, notLeaderError, groups, audit, sessionAddresses } = this;
     const host: CommandHost = {
       now,
-      notLeader,
-      lacksSpace: ({ raft }) => this.fullDisk.refuses(raft, now()),
+      notLeader: notLeaderError,
+      lacksSpace: ({ raft }) => this.diskGuard.refuses(raft, now()),
       whyForbidden: (user, envelope) =>
         whyForbidden(accessStateOf(groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
       verify: (command, done) => this.files.verify(command, done),
       watch: (client, command) =>
-        audit.watchCommand(command.session === 0 ? addresses.watchOpen(client) : client, command),
+        audit.watchCommand(command.session === 0 ? sessionAddresses.watchOpen(client) : client, command),
     };
     return new Commands(host, groups);
   }
 
   #createAdmin(): Admin {
-    const { now, wake, replica, notLeader, failed, groups, integrity, keeper, options, world } = this;
-    const backup = new BackupWord(keeper.backups, this);
-    const invited = new Invited(this);
+    const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
+    const backup = new BackupWord(stateStorage.backups, this);
+    const invitations = new Invited(this);
     return new Admin({
       self: options.id,
       now,
       wake,
       replica,
-      notLeader,
-      failed,
-      load: (run, done) => this.#readRun(run.place, done, () => done(null)),
-      checkpoint: (group) => keeper.checkpoints.index(group),
-      compare: (one, deadline, done) => integrity.comparisons.request(one, deadline, done),
-      skip: (one, index, force, done) => integrity.skip(one, index, force, done),
+      notLeaderError,
+      failed: reportException,
+      load: (batch, done) => this.#readEntryBatch(batch.place, done, () => done(null)),
+      checkpoint: (group) => stateStorage.checkpoints.index(group),
+      compare: (target, deadline, done) => integrity.comparisons.request(target, deadline, done),
+      skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => nodeState(this),
-      sessions: (after) => sessionRows(groups, options.id, after, this.addresses),
+      sessions: (after) => sessionRows(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       ring: (name) => ringAnswer(groups.map, name),
-      cache: (word, argument, deadline_ms, done) => this.cache.order(word, argument, deadline_ms, done),
+      cache: (command, argument, deadline_ms, done) => this.cache.order(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
-      files: (word, argument, done) =>
-        groups.coordination.confirm(now() + CONFIRM_MS_MAX, () => this.files.words.order(word, argument, done)),
-      invited: (argument, done) => invited.answer(argument, done),
-      certificate: (argument, done) => certificateWord(world.certificate, argument, done),
+      files: (command, argument, done) =>
+        groups.coordination.confirm(now() + READ_INDEX_WAIT_MS_MAX, () =>
+          this.files.words.order(command, argument, done),
+        ),
+      invited: (argument, done) => invitations.answer(argument, done),
+      certificate: (argument, done) => certificateWord(env.certificate, argument, done),
       backup: (argument, deadline_ms, done) => backup.answer(argument, now() + deadline_ms, done),
       faults: options.faults,
-      broken: (word) => {
-        if (word !== 'faults') this.handlers.event('fault', { word, faults: options.faults?.faults() });
-        this.changed();
+      broken: (command) => {
+        if (command !== 'faults') this.handlers.event('fault', { word: command, faults: options.faults?.faults() });
+        this.notifyChanged();
       },
     });
   }
 
   #createCache(): NodeCache {
     const { groups, options } = this;
-    return new NodeCache(options.id, this.world, options.cache ?? CACHE_SETTINGS, {
+    return new NodeCache(options.id, this.env, options.cache ?? CACHE_SETTINGS, {
       nodes: () => [this.network.own],
-      touch: this.changed,
-      lacksSpace: () => this.#lacksSpace() && this.#members.gossip.peersWithSpace().length === 0,
+      touch: this.notifyChanged,
+      lacksSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
       peers: {
         self: options.id,
         sessions: (from) => groups.sessions.ofNodes(from),
@@ -305,7 +309,7 @@ export class Subsystems {
         up: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),
         heard: (id) => this.#members.receivedFrom(id),
-        understands: (id) => this.#members.features.understands(id, WITH_STOPS),
+        understands: (id) => this.#members.features.understands(id, CACHE_SHUTDOWN_VERSION),
         zoneOf: (id) => groups.map.zoneOf(id),
         suffice: (ids) => groups.suffice(ids),
         send: (to, message) => this.network.peers.send(to, message),
@@ -317,7 +321,7 @@ export class Subsystems {
     return new RecallLimit(this.groups, {
       report: (sessions) => {
         const { leader } = this.groups.coordination.raft;
-        if (leader === this.options.id) this.renewals.report(leader, sessions, this.now());
+        if (leader === this.options.id) this.renewalGate.report(leader, sessions, this.now());
         else if (this.#members.features.understands(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
@@ -329,9 +333,9 @@ export class Subsystems {
     const { groups } = this;
     const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
     const settings = { folder: `${data}/files`, starts: identity.starts, ...files };
-    return new NodeFiles(this.world, settings, {
+    return new NodeFiles(this.env, settings, {
       self,
-      lacksSpace: this.#lacksSpace,
+      lacksSpace: this.#isLowOnSpace,
       nodes: () => [this.network.own],
       isCut: (node) => this.#members.cutOff(node) !== null,
       members: () => [...groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
@@ -341,27 +345,29 @@ export class Subsystems {
       time: () => groups.coordination.machine.time,
       isLed: () => groups.coordination.raft.leader !== '',
       tell: (upTo, missing, done) =>
-        this.cache.host.runCommand(HOLDS, encode([self, upTo, missing]), (told) => done(told === true)),
+        this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
+          done(result === true),
+        ),
     });
   }
 
   #createNetwork(input: NetworkInput): Network {
     const { groups, handlers } = this;
-    return new Network(this.world, this.options, {
+    return new Network(this.env, this.options, {
       ...input,
       audit: this.audit,
       stop: this.fatal,
-      linkFailureChanged: this.changed,
-      remember: (identity, kept) =>
-        handlers.remember(identity, () => {
-          kept();
-          this.disk.release();
+      linkFailureChanged: this.notifyChanged,
+      remember: (identity, onSaved) =>
+        handlers.saveIdentity(identity, () => {
+          onSaved();
+          this.groupCommit.release();
         }),
       refused: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
       unreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
       clocksMoved: () => {
         groups.lookAtAll();
-        this.changed();
+        this.notifyChanged();
       },
       clientUp: (client) => client.push(this.redirects.leaders()),
       login: (secret, done) => {
@@ -372,9 +378,9 @@ export class Subsystems {
     });
   }
 
-  #readRun(place: unknown, done: (bytes: Buffer) => void, released = () => {}): void {
-    this.log.read(place as LogPlace, (error, bytes) => {
-      if (error instanceof ReleasedError) released();
+  #readEntryBatch(location: unknown, done: (bytes: Buffer) => void, onCompacted = () => {}): void {
+    this.log.read(location as LogPlace, (error, bytes) => {
+      if (error instanceof ReleasedError) onCompacted();
       else if (error !== null) this.fatal(error);
       else done(bytes);
     });

@@ -7,86 +7,86 @@ import type { Scheduler, Timer } from '../protocol/env.js';
 import { DurationHistogram } from '../protocol/histogram.js';
 
 /** What a node does in a turn. */
-export interface TurnHandlers {
+export interface MainLoopHandlers {
   /** A deadline has passed, and no input waits. */
   tick(now: number): void;
   /** Ends the turn: sends answers, and unless `answersOnly` everything else. Returns the next deadline, monotonic ms. */
-  end(now: number, answersOnly: boolean): number;
+  endIteration(now: number, responsesOnly: boolean): number;
 }
 
 /** A timer is about to fire when it is due within this time, ms. */
-const SOON_MS = 10;
+const TIMER_IMMINENT_MS = 10;
 
-export class Turn {
+export class MainLoop {
   /** Durations of turns, from the first input to the end. */
-  readonly lengths = new DurationHistogram();
+  readonly durations = new DurationHistogram();
   readonly #scheduler: Scheduler;
-  readonly #handlers: TurnHandlers;
-  #awake = false;
-  #answersOnly = true;
+  readonly #handlers: MainLoopHandlers;
+  #isEndScheduled = false;
+  #responsesOnly = true;
   /** When the current turn began, monotonic ms. */
-  #since = 0;
-  #stopped = false;
+  #startedAt = 0;
+  #isStopped = false;
   #timer: Timer | null = null;
-  #armedFor = Number.POSITIVE_INFINITY;
+  #timerDueAt = Number.POSITIVE_INFINITY;
   /** The deadline that the last turn told, monotonic ms. */
   #deadline = Number.POSITIVE_INFINITY;
 
-  constructor(scheduler: Scheduler, handlers: TurnHandlers) {
+  constructor(scheduler: Scheduler, handlers: MainLoopHandlers) {
     this.#scheduler = scheduler;
     this.#handlers = handlers;
   }
 
   /** Called after each input: the turn will end soon. Several calls lead to one end. */
   wake(): void {
-    this.#answersOnly = false;
-    this.answer();
+    this.#responsesOnly = false;
+    this.wakeForResponses();
   }
 
   /** Like `wake`, when there are only answers to send. */
-  answer(): void {
-    if (this.#awake || this.#stopped) return;
-    this.#awake = true;
-    this.#since = this.#scheduler.now();
-    this.#scheduler.defer(() => this.#end());
+  wakeForResponses(): void {
+    if (this.#isEndScheduled || this.#isStopped) return;
+    this.#isEndScheduled = true;
+    this.#startedAt = this.#scheduler.now();
+    this.#scheduler.defer(() => this.#endIteration());
   }
 
   stop(): void {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#timer?.cancel();
   }
 
-  #end(): void {
-    this.#awake = false;
-    if (this.#stopped) return;
-    const since = this.#since;
-    const answersOnly = this.#answersOnly;
-    this.#answersOnly = true;
-    this.#arm(this.#handlers.end(this.#scheduler.now(), answersOnly));
-    this.lengths.recordMs(this.#scheduler.now() - since);
+  #endIteration(): void {
+    this.#isEndScheduled = false;
+    if (this.#isStopped) return;
+    const startedAt = this.#startedAt;
+    const responsesOnly = this.#responsesOnly;
+    this.#responsesOnly = true;
+    this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), responsesOnly));
+    this.durations.recordMs(this.#scheduler.now() - startedAt);
   }
 
   // Most deadlines move later, with every heartbeat. So the old timer stays, because a new one in each turn would cost more. Only one that is about to wake
   // the process in vain is set anew.
-  #arm(deadline: number): void {
+  #armTimer(deadline: number): void {
     this.#deadline = deadline;
-    const isInVain = deadline > this.#armedFor && this.#armedFor < this.#scheduler.now() + SOON_MS;
-    if (this.#timer !== null && this.#armedFor <= deadline && !isInVain) return;
+    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_IMMINENT_MS;
+    if (this.#timer !== null && this.#timerDueAt <= deadline && !wouldFireEarly) return;
     this.#timer?.cancel();
     this.#timer = null;
-    if (deadline === Number.POSITIVE_INFINITY || this.#stopped) return;
-    this.#armedFor = deadline;
-    this.#timer = this.#scheduler.after(Math.max(0, deadline - this.#scheduler.now()), () => this.#fired());
+    if (deadline === Number.POSITIVE_INFINITY || this.#isStopped) return;
+    this.#timerDueAt = deadline;
+    this.#timer = this.#scheduler.after(Math.max(0, deadline - this.#scheduler.now()), () => this.#onTimer());
   }
 
-  #fired(): void {
+  #onTimer(): void {
     this.#timer = null;
     this.#scheduler.defer(() =>
       this.#scheduler.defer(() => {
-        if (this.#stopped) return;
+        if (this.#isStopped) return;
         const now = this.#scheduler.now();
         if (now < this.#deadline) {
-          this.#arm(this.#deadline);
+          this.#armTimer(this.#deadline);
           return;
         }
         this.#handlers.tick(now);

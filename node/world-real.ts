@@ -8,10 +8,10 @@ import { realFiles } from './world/real-files.js';
 import type { OwnCertificate, World } from './world/world.js';
 
 /** What a node in a process of its own is handed. `certified`: where it has a certificate to show. */
-export function realWorld(certified: { network: Network; certificate: OwnCertificate } | null = null): World {
+export function createRealEnvironment(tls: { network: Network; certificate: OwnCertificate } | null = null): World {
   return {
     ...realEnv(),
-    ...certified,
+    ...tls,
     wall: () => Date.now(),
     files: realFiles,
     stores: lmdbStores(realFiles),

@@ -15,9 +15,9 @@ const SLICE_MS = 1;
 export interface Watched {
   readonly metrics: { readonly series: readonly Series[] };
   /** Why it is not ready; null when it is. */
-  unready(): string | null;
+  notReadyReason(): string | null;
   /** Reports an exception. */
-  failed(what: string, error: unknown): void;
+  reportException(what: string, error: unknown): void;
 }
 
 /** Starts the server. `node` returns null while the node is starting or stopping. If the port is taken, the server emits `error`. */
@@ -39,7 +39,7 @@ export function serveHttp(address: string, node: () => Watched | null): Server {
 
 function answer(url: string, node: Watched | null, response: ServerResponse): void {
   const path = url.split('?', 1)[0];
-  const unready = node === null ? 'the node is starting or stopping' : node.unready();
+  const unready = node === null ? 'the node is starting or stopping' : node.notReadyReason();
   // The answer itself shows that the node's only thread is not stuck.
   if (path === '/healthz') tell(response, 200, 'ok');
   else if (path === '/readyz')
@@ -54,7 +54,7 @@ function guarded(node: Watched | null, response: ServerResponse, respond: () => 
   try {
     respond();
   } catch (error) {
-    node?.failed('an HTTP request', error);
+    node?.reportException('an HTTP request', error);
     if (response.headersSent) response.destroy();
     else tell(response, 500, "INTERNAL: a bug in Concord failed this request; see the node's log");
   }

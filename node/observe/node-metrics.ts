@@ -32,8 +32,8 @@ import type { StateSources } from './state.js';
 export interface Parts extends StateSources {
   readonly commands: Commands;
   readonly reads: Reads;
-  readonly turn: { readonly lengths: Histogram };
-  readonly disk: Disk;
+  readonly loop: { readonly durations: Histogram };
+  readonly groupCommit: Disk;
   readonly files: NodeFiles;
 }
 
@@ -43,11 +43,11 @@ export function nodeMetrics(parts: Parts): Metrics {
   metrics.add('up', {}, () => 1);
   metrics.add('uptime_seconds', {}, () => Math.round(parts.now() - parts.startedAt) / 1000);
   metrics.add('version_info', { version: parts.options.version }, () => 1);
-  const { process, certificate } = parts.world;
+  const { process, certificate } = parts.env;
   if (process !== undefined) addProcess(metrics, process, parts.options.data);
   if (certificate !== undefined)
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.ends_at / 1000));
-  metrics.histogram('turn_seconds', {}, parts.turn.lengths);
+  metrics.histogram('turn_seconds', {}, parts.loop.durations);
   addRequests(metrics, parts);
   for (const replica of parts.groups.replicas()) {
     addReplica(metrics, replica, parts.options.raft, parts.network.connections_max);
@@ -212,19 +212,19 @@ function addCache(metrics: Metrics, { counts, linesByState, transitions }: Cache
   for (const state of ['M', 'E', 'S'] as const) metrics.add('cache_lines', { state }, () => linesByState[state]);
 }
 
-function addDisk(metrics: Metrics, { disk, log, keeper }: Parts): void {
-  metrics.histogram('disk_append_seconds', {}, disk.appends);
+function addDisk(metrics: Metrics, { groupCommit, log, stateStorage }: Parts): void {
+  metrics.histogram('disk_append_seconds', {}, groupCommit.appends);
   metrics.histogram('disk_sync_seconds', {}, log.syncs);
-  metrics.histogram('disk_batch_bytes', {}, disk.batchBytes);
+  metrics.histogram('disk_batch_bytes', {}, groupCommit.batchBytes);
   metrics.add('disk_runs_read_total', {}, () => log.reads);
-  metrics.limited('disk_log_bytes', {}, keeper.budgets.log_budget, () => log.bytes());
-  metrics.limited('log_runs', {}, RUNS_MAX, () => keeper.checkpoints.runs);
+  metrics.limited('disk_log_bytes', {}, stateStorage.budgets.log_budget, () => log.bytes());
+  metrics.limited('log_runs', {}, RUNS_MAX, () => stateStorage.checkpoints.runs);
   for (const state of ['ok', 'low', 'full'] as const)
     metrics.add('disk_space', { state }, () => Number(log.space() === state));
 }
 
-function addKept(metrics: Metrics, { groups, keeper }: Parts): void {
-  const { store, budgets, checkpoints, sender, receiver, damaged } = keeper;
+function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
+  const { store, budgets, checkpoints, sender, receiver, damaged } = stateStorage;
   const messageBytes = (id: string, part: 'resident' | 'indexed') =>
     groups.messagesOf(id).reduce((bytes, messages) => bytes + messages[part], 0);
   const lastBackup = () => groups.coordination.machine.service(LastBackup)?.time ?? 0;

@@ -35,13 +35,13 @@ const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
 
 /** The subsystems from which the state of a node is read. */
 export interface StateSources {
-  readonly world: World;
+  readonly env: World;
   readonly options: NodeOptions;
   readonly groups: Groups;
   readonly network: Network;
   readonly redirects: Redirects;
   readonly log: Log;
-  readonly keeper: StateKeeper;
+  readonly stateStorage: StateKeeper;
   readonly integrity: Integrity;
   readonly cache: NodeCache;
   /** Monotonic ms. */
@@ -72,10 +72,10 @@ export interface SessionRow {
 
 /** The state of a node as it is now. */
 export function nodeState(sources: StateSources): NodeState {
-  const { world, options, groups, network, log, keeper, cache } = sources;
+  const { env, options, groups, network, log, stateStorage, cache } = sources;
   const members = sources.redirects.members();
   const now = sources.now();
-  const expiresAt = world.certificate?.ends_at ?? Number.POSITIVE_INFINITY;
+  const expiresAt = env.certificate?.ends_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
   const led: GroupMachine[] = [];
   let leads = 0;
@@ -92,11 +92,11 @@ export function nodeState(sources: StateSources): NodeState {
       applied: replica.applied,
       first,
       last,
-      checkpoint: keeper.checkpoints.index(group),
+      checkpoint: stateStorage.checkpoints.index(group),
       repairing,
-      installing: keeper.isInstalling(group),
-      installed: keeper.installed(group),
-      sending: keeper.sender.members(group),
+      installing: stateStorage.isInstalling(group),
+      installed: stateStorage.installed(group),
+      sending: stateStorage.sender.members(group),
       match: replica.raft.matches(),
       since_ms: Math.round(groups.since(group)),
       voters: configuration.voters,
@@ -131,15 +131,15 @@ export function nodeState(sources: StateSources): NodeState {
     sessions: groups.sessions.size,
     clients: network.clients.programs,
     space: log.space(),
-    bytes: { log: log.bytes(), base: keeper.store.bytes() },
-    repair: keeper.repair,
+    bytes: { log: log.bytes(), base: stateStorage.store.bytes() },
+    repair: stateStorage.repair,
     cache: cache.state,
     queues: busiestQueues(led, groups.sessions),
     locks: leadsC ? recentLocks(groups) : [],
     files: leadsC ? groups.files.recent() : [],
     served: groups.commands.work + groups.reads.work + cache.served,
     clocks: network.members.clocks.wrong(network.members.all()),
-    certificate_ends: expiresAt - world.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
+    certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
     slowest: slowestCommands(groups),
     ...(options.faults && { faults: options.faults.faults() }),
   };
@@ -230,7 +230,7 @@ export function behind(isRepairing: boolean, replicas: readonly Reached[]): stri
 }
 
 /** Returns what the node must still catch up on, or null. */
-export function catchUpStatus({ options, groups, keeper }: StateSources): string | null {
+export function catchUpStatus({ options, groups, stateStorage }: StateSources): string | null {
   // A replica that was removed while it was down never learns of it if that part of the log is compacted.
   const hasLeft = ({ raft }: Replica) => {
     const placement = groups.map.placement(raft.id);
@@ -244,7 +244,7 @@ export function catchUpStatus({ options, groups, keeper }: StateSources): string
     group: id,
     applied,
     told,
-    installing: keeper.isInstalling(id) || suspended,
+    installing: stateStorage.isInstalling(id) || suspended,
   }));
-  return behind(keeper.repair !== null, progress);
+  return behind(stateStorage.repair !== null, progress);
 }

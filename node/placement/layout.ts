@@ -24,7 +24,7 @@ const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
 export interface LayoutHost {
   readonly groups: Groups;
   readonly network: Network;
-  readonly keeper: StateKeeper;
+  readonly stateStorage: StateKeeper;
   readonly cache: NodeCache;
   readonly integrity: Integrity;
   readonly now: () => number;
@@ -41,7 +41,7 @@ export class Layout {
   #seen = 0;
 
   constructor(plan: NodeOptions, host: LayoutHost) {
-    const { groups, network, keeper, cache, integrity, now } = host;
+    const { groups, network, stateStorage, cache, integrity, now } = host;
     const { id: self, zone = '' } = plan;
     this.#self = self;
     this.#groups = groups;
@@ -54,7 +54,7 @@ export class Layout {
       cluster: () => network.members.identity.cluster,
       firstMembers: () => network.members.firstMembers(),
       isUp: (id) => id === self || network.peers.isUp(id),
-      repairs: (id) => keeper.repairs(id),
+      repairs: (id) => stateStorage.repairs(id),
       hasFiles: (leaving, staying) => files.needed(leaving, staying),
     });
     this.#mover = new GroupMover({

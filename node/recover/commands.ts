@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { usage } from '../startup/own-identity.js';
-import { realWorld } from '../world-real.js';
+import { createRealEnvironment } from '../world-real.js';
 import { ArchiveOutput } from './archive-output.js';
 import { ClusterRecovery, type RecoveredGroup } from './recovery.js';
 import { trialRestore } from './trial-restore.js';
@@ -40,7 +40,7 @@ async function recoverCluster(words: readonly string[]): Promise<void> {
   await output.check(directories);
   const scratch = makeScratch(output.scratchParent);
   const warn = (text: string) => void process.stderr.write(`warning: ${text}\n`);
-  const recovery = new ClusterRecovery(realWorld(), { directories, scratch, allowMissingShards, warn });
+  const recovery = new ClusterRecovery(createRealEnvironment(), { directories, scratch, allowMissingShards, warn });
   try {
     await recovery.prepare();
     await output.write(recovery.archive(), scratch);
@@ -60,7 +60,7 @@ async function verifyBackup(words: readonly string[]): Promise<void> {
     .argument('<file>', 'the backup; - for standard input')
     .argument('<directory>', 'an empty directory to restore into');
   const [from = '', data = ''] = parse(program, words).args;
-  process.stdout.write(`${JSON.stringify(await trialRestore(realWorld(), from, data))}\n`);
+  process.stdout.write(`${JSON.stringify(await trialRestore(createRealEnvironment(), from, data))}\n`);
 }
 
 function parse(program: Command, words: readonly string[]): Command {

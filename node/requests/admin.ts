@@ -36,7 +36,7 @@ export type Respond = (error: Error | null, value: unknown) => void;
 
 export interface ReplicaSource {
   replica(group: string): Replica | undefined;
-  notLeader(replica: Replica): ConcordError;
+  notLeaderError(replica: Replica): ConcordError;
 }
 
 /** What the words need of their node. */
@@ -188,7 +188,7 @@ export class Admin {
 
   #compare(argument: Argument, deadline_ms: number, respond: Respond): void {
     const replica = ledReplicaOf(this.#host, groupText.check(argument['group']));
-    const notLeader = () => this.#host.notLeader(replica);
+    const notLeader = () => this.#host.notLeaderError(replica);
     this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) =>
       respond(error && withLeader(error, notLeader), { group: replica.raft.id, ...result }),
     );
@@ -288,7 +288,7 @@ function replicaOf(source: ReplicaSource, group: string): Replica {
 /** @throws ConcordError if this node does not lead the Raft group */
 export function ledReplicaOf(source: ReplicaSource, group: string): Replica {
   const replica = replicaOf(source, group);
-  if (!replica.raft.leads) throw source.notLeader(replica);
+  if (!replica.raft.leads) throw source.notLeaderError(replica);
   return replica;
 }
 

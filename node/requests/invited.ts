@@ -24,7 +24,7 @@ export interface Given {
 }
 
 interface InvitedHost {
-  readonly world: World;
+  readonly env: World;
   readonly options: { readonly id: string; readonly identity: { readonly cluster: string } };
   readonly groups: Groups;
   readonly redirects: Redirects;
@@ -41,7 +41,7 @@ export class Invited {
 
   /** `argument` may name an address that is to be called, or the `id` that the new node wants. */
   answer(argument: Readonly<Record<string, unknown>>, done: Respond): void {
-    const { certificate } = this.#host.world;
+    const { certificate } = this.#host.env;
     const { reach, id } = argument;
     if (certificate === undefined)
       done(new ConcordError('INVALID', 'cannot invite a node: this cluster has no TLS certificate'), null);
@@ -67,7 +67,7 @@ export class Invited {
   #reach(address: string, done: Respond): void {
     const { id } = this.#host.options;
     let isOpen = false;
-    const socket = this.#host.world.network.connect(address, {
+    const socket = this.#host.env.network.connect(address, {
       open() {
         isOpen = true;
         socket.destroy();
@@ -81,6 +81,6 @@ export class Invited {
         else done(new ConcordError('UNREACHABLE', `${id} cannot reach ${address}${why}`), null);
       },
     });
-    const late = this.#host.world.scheduler.after(REACH_MS_MAX, () => socket.destroy());
+    const late = this.#host.env.scheduler.after(REACH_MS_MAX, () => socket.destroy());
   }
 }

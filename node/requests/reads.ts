@@ -24,9 +24,9 @@ const BURST_MS = 100;
 /** What reads need of their node. */
 export interface ReadHost {
   now(): number;
-  notLeader(replica: Replica): ConcordError;
+  notLeaderError(replica: Replica): ConcordError;
   /** Reports an exception, and returns the error for the request that caused it. */
-  failed(what: string, error: unknown): ConcordError;
+  reportException(what: string, error: unknown): ConcordError;
 }
 
 export class Reads {
@@ -86,7 +86,7 @@ export class Reads {
       this.#groups.reads.count(operation, (budget?.spend(answer) ?? answer()) ? OUTCOMES.done : OUTCOMES.refused);
       return undefined;
     } catch (error) {
-      const { code, message: text } = this.#host.failed(findOperation(operation)?.name ?? 'a read', error);
+      const { code, message: text } = this.#host.reportException(findOperation(operation)?.name ?? 'a read', error);
       return new ConcordError(code, text, { definite: true });
     }
   }
@@ -101,17 +101,17 @@ export class Reads {
         fail(
           client,
           correlation,
-          withLeader(error, () => this.#host.notLeader(coordination)),
+          withLeader(error, () => this.#host.notLeaderError(coordination)),
         );
     });
   }
 
   #whyNot(replica: Replica, message: MessageOf<'read'>): ConcordError | undefined {
-    if (!this.#groups.takesPart(replica)) return this.#host.notLeader(replica);
+    if (!this.#groups.takesPart(replica)) return this.#host.notLeaderError(replica);
     const elsewhere = this.#groups.elsewhere(message);
     if (elsewhere !== undefined) return elsewhere;
     // Only the leader tells a cache what comes later.
-    if (message.operation === WATCH && !replica.raft.leads) return this.#host.notLeader(replica);
+    if (message.operation === WATCH && !replica.raft.leads) return this.#host.notLeaderError(replica);
     // Only an entry can say what came before it: a token that a read shows has to be seen by all that comes after.
     return message.fence === ''
       ? undefined
@@ -121,7 +121,7 @@ export class Reads {
   /** Any replica can answer once there is a leader again: nobody has to go elsewhere. */
   #unconfirmed(replica: Replica, error: ConcordError): ConcordError {
     if (error.code !== 'NOT_LEADER') return error;
-    const known = this.#host.notLeader(replica);
+    const known = this.#host.notLeaderError(replica);
     return known.code === 'NO_LEADER'
       ? known
       : new ConcordError('RETRY', 'the leader changed while the read was waiting: retry the read');

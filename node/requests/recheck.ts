@@ -25,7 +25,7 @@ const AMBIGUOUS =
 const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
 export interface RecheckHost {
-  readonly world: { readonly scheduler: Scheduler };
+  readonly env: { readonly scheduler: Scheduler };
   readonly status: { revoke(connection: Connection, reason: string): void };
   readonly groups: Groups;
   readonly network: Network;
@@ -45,7 +45,7 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
   const unsubscribed = loggedOut ?? whyForbidden(state, login.user, SUBSCRIPTION);
   if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
   if (loggedOut !== null)
-    host.world.scheduler.after(DRAIN_MS, () =>
+    host.env.scheduler.after(DRAIN_MS, () =>
       loggedOut.code === 'LOGIN_FAILED'
         ? connection.refuse(loggedOut.code, loggedOut.message, loggedOut.details)
         : connection.end(),

@@ -26,14 +26,14 @@ export interface Serving {
   readonly reads: Reads;
   readonly admin: Admin;
   readonly audit: Audit;
-  readonly addresses: SessionAddresses;
+  readonly sessionAddresses: SessionAddresses;
   /** Pushes the state of this node. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
-  readonly renewals: RenewalGate;
+  readonly renewalGate: RenewalGate;
   readonly files: NodeFiles;
   /** Reports an exception, and returns the error for the request that caused it. */
-  failed(what: string, error: unknown): ConcordError;
+  reportException(what: string, error: unknown): ConcordError;
   /** Why no group can be asked now, or null. */
   unfit(): ConcordError | null;
   /** Why files are better asked of another node, or null. */
@@ -98,7 +98,7 @@ function carryOut(serving: Serving, client: ClientConnection, message: Message):
     fail(
       client,
       'correlation' in message ? message.correlation : 0,
-      serving.failed(`a ${message.kind} request`, error),
+      serving.reportException(`a ${message.kind} request`, error),
     );
   }
 }
@@ -159,8 +159,8 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       break;
     }
     case 'keepalive':
-      serving.addresses.record(message.session, client);
-      serving.renewals.admit(message.session, () => reads.keepalive(client, message));
+      serving.sessionAddresses.record(message.session, client);
+      serving.renewalGate.admit(message.session, () => reads.keepalive(client, message));
       break;
     case 'admin':
       admin.ask(serving.audit.watch(client, message), message);

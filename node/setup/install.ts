@@ -9,7 +9,7 @@ import { called } from '../startup/join.js';
 import { keepIdentity, type Own, ownIdentity, usage } from '../startup/own-identity.js';
 import { restoreBackup, restoredText } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
-import { realWorld } from '../world-real.js';
+import { createRealEnvironment } from '../world-real.js';
 import { checkStopped, checkUnused, chownData, readStoredIdentity } from './data-directory.js';
 import { writeNode } from './files.js';
 import { findUser, systemUser } from './operator.js';
@@ -62,14 +62,14 @@ function isAlone({ node, cluster, members, firstMembers }: Identity, config: Nod
 
 /** The settings forbid a start with an empty directory, so this identity is the node's only licence to bootstrap. */
 async function createIdentity(config: NodeConfig): Promise<void> {
-  const world = realWorld();
+  const world = createRealEnvironment();
   const own = await called<Own | null>((done) => ownIdentity(world, config, done));
   if (own !== null) await called<Identity | null>((done) => keepIdentity(world.files, config.data, own, done));
 }
 
 async function restore({ id, cluster, advertise: address, data }: NodeConfig, backup: string): Promise<void> {
   const from = backup === '-' ? backup : resolve(backup);
-  const restored = await restoreBackup(realWorld(), { id, cluster, address, data, from });
+  const restored = await restoreBackup(createRealEnvironment(), { id, cluster, address, data, from });
   if (restored !== null) process.stdout.write(`${restoredText(restored)}\n`);
 }
 

@@ -12,7 +12,7 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { type NodeConfig, readConfig, surroundings } from '../config.js';
+import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
 import type { Given } from '../requests/invited.js';
 import { INVITED } from '../requests/needs.js';
 import { usage } from '../startup/own-identity.js';
@@ -45,7 +45,7 @@ export async function planFirstNode(options: SetupOptions): Promise<Plan> {
   await Promise.resolve()
     .then(() => checkCredentials(parseCredentials(certificate, '')))
     .catch((error: Error) => Promise.reject(badName(error.message)));
-  const advertise = options.advertise || chooseAddress(options.listen, surroundings().addresses);
+  const advertise = options.advertise || chooseAddress(options.listen, readHostEnvironment().addresses);
   const config = validate({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
   await checkHttp(config, () => checkLoop(config));
   const settings = { ...settingsOf(config, options), peers: { [config.id]: advertise }, bootstrap: false };

@@ -9,7 +9,7 @@ import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { type NodeConfig, readConfig, surroundings } from '../config.js';
+import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
 import { usage } from '../startup/own-identity.js';
 import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
@@ -56,7 +56,7 @@ export async function reset(words: readonly string[]): Promise<void> {
 /** Release 0.2.0 could write invalid settings, which must not prevent a reset. */
 function readSettings(): NodeConfig {
   try {
-    return readConfig(['--config', NODE_CONFIG_FILE], '', { ...surroundings(), variables: {} });
+    return readConfig(['--config', NODE_CONFIG_FILE], '', { ...readHostEnvironment(), variables: {} });
   } catch (error) {
     const { id, data } = Object(parse(readFileSync(NODE_CONFIG_FILE, 'utf8'))) as Record<string, unknown>;
     if (typeof id !== 'string' || typeof data !== 'string') throw error;

@@ -22,7 +22,7 @@ import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { realEnv } from '../../protocol/tcp.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { type NodeConfig, readTold, surroundings } from '../config.js';
+import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config.js';
 import { isComplete } from '../network/bootstrap.js';
 import { readCertificates } from '../startup/certificate-files.js';
 import { checkBootstrap, lostDataError } from '../startup/founding.js';
@@ -81,7 +81,7 @@ function say(text: string): void {
 /** The settings as the service sees them, without the variables of the caller. */
 function readSettings() {
   try {
-    return readTold(NODE_WORDS, '', { ...surroundings(), variables: {} });
+    return resolveConfig(NODE_WORDS, '', { ...readHostEnvironment(), variables: {} });
   } catch (error) {
     const advice = 'Correct that file, or undo the setup with `concord-node reset --yes`';
     throw new ConcordError('BAD_CONFIG', `${(error as Error).message}. ${advice}`);
@@ -127,7 +127,7 @@ async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
 }
 
 async function isNodeRunning(): Promise<boolean> {
-  return await isDirectoryLocked(readTold(NODE_WORDS, '', surroundings()).config.data, 'node');
+  return await isDirectoryLocked(resolveConfig(NODE_WORDS, '', readHostEnvironment()).config.data, 'node');
 }
 
 /**

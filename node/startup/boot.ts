@@ -71,7 +71,7 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
     if (openError !== null || opened === null) return done(openError, null);
     const { identity } = opened;
     opening = opened.opening;
-    const remember: NodeHandlers['remember'] = (newest, kept) => keeper.remember(newest, kept);
+    const saveIdentity: NodeHandlers['saveIdentity'] = (newest, kept) => keeper.remember(newest, kept);
     const loaded = () =>
       opened.opening.ended((error) => {
         opening = null;
@@ -82,7 +82,7 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
       const firstMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
       const told = { ...options, identity, firstMembers, shards };
-      node = new Node(world, told, { ...opened, damaged }, { event, fatal, remember, loaded });
+      node = new Node(world, told, { ...opened, damaged }, { event, fatal, saveIdentity, onStateLoaded: loaded });
     } catch (error) {
       // The data on the disk contradicts itself, so the core refuses to begin with it.
       fatal(error as Error);

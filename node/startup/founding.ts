@@ -5,7 +5,7 @@
  */
 import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
-import type { NodeConfig, Told } from '../config.js';
+import type { NodeConfig, ResolvedConfig } from '../config.js';
 import { identityPath } from '../storage/identity.js';
 
 /** The start of a settings file from `concord-node setup`. Release 0.2.0 wrote it too, but no `bootstrap: false`. */
@@ -19,7 +19,7 @@ export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
 }
 
 /** @throws ConcordError BAD_CONFIG if the node would bootstrap a cluster that was bootstrapped before */
-export function checkBootstrap({ config, origins }: Pick<Told, 'config' | 'origins'>): void {
+export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config' | 'origins'>): void {
   if (existsSync(identityPath(config.data))) return;
   const isFromSetup = (origin: string) => readIfPossible(origin).startsWith(SETUP_HEADER);
   if (isFromSetup(origins.data) && !existsSync(config.data))

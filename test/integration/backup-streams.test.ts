@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { BackupWriter, decodeClusterRecord, RECORD_KIND, readBackupRecords } from '../../protocol/backup.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { projectRoot } from '../mutations/source.js';
@@ -99,7 +99,7 @@ describe('a backup through a pipe @long', function () {
       data: path('interrupted'),
       from: path('whole'),
     };
-    const world = realWorld();
+    const world = createRealEnvironment();
     const fail = (_: string, done: (error: Error) => void) => done(new Error('power cut'));
     // The first removal is that of a temporary log segment, after all rows are written.
     const failing = { ...world, files: { ...world.files, remove: fail } };

@@ -7,7 +7,7 @@ import { called } from '../../node/startup/join.js';
 import { type Identity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
 import { SECTOR_BYTES } from '../../node/storage/record.js';
 import { realFiles } from '../../node/world/real-files.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { alterRow } from '../stored-rows.js';
@@ -122,7 +122,7 @@ describe('recovery from a lost majority @long', function () {
       'the log is corrupt': (copy) => damage(join(copy, 'log'), 'in the log', flip),
       's0 is corrupt': (copy) => damage(join(copy, 'base'), 'in the checkpoint', flip),
       'the replica of s0 is corrupt': (copy) =>
-        alterRow(realWorld().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
+        alterRow(createRealEnvironment().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
       's0 is under repair': async (copy) => {
         const identity = (await called<Identity | null>((done) => readIdentity(realFiles, copy, done))) as Identity;
         await called<void>((done) => writeIdentity(realFiles, copy, { ...identity, repairing: ['s0'] }, done));

@@ -11,7 +11,7 @@ import type { BootOptions } from '../../node/startup/boot.js';
 import { Restarts } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/env.js';
 import { freeAddresses } from '../../tui/cluster/ports.js';
@@ -250,7 +250,7 @@ function clusterFixture(
     folder = mkdtempSync(join(tmpdir(), 'concord-released-'));
     const free = await freeAddresses(members.size);
     const addresses = new Map([...members.values()].map((address, i) => [address, free[i] ?? '']));
-    const outside = realWorld();
+    const outside = createRealEnvironment();
     const env = { ...outside, network: elsewhere(outside.network, addresses) };
     await fill(folder, env);
     nodes = started.map((id) => nodeOf(env, members, id, join(folder, 'local', id)));

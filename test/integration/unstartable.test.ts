@@ -13,7 +13,7 @@ import { reinstate } from '../../node/startup/reinstate.js';
 import { Restarts } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { isUnknownCommand } from '../../protocol/errors.js';
 import { freeAddresses } from '../../tui/cluster/ports.js';
@@ -50,7 +50,7 @@ describe('data on which release 0.2.0 could not start', () => {
     const free = await freeAddresses(members.size);
     const stored = [...members.values()];
     const mapped = (address: string) => free[stored.indexOf(address)] as string;
-    const real = realWorld();
+    const real = createRealEnvironment();
     const world: World = {
       ...real,
       network: {
@@ -144,7 +144,13 @@ describe('data on which release 0.2.0 could not start', () => {
 
   it('restores a backup with undecodable rows', async () => {
     const [from, address] = [join(FIXTURES, 'rows.backup'), '127.0.0.1:7101'];
-    await restoreBackup(realWorld(), { id: 'n1', cluster: CLUSTER, address, data: join(folder, 'n1'), from });
+    await restoreBackup(createRealEnvironment(), {
+      id: 'n1',
+      cluster: CLUSTER,
+      address,
+      data: join(folder, 'n1'),
+      from,
+    });
     const cluster = await start(new Map([['n1', address]]));
     await expectOrdinaryData(cluster, ['precious']);
     await expectUnreadableRows(cluster);
@@ -155,7 +161,7 @@ describe('data on which release 0.2.0 could not start', () => {
     const names = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
 
     async function reinstated(): Promise<boolean> {
-      const [world, data] = [realWorld(), path('')];
+      const [world, data] = [createRealEnvironment(), path('')];
       const own = await called<Own | null>((done) => ownIdentity(world, { id: 'n1', cluster: CLUSTER, data }, done));
       return called<boolean>((done) => reinstate(world, data, own as Own, done));
     }

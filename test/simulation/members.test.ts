@@ -87,7 +87,7 @@ describe('membership changes', () => {
     await outrun(cluster, load, away, raft?.commit ?? 0);
     await load.stop();
     cluster.start(away);
-    await cluster.until(() => cluster.machine(away).node?.unready() === null, SOON_MS);
+    await cluster.until(() => cluster.machine(away).node?.notReadyReason() === null, SOON_MS);
     expect(cluster.replica(away, 's0')?.raft.takesPart, 'its own stale log still lists it as a member').to.equal(true);
   });
 

@@ -55,7 +55,7 @@ describe('admin requests', () => {
       self,
       now: () => world.now,
       replica: (group) => world.node(self).replica(group),
-      notLeader: (replica) => world.notLeader(replica),
+      notLeaderError: (replica) => world.notLeader(replica),
       load: (run, done) => {
         loads++;
         done(released.has(run.first) ? null : (run.place as Buffer));

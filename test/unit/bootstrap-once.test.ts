@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { readTold } from '../../node/config.js';
+import { resolveConfig } from '../../node/config.js';
 import { Bootstrap } from '../../node/network/bootstrap.js';
 import { checkBootstrap, recordRestore } from '../../node/startup/founding.js';
 import { chooseId } from '../../node/startup/rejoin.js';
@@ -25,7 +25,7 @@ describe('a node with an empty data directory', () => {
   function settings(text: string) {
     const file = join(folder, 'node.yaml');
     writeFileSync(file, `${text}id: n1\nlisten: 127.0.0.1:7101\ndata: ${join(folder, 'data')}\n`);
-    return readTold(['--config', file], '', { variables: {}, addresses: [] });
+    return resolveConfig(['--config', file], '', { variables: {}, addresses: [] });
   }
 
   it('bootstraps with hand-written settings', () => {

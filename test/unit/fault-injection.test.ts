@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { breakableWorld, FAULT_WORDS, type FaultInjection } from '../../node/faults/injection.js';
 import { Admin } from '../../node/requests/admin.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { until } from '../integration/until.js';
 import { Listener } from './groups-world.js';
@@ -27,7 +27,7 @@ describe('fault injection', () => {
 
   beforeEach(() => {
     data = mkdtempSync(join(tmpdir(), 'concord-injection-'));
-    injection = breakableWorld(realWorld(), { id: 'n1', data, members: MEMBERS, hold: false }).faults;
+    injection = breakableWorld(createRealEnvironment(), { id: 'n1', data, members: MEMBERS, hold: false }).faults;
     client = new Listener();
     news = [];
     correlation = 0;
@@ -51,7 +51,7 @@ describe('fault injection', () => {
       self: 'n1',
       now: () => 0,
       replica: () => undefined,
-      notLeader: nothing,
+      notLeaderError: nothing,
       load: nothing,
       checkpoint: nothing,
       status: nothing,

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { FaultyFiles, flipBit } from '../../node/faults/disk.js';
 import { realFiles } from '../../node/world/real-files.js';
 import type { Done, File } from '../../node/world/world.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
 import { VirtualTime } from './virtual-time.js';
@@ -19,7 +19,7 @@ after(() => {
 filesCompliance('fault-injecting file system', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
   folders.push(folder);
-  return { files: new FaultyFiles(realFiles, realWorld().scheduler), folder };
+  return { files: new FaultyFiles(realFiles, createRealEnvironment().scheduler), folder };
 });
 
 describe('disk fault injection', () => {

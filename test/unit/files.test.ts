@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { realFiles } from '../../node/world/real-files.js';
 import type { Done, File, Files } from '../../node/world/world.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { type Fate, SECTOR_BYTES } from '../simulation/inode.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
@@ -22,7 +22,10 @@ filesCompliance('real', () => {
   return { files: realFiles, folder };
 });
 
-filesCompliance('simulated', () => ({ files: new SimulatedDisk(realWorld().scheduler).mount(), folder: '' }));
+filesCompliance('simulated', () => ({
+  files: new SimulatedDisk(createRealEnvironment().scheduler).mount(),
+  folder: '',
+}));
 
 describe('real file opened as durable', () => {
   it('is opened with O_DSYNC on Linux, unlike a plain file', async () => {

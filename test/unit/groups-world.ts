@@ -136,10 +136,14 @@ export class GroupsWorld {
 
   /** What answers reads and keepalives at a node. */
   reads(id: string): Reads {
-    const failed = (_: string, error: unknown) => {
+    const reportException = (_: string, error: unknown) => {
       throw error;
     };
-    const host = { now: () => this.now, notLeader: (replica: Replica) => this.notLeader(replica), failed };
+    const host = {
+      now: () => this.now,
+      notLeaderError: (replica: Replica) => this.notLeader(replica),
+      reportException,
+    };
     const reads = this.#reads.get(id) ?? new Reads(this.node(id), host);
     this.#reads.set(id, reads);
     return reads;

@@ -97,7 +97,7 @@ describe('HTTP endpoints of a node', () => {
   beforeEach(async () => {
     const metrics = new Metrics();
     metrics.add('up', {}, () => 1);
-    node = { metrics, unready: () => unready, failed: (_, error) => failures.push(error) };
+    node = { metrics, notReadyReason: () => unready, reportException: (_, error) => failures.push(error) };
     failures = [];
     unready = null;
     server = serveHttp('127.0.0.1:0', () => node);

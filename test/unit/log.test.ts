@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { type LogPlace, type OpenedLog, openLog, type RunHead } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { call } from './files-compliance.js';
 import { describeRun, LogWorld, run, summary, vote } from './log-world.js';
 
@@ -213,7 +213,7 @@ describe('write-ahead log', () => {
 
   it('appends, recovers, reads and compacts on a real disk', async () => {
     const root = mkdtempSync(join(tmpdir(), 'concord-log-'));
-    const { files, scheduler } = realWorld();
+    const { files, scheduler } = createRealEnvironment();
     const options = {
       files,
       scheduler,

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { expect } from 'chai';
-import { readConfig, readTold, toldText } from '../../node/config.js';
+import { formatConfig, readConfig, resolveConfig } from '../../node/config.js';
 import { ConcordError } from '../../protocol/errors.js';
 
 const PEERS = 'n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103';
@@ -101,7 +101,7 @@ describe('node configuration', () => {
       public_queue_metrics: false,
       faults: false,
       faults_hold_writes: false,
-      keeper_fd: null,
+      supervisor_fd: null,
     });
   });
 
@@ -145,7 +145,7 @@ describe('node configuration', () => {
       segment_bytes: 65_536,
       memory_budget: 16 << 20,
       log_budget: 1 << 20,
-      keeper_fd: 3,
+      supervisor_fd: 3,
     });
     expect(config.listen).to.equal('127.0.0.1:7102');
     expect([...read({ peers: PEERS }, FILE).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
@@ -180,7 +180,7 @@ describe('node configuration', () => {
       CONCORD_NODE_DATA: '',
       PATH: '/bin',
     };
-    const { config, origins } = readTold(['--election-ms', '900'], '1', { variables, addresses: [] });
+    const { config, origins } = resolveConfig(['--election-ms', '900'], '1', { variables, addresses: [] });
     expect(config).to.deep.include({ id: 'n2', cluster: 'of a variable', election_ms: 900, faults: true });
     expect(origins).to.deep.include({
       id: path,
@@ -195,17 +195,19 @@ describe('node configuration', () => {
   it('ignores unknown CONCORD_NODE_ environment variables, and lists them', () => {
     const variables = { CONCORD_NODE_PORT: 'tcp://10.0.0.1:7101', CONCORD_NODE_CONFIG: '' };
     const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
-    expect(readTold(argv, '1', { variables, addresses: [] }).strange).to.deep.equal(['CONCORD_NODE_PORT']);
+    expect(resolveConfig(argv, '1', { variables, addresses: [] }).unknownVariables).to.deep.equal([
+      'CONCORD_NODE_PORT',
+    ]);
   });
 
   it('prints each setting with its value and origin for --check', () => {
     const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
-    const told = readTold([...argv, '--check'], '1', { variables: {}, addresses: [] });
+    const told = resolveConfig([...argv, '--check'], '1', { variables: {}, addresses: [] });
     expect(told.check).to.equal(true);
-    expect(toldText(told))
+    expect(formatConfig(told))
       .to.match(/^id +n1 +--id\n/)
       .and.to.match(/^join +- +default$/m);
-    expect(toldText(told)).to.match(/^peers +n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 +--peers$/m);
+    expect(formatConfig(told)).to.match(/^peers +n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 +--peers$/m);
   });
 
   it('allows a non-loopback listen address with a certificate or --insecure', () => {
@@ -220,7 +222,7 @@ describe('node configuration', () => {
   describe('advertised address when listening on 0.0.0.0', () => {
     const everywhere = ['--id', 'n1', '--data', 'd', '--join', 'a:1', '--listen', '0.0.0.0:7101', '--insecure'];
     const at = (addresses: string[], ...more: string[]) =>
-      readTold([...everywhere, ...more], '1', { variables: {}, addresses }).config.advertise;
+      resolveConfig([...everywhere, ...more], '1', { variables: {}, addresses }).config.advertise;
 
     it("defaults to the machine's only IPv4 address", () => {
       expect(at(['10.0.0.11', 'fd00::11'])).to.equal('10.0.0.11:7101');

@@ -8,7 +8,7 @@ import { proposalOf } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
 import { Sessions } from '../../node/services/sessions.js';
-import { realWorld } from '../../node/world-real.js';
+import { createRealEnvironment } from '../../node/world-real.js';
 import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -57,7 +57,7 @@ describe('recover: replay of a surviving log', () => {
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
     const survivor = { store: { begin: () => write }, readRun: async () => run.bytes };
     const replica = { survivor, group: 'c', runs: [run], checkpoint: { space: 1, index: 0 } };
-    return replay(realWorld(), replica as unknown as SurvivingReplica, () => false);
+    return replay(createRealEnvironment(), replica as unknown as SurvivingReplica, () => false);
   }
 
   it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { readTold, toldText } from '../../node/config.js';
+import { formatConfig, resolveConfig } from '../../node/config.js';
 import { formatQuantity, parseQuantity, unitOf } from '../../protocol/quantity.js';
 import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/settings.js';
 import { parseConfig } from '../../tui/cluster/config.js';
@@ -37,7 +37,7 @@ describe('settings input', () => {
   function read(lines: object, variables = {}, flags: string[] = [], addresses: string[] = []) {
     const text = Object.entries({ version: 1, ...BASE, ...lines }).map(([name, value]) => `${name}: ${value}\n`);
     writeFileSync('conf/node.yaml', text.join(''));
-    return readTold(['--config', 'conf/node.yaml', ...flags], '1', { variables, addresses });
+    return resolveConfig(['--config', 'conf/node.yaml', ...flags], '1', { variables, addresses });
   }
   const readLocal = (lines: string, address = '127.0.0.1:7101', data = 'data') =>
     parseConfig(`version: 1\ncluster: c\ndata: ${data}\nnodes:\n  n1: ${address}\n${lines}`, join(root, 'local.yaml'));
@@ -95,7 +95,7 @@ describe('settings input', () => {
 
     it("is rejected with the variable's name in the settings file path and in the cluster name", () => {
       const around = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
-      expect(() => readTold([], '1', around)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
+      expect(() => resolveConfig([], '1', around)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
       expect(() => read({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
     });
 
@@ -196,7 +196,7 @@ describe('settings input', () => {
     it('accepts the output of --check as a settings file', () => {
       const peers = 'n1=[::1]:7101,n2=[::1]:7102';
       const told = read({ listen: '"[::1]:7101"', peers, cluster: '"2024"', data: '"a: #b"' });
-      const rows = toldText(told).trimEnd().split('\n');
+      const rows = formatConfig(told).trimEnd().split('\n');
       const lines = rows.map((row) => row.split(/ {2,}/)).filter(([, value]) => value !== '-');
       expect(read(Object.fromEntries(lines)).config).to.deep.equal(told.config);
     });

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
 import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/native-error.js';
-import { checkSetting } from '../../node/setting-values.js';
+import { validateSetting } from '../../node/setting-values.js';
 import { checkUnused, clearData, isNodeDirectory } from '../../node/setup/data-directory.js';
 import { fileText } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
@@ -34,7 +34,7 @@ describe('concord-node setup', () => {
     const { version, ...stored } = parse(fileText(settings)) as Record<string, unknown>;
     expect([version, stored]).to.deep.equal([1, settings]);
     for (const name of ['id', 'listen', 'data', 'join'] as const)
-      expect(checkSetting(SETTINGS[name], stored[name]), name).to.equal(null);
+      expect(validateSetting(SETTINGS[name], stored[name]), name).to.equal(null);
   });
 
   it('rejects an invalid option before the other settings are known', () => {

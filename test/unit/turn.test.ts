@@ -1,6 +1,6 @@
 /** The turn: what arrives together ends in one turn, and a timer that comes before waiting input is not believed. */
 import { expect } from 'chai';
-import { Turn } from '../../node/turn.js';
+import { MainLoop } from '../../node/turn.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { VirtualTime } from './virtual-time.js';
 
@@ -35,7 +35,7 @@ class Loop implements Scheduler {
 
 describe('main loop iteration', () => {
   let time: VirtualTime;
-  let turn: Turn;
+  let turn: MainLoop;
   let events: string[];
   /** The deadline that the end of a turn tells, and the one from the next tick on. */
   let deadline: number;
@@ -48,13 +48,13 @@ describe('main loop iteration', () => {
     deadline = Number.POSITIVE_INFINITY;
     next = Number.POSITIVE_INFINITY;
     onEnd = () => {};
-    turn = new Turn(time, {
+    turn = new MainLoop(time, {
       tick: (now) => {
         events.push(`tick ${now}`);
         deadline = next;
         next = Number.POSITIVE_INFINITY;
       },
-      end: (now, answersOnly) => {
+      endIteration: (now, answersOnly) => {
         events.push(`${answersOnly ? 'answers' : 'end'} ${now}`);
         onEnd();
         return deadline;
@@ -70,13 +70,13 @@ describe('main loop iteration', () => {
   });
 
   it('reports whether only responses are pending', () => {
-    turn.answer();
+    turn.wakeForResponses();
     time.settle();
-    turn.answer();
+    turn.wakeForResponses();
     turn.wake();
-    turn.answer();
+    turn.wakeForResponses();
     time.settle();
-    turn.answer();
+    turn.wakeForResponses();
     time.settle();
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
@@ -145,11 +145,11 @@ describe('main loop iteration', () => {
 
     beforeEach(() => {
       loop = new Loop();
-      const end = () => {
+      const endIteration = () => {
         events.push('end');
         return 100;
       };
-      turn = new Turn(loop, { tick: () => events.push('tick'), end });
+      turn = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
       turn.wake();
       loop.defers();
       events = [];
