@@ -3,7 +3,7 @@ import type { CloseReason, Connection } from '../protocol/connection.js';
 import { ConcordError } from '../protocol/errors.js';
 import type { Message } from '../protocol/messages.js';
 import type { NodeState } from '../protocol/node-state.js';
-import { isOfCaches } from './cache/keeping.js';
+import { isCachePeerMessage } from './cache/keeping.js';
 import type { NodeCache } from './cache/node-cache.js';
 import type { NodeFiles } from './files/node-files.js';
 import type { Found } from './groups/group-core.js';
@@ -152,7 +152,7 @@ export class Node {
   }
 
   #onPeersChanged(): void {
-    this.cache.peersChanged();
+    this.cache.onPeersChanged();
     this.#subsystems.layout.touch();
     this.#subsystems.notifyChanged();
   }
@@ -161,9 +161,9 @@ export class Node {
     const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member introduces itself first, and that bootstraps this node.
     if (isHalted || !this.#isBootstrapped || diskGuard.ignores(message.kind)) return;
-    if (isOfCaches(message)) this.cache.fromPeer(peer, message);
+    if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
     else if (message.kind === 'room' || message.kind === 'behind') layout.touch();
-    else if (message.kind === 'overdue') renewalGate.report(peer, message.sessions, now());
+    else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());
     else if (message.kind === 'settled') layout.settled(message.shards);
     else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
@@ -245,7 +245,7 @@ export class Node {
   #endIteration(now: number, responsesOnly = false): number {
     const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
-    if (this.cache.answerReads(now)) status.touch();
+    if (this.cache.serveReads(now)) status.touch();
     if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
       diskGuard.turn(now);
       this.#deadline = this.#advance(now);
@@ -262,7 +262,7 @@ export class Node {
     const { clocks, gossip } = network.members;
     clocks.turn(now);
     const haveMembersChanged = layout.turn(now);
-    const recallDeadline = Math.min(recallLimit.turn(now), renewalGate.turn(now));
+    const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
     this.groups.propose(now);
     const output = this.groups.take();
     const { messages, changes, moved } = output;
@@ -279,7 +279,7 @@ export class Node {
     if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
     const { raft, applied } = this.groups.coordination;
     if (raft.leader !== '') {
-      this.cache.turn(applied);
+      this.cache.onApplied(applied);
       this.files.turn();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.turn(now);
     }

@@ -278,7 +278,7 @@ export class Subsystems {
       sessions: (after) => sessionRows(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       ring: (name) => ringAnswer(groups.map, name),
-      cache: (command, argument, deadline_ms, done) => this.cache.order(command, argument, deadline_ms, done),
+      cache: (command, argument, deadline_ms, done) => this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
       files: (command, argument, done) =>
         groups.coordination.confirm(now() + READ_INDEX_WAIT_MS_MAX, () =>
@@ -299,19 +299,19 @@ export class Subsystems {
     const { groups, options } = this;
     return new NodeCache(options.id, this.env, options.cache ?? CACHE_SETTINGS, {
       nodes: () => [this.network.own],
-      touch: this.notifyChanged,
-      lacksSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
+      onStatusChanged: this.notifyChanged,
+      isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
       peers: {
         self: options.id,
         sessions: (from) => groups.sessions.ofNodes(from),
-        isOpen: (session) => groups.sessions.alive(session),
+        isSessionOpen: (session) => groups.sessions.alive(session),
         nodeOf: (session) => groups.sessions.nodeOf(session),
-        up: () => this.network.peers.connected().sort(),
+        connected: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),
-        heard: (id) => this.#members.receivedFrom(id),
-        understands: (id) => this.#members.features.understands(id, CACHE_SHUTDOWN_VERSION),
+        messagesReceivedFrom: (id) => this.#members.receivedFrom(id),
+        supportsShutdownQuery: (id) => this.#members.features.understands(id, CACHE_SHUTDOWN_VERSION),
         zoneOf: (id) => groups.map.zoneOf(id),
-        suffice: (ids) => groups.suffice(ids),
+        isQuorum: (ids) => groups.suffice(ids),
         send: (to, message) => this.network.peers.send(to, message),
       },
     });
@@ -319,9 +319,9 @@ export class Subsystems {
 
   #createRecallLimit(): RecallLimit {
     return new RecallLimit(this.groups, {
-      report: (sessions) => {
+      reportOverdue: (sessions) => {
         const { leader } = this.groups.coordination.raft;
-        if (leader === this.options.id) this.renewalGate.report(leader, sessions, this.now());
+        if (leader === this.options.id) this.renewalGate.reportOverdue(leader, sessions, this.now());
         else if (this.#members.features.understands(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },

@@ -13,20 +13,20 @@ import type { CacheState } from '../../protocol/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
 import { SETTINGS } from '../../protocol/settings.js';
 import { type Client, fail, failureOf } from '../network/client.js';
-import { type CachePeers, Keeping, type Word } from './keeping.js';
-import { cacheState, orderOf } from './orders.js';
-import { type Outcome, Writers } from './writers.js';
+import { BackupReplication, type CachePeerMessage, type CachePeers } from './keeping.js';
+import { cacheState, parseCacheAdminRequest } from './orders.js';
+import { type CacheWriteOutcome, WriteDeduplicator } from './writers.js';
 
 /** How long this node tries to end a session of its former process, ms: after that, the session has expired anyway. */
-const FORMER_MS = 3000;
+const CLOSE_OLD_SESSION_MS = 3000;
 /** Longest time that a stopping node waits until everything that caches had in memory is in the log, ms. */
-const SETTLE_MS_MAX = 3500;
+const SHUTDOWN_FLUSH_MS_MAX = 3500;
 /** How often to check whether requests are waiting here in vain, ms. */
-const DOUBT_MS = 100;
+const LEASE_CHECK_MS = 100;
 /** How often to check whether an order is done, ms. */
-const LOOK_MS = 5;
+const ADMIN_POLL_MS = 5;
 /** Answers up to this size are kept with their lines, ready to be sent. */
-const READY_BYTES_MAX = 1024;
+const CACHED_RESPONSE_BYTES_MAX = 1024;
 
 const NO_BYTES = Buffer.alloc(0);
 const NOT_HELD = encode(null);
@@ -34,7 +34,7 @@ const NOT_HELD = encode(null);
 type CacheRead = MessageOf<'cache_read'>;
 
 /** A request that could not be answered at once. */
-class Request implements HeapTimer {
+class PendingCacheRequest implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
   readonly skipsGrace = false;
@@ -43,7 +43,7 @@ class Request implements HeapTimer {
   readonly key: string;
   /** The writer and the number of the write; 0 for a read. */
   readonly writer: number;
-  readonly number: number;
+  readonly sequence: number;
   /** The flags of a read; 0 for a write. */
   readonly flags: number;
   readonly fire: () => void;
@@ -51,15 +51,15 @@ class Request implements HeapTimer {
   constructor(
     client: Client,
     message: MessageOf<'cache_read'> | MessageOf<'cache_write'>,
-    late: (request: Request) => void,
+    onTimeout: (request: PendingCacheRequest) => void,
   ) {
     this.client = client;
     this.correlation = message.correlation;
     this.key = message.key;
     this.writer = message.kind === 'cache_write' ? message.session : 0;
-    this.number = message.kind === 'cache_write' ? message.number : 0;
+    this.sequence = message.kind === 'cache_write' ? message.number : 0;
     this.flags = message.kind === 'cache_read' ? message.flags : 0;
-    this.fire = () => late(this);
+    this.fire = () => onTimeout(this);
   }
 }
 
@@ -69,9 +69,9 @@ export interface NodeCacheHost {
   nodes(): readonly string[];
   readonly peers: CachePeers;
   /** Called when something that the state of this node shows has changed. */
-  touch(): void;
+  onStatusChanged(): void;
   /** True when the disks of this node and of all others are nearly full. */
-  lacksSpace(): boolean;
+  isLowOnSpace(): boolean;
 }
 
 /** The capacity, eviction policy and flush delay of a node's cache. */
@@ -90,64 +90,69 @@ export const CACHE_SETTINGS: CacheSettings = {
   flush_ms: SETTINGS.cache_flush_ms.default,
 };
 
-export class NodeCache implements HostHandlers<Request> {
-  readonly host: CacheHost<Request>;
+export class NodeCache implements HostHandlers<PendingCacheRequest> {
+  readonly host: CacheHost<PendingCacheRequest>;
   readonly #peers: CachePeers;
-  readonly #keeping: Keeping;
-  readonly #touch: () => void;
-  readonly #lacksSpace: () => boolean;
-  readonly #writers = new Writers<Request>();
+  readonly #replication: BackupReplication;
+  readonly #onStatusChanged: () => void;
+  readonly #isLowOnSpace: () => boolean;
+  readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
   /** Reads that have arrived in this turn, each with its client. */
-  #reads: { readonly client: Client; readonly message: CacheRead }[] = [];
+  #queuedReads: { readonly client: Client; readonly message: CacheRead }[] = [];
   /** Requests whose clients wait. */
-  readonly #waiting = new Set<Request>();
+  readonly #pending = new Set<PendingCacheRequest>();
   /** Those of them that are traced. */
-  readonly #traced = new Set<Request>();
-  readonly #doubt = new CallbackTimer(() => this.#turnAway());
+  readonly #tracedPending = new Set<PendingCacheRequest>();
+  readonly #leaseTimer = new CallbackTimer(() => this.#checkLease());
   /** Index of the last entry of `c` whose sessions were looked at. */
-  #applied = 0;
+  #checkedIndex = 0;
 
-  constructor(id: string, env: Env, settings: CacheSettings, { nodes, touch, peers, lacksSpace }: NodeCacheHost) {
+  constructor(
+    id: string,
+    env: Env,
+    settings: CacheSettings,
+    { nodes, onStatusChanged, peers, isLowOnSpace }: NodeCacheHost,
+  ) {
     this.#peers = peers;
-    this.#touch = touch;
-    this.#lacksSpace = lacksSpace;
+    this.#onStatusChanged = onStatusChanged;
+    this.#isLowOnSpace = isLowOnSpace;
     this.host = new CacheHost({ ...settings, clientId: `cache:${id}`, cluster: '', nodes, canOwn: true }, env, this);
-    this.#keeping = new Keeping(this.host, peers);
+    this.#replication = new BackupReplication(this.host, peers);
   }
 
   /**
    * `applied`: the last entry of `c` that this node has applied, while `c` has a leader. Caches open their sessions before anybody uses them: other caches need
    * them as backups, and they need one themselves for their first write.
    */
-  turn(applied: number): void {
-    if (applied === this.#applied) return;
-    this.#applied = applied;
+  onApplied(applied: number): void {
+    if (applied === this.#checkedIndex) return;
+    this.#checkedIndex = applied;
     this.host.ensureSession();
-    this.#keeping.look();
+    this.#replication.checkSessions();
   }
 
   /** Runs for every hit. The read is answered at the end of this turn, together with all others of the turn. */
   read(client: Client, message: CacheRead): void {
-    this.#reads.push({ client, message });
+    this.#queuedReads.push({ client, message });
   }
 
   /** Called at the end of a turn: answers all its reads with one look at the clock. True when there were any. */
-  answerReads(now_ms: number): boolean {
-    if (this.#reads.length === 0) return false;
-    const reads = this.#reads;
-    this.#reads = [];
-    for (const { client, message } of reads) this.#answerRead(client, message, now_ms);
+  serveReads(now_ms: number): boolean {
+    if (this.#queuedReads.length === 0) return false;
+    const reads = this.#queuedReads;
+    this.#queuedReads = [];
+    for (const { client, message } of reads) this.#serveRead(client, message, now_ms);
     return true;
   }
 
-  #answerRead(client: Client, message: CacheRead, now_ms: number): void {
+  #serveRead(client: Client, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
     const line = this.host.tryHit(key, now_ms);
     if (line !== undefined)
-      client.answer(replyTo(correlation, flags === 0 ? answerOf(line) : flaggedAnswerOf(line, flags)));
+      client.answer(createReply(correlation, flags === 0 ? encodeHit(line) : encodeFlaggedHit(line, flags)));
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
-      client.answer(replyTo(correlation, NOT_HELD));
-    else this.host.read(key, this.#wait(client, message));
+      client.answer(createReply(correlation, NOT_HELD));
+    else this.host.read(key, this.#addPending(client, message));
   }
 
   write(client: Client, message: MessageOf<'cache_write'>): void {
@@ -168,55 +173,55 @@ export class NodeCache implements HostHandlers<Request> {
       fail(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
       return;
     }
-    const request = this.#wait(client, message);
-    const known = this.#writers.begin(message, request, this.host.alarms.now());
-    if (known === undefined && change.value !== null && this.#lacksSpace())
+    const request = this.#addPending(client, message);
+    const previous = this.#deduplicator.begin(message, request, this.host.alarms.now());
+    if (previous === undefined && change.value !== null && this.#isLowOnSpace())
       this.onError(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
-    else if (known === undefined) this.host.write(key, change, request);
-    else if (known === 'full')
-      this.#fail(
+    else if (previous === undefined) this.host.write(key, change, request);
+    else if (previous === 'full')
+      this.#failWithoutRecording(
         request,
         new ConcordError(
           'RETRY',
           'the write was not executed: this node tracks too many unconfirmed writes; retry shortly',
         ),
       );
-    else if (known === null)
-      this.#fail(
+    else if (previous === null)
+      this.#failWithoutRecording(
         request,
         new ConcordError('LANE_FORGOTTEN', 'the outcome of this write is no longer stored: read the key to check it'),
       );
-    else if ('kind' in known) this.#answer(request, known);
-    else this.#leave(known);
+    else if ('kind' in previous) this.#respond(request, previous);
+    else this.#removePending(previous);
   }
 
   /** Carries out an admin word. Answers when that is done, or after `deadline_ms`. @throws FieldError */
-  order(
-    word: string,
+  runAdminRequest(
+    command: string,
     argument: Readonly<Record<string, unknown>>,
     deadline_ms: number,
     done: (value: unknown) => void,
   ) {
-    const { run, isDone, answer } = orderOf<Request>(word, argument);
+    const { run, isDone, response } = parseCacheAdminRequest<PendingCacheRequest>(command, argument);
     const { alarms, controller } = this.host;
     const until_ms = alarms.now() + deadline_ms;
     this.host.withController(run);
-    this.#touch();
-    const look = new CallbackTimer(() => {
-      if (isDone(controller) || alarms.now() >= until_ms) done(answer(controller, this.backup));
-      else alarms.set(look, LOOK_MS);
+    this.#onStatusChanged();
+    const pollTimer = new CallbackTimer(() => {
+      if (isDone(controller) || alarms.now() >= until_ms) done(response(controller, this.backupNode));
+      else alarms.set(pollTimer, ADMIN_POLL_MS);
     });
-    look.fire();
+    pollTimer.fire();
   }
 
   /** The node that keeps what is written here until it is in the log; '' for none. */
-  get backup(): string {
-    return this.#keeping.node;
+  get backupNode(): string {
+    return this.#replication.backupNode;
   }
 
   /** True when that node is about to stop. */
   isStopping(node: string): boolean {
-    return this.#keeping.isStopping(node);
+    return this.#replication.isStopping(node);
   }
 
   /** What the state of the node tells about its cache. */
@@ -225,18 +230,18 @@ export class NodeCache implements HostHandlers<Request> {
   }
 
   /** Number of reads and writes that were answered. */
-  get served(): number {
+  get servedCount(): number {
     const { hits, misses, writes } = this.host.controller.history.counts;
     return hits + misses + writes;
   }
 
   /** Gives all lines back and ends the session, once no other node needs this one for what it has acknowledged. */
   close(done: () => void): void {
-    const keeping = this.#keeping;
+    const replication = this.#replication;
     this.host.close(done, {
-      isNeeded: () => !keeping.mayStop(),
-      isCutOff: () => keeping.isCutOff,
-      timeout_ms: SETTLE_MS_MAX,
+      isNeeded: () => !replication.canStop(),
+      isCutOff: () => replication.isCutOff,
+      timeout_ms: SHUTDOWN_FLUSH_MS_MAX,
     });
   }
 
@@ -245,128 +250,129 @@ export class NodeCache implements HostHandlers<Request> {
     this.host.halt();
   }
 
-  onResult(request: Request, { value, version }: LineRecord, state: LineState): void {
+  onResult(request: PendingCacheRequest, { value, version }: LineRecord, state: LineState): void {
     const result = request.writer === 0 ? [valueFor(request.flags, value), version, state, 'miss'] : [version, state];
-    this.#settle(request, replyTo(request.correlation, encode(result)));
+    this.#complete(request, createReply(request.correlation, encode(result)));
   }
 
-  onConflict(request: Request, { value, version }: LineRecord): void {
+  onConflict(request: PendingCacheRequest, { value, version }: LineRecord): void {
     const message =
       value === null
         ? 'the key does not exist'
         : `the key does not have the expected value or version (current version: ${version})`;
     const result = encode(['CONFLICT', message, { version: value === null ? 0 : version, value }]);
-    this.#settle(request, { ...replyTo(request.correlation, result), ok: false });
+    this.#complete(request, { ...createReply(request.correlation, result), ok: false });
   }
 
-  onError(request: Request, error: ConcordError): void {
+  onError(request: PendingCacheRequest, error: ConcordError): void {
     // Another node's cache may serve a request that this one had not begun when its node was stopped.
-    const told = error.code === 'CLOSED' ? new ConcordError('STOPPING') : error;
-    this.#settle(request, { kind: 'failure', correlation: request.correlation, ...failureOf(told) });
+    const clientError = error.code === 'CLOSED' ? new ConcordError('STOPPING') : error;
+    this.#complete(request, { kind: 'failure', correlation: request.correlation, ...failureOf(clientError) });
   }
 
   onLineDropped(): void {
-    this.#touch();
+    this.#onStatusChanged();
   }
 
   /** This process has the data folder, so the former process of this name is gone: end its session, so that its lines need not wait for the TTL. */
   onSessionOpened(session: number): void {
     for (const { id, node } of [...this.#peers.sessions(0)])
-      if (node === this.#peers.self && id < session) this.host.closeSession(id, FORMER_MS, () => {});
-    this.#keeping.choose();
+      if (node === this.#peers.self && id < session) this.host.closeSession(id, CLOSE_OLD_SESSION_MS, () => {});
+    this.#replication.chooseBackup();
   }
 
   onSessionEnded(): void {
-    this.#keeping.ended();
+    this.#replication.onSessionEnded();
   }
 
   replicate(key: string, backup: number, record: LineRecord): void {
-    this.#keeping.record(key, backup, record);
+    this.#replication.replicate(key, backup, record);
   }
 
   traceFor(key: string): HopTracer | undefined {
-    for (const { client, correlation, key: wanted } of this.#traced)
-      if (wanted === key) return client.traced(correlation)?.hops;
+    for (const { client, correlation, key: requestKey } of this.#tracedPending)
+      if (requestKey === key) return client.traced(correlation)?.hops;
     return undefined;
   }
 
   onFlushed(key: string, version: number): void {
-    this.#keeping.flushed(key, version);
+    this.#replication.onFlushed(key, version);
   }
 
   onOrphans(group: string, orphans: RecallNotice['orphans']): void {
-    this.#keeping.answer(group, orphans);
+    this.#replication.recoverOrphans(group, orphans);
   }
 
   /** A message from another node's cache. */
-  fromPeer(peer: string, message: Word): void {
-    this.#keeping.receive(peer, message);
+  onPeerMessage(peer: string, message: CachePeerMessage): void {
+    this.#replication.receive(peer, message);
   }
 
   /** A member has joined or left. */
-  peersChanged(): void {
-    this.#keeping.membersChanged();
+  onPeersChanged(): void {
+    this.#replication.onPeersChanged();
   }
 
-  #wait(client: Client, message: MessageOf<'cache_read'> | MessageOf<'cache_write'>): Request {
-    const request = new Request(client, message, (late) => this.#late(late));
+  #addPending(client: Client, message: MessageOf<'cache_read'> | MessageOf<'cache_write'>): PendingCacheRequest {
+    const request = new PendingCacheRequest(client, message, (expired) => this.#onTimeout(expired));
     const traced = client.traced(message.correlation);
     if (traced !== undefined) {
       traced.hops = new HopTracer(() => this.host.alarms.now(), false);
-      this.#traced.add(request);
+      this.#tracedPending.add(request);
     }
-    this.#waiting.add(request);
+    this.#pending.add(request);
     this.host.alarms.set(request, message.deadline_ms);
-    if (this.#doubt.slot === UNSET_SLOT) this.host.alarms.set(this.#doubt, DOUBT_MS);
+    if (this.#leaseTimer.slot === UNSET_SLOT) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_MS);
     return request;
   }
 
   /** While this cache may have lost its session, another one may serve the requests that it has not begun. */
-  #turnAway(): void {
+  #checkLease(): void {
     if (!this.host.hasLease())
-      for (const request of this.host.controller.abandonRequests()) this.onError(request, outOfTouch());
-    if (this.#waiting.size > 0) this.host.alarms.set(this.#doubt, DOUBT_MS);
+      for (const request of this.host.controller.abandonRequests()) this.onError(request, lostContactError());
+    if (this.#pending.size > 0) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_MS);
   }
 
   /** Remembers the outcome of a write before it is told to the client, which may be connected anew by now. */
-  #settle(request: Request, outcome: Outcome): void {
-    this.#touch();
-    const client = request.writer === 0 ? request : this.#writers.end(request.writer, request.number, outcome);
-    if (client !== undefined) this.#answer(client, outcome);
+  #complete(request: PendingCacheRequest, outcome: CacheWriteOutcome): void {
+    this.#onStatusChanged();
+    const recipient =
+      request.writer === 0 ? request : this.#deduplicator.complete(request.writer, request.sequence, outcome);
+    if (recipient !== undefined) this.#respond(recipient, outcome);
   }
 
-  #answer(request: Request, outcome: Outcome): void {
-    if (this.#leave(request)) request.client.answer({ ...outcome, correlation: request.correlation });
+  #respond(request: PendingCacheRequest, outcome: CacheWriteOutcome): void {
+    if (this.#removePending(request)) request.client.answer({ ...outcome, correlation: request.correlation });
   }
 
   /** The client of the request no longer waits; false when it did not wait before. */
-  #leave(request: Request): boolean {
+  #removePending(request: PendingCacheRequest): boolean {
     this.host.alarms.clear(request);
-    const traced = this.#traced.delete(request) ? request.client.traced(request.correlation) : undefined;
-    if (traced !== undefined && request.writer !== 0) traced.by = this.backup;
-    return this.#waiting.delete(request);
+    const traced = this.#tracedPending.delete(request) ? request.client.traced(request.correlation) : undefined;
+    if (traced !== undefined && request.writer !== 0) traced.by = this.backupNode;
+    return this.#pending.delete(request);
   }
 
-  #late(request: Request): void {
+  #onTimeout(request: PendingCacheRequest): void {
     let error = new ConcordError('TIMEOUT', 'the write timed out before it was replicated; it may still take effect');
     if (request.writer === 0)
       error = this.host.hasLease()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
-        : outOfTouch();
-    this.#fail(request, error);
+        : lostContactError();
+    this.#failWithoutRecording(request, error);
   }
 
   /** Unlike `failed`, does not record the error as the outcome of a write. */
-  #fail(request: Request, error: ConcordError): void {
-    this.#answer(request, { kind: 'failure', correlation: request.correlation, ...failureOf(error) });
+  #failWithoutRecording(request: PendingCacheRequest, error: ConcordError): void {
+    this.#respond(request, { kind: 'failure', correlation: request.correlation, ...failureOf(error) });
   }
 }
 
-function outOfTouch(): ConcordError {
+function lostContactError(): ConcordError {
   return new ConcordError('NO_LEADER', "this node's cache has lost contact with the cluster");
 }
 
-function replyTo(correlation: number, result: Buffer): MessageOf<'reply'> {
+function createReply(correlation: number, result: Buffer): MessageOf<'reply'> {
   return { kind: 'reply', correlation, group: '', term: 0, index: 0, ok: true, result };
 }
 
@@ -374,17 +380,17 @@ function valueFor(flags: number, value: Buffer | null): Buffer | null {
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
 }
 
-function flaggedAnswerOf({ safe, state }: CacheLine, flags: number): Buffer {
+function encodeFlaggedHit({ safe, state }: CacheLine, flags: number): Buffer {
   return encode([valueFor(flags, safe.value), safe.version, state, 'hit']);
 }
 
 /** The answer to a hit. A small answer is encoded only once for each value and state. */
-function answerOf(line: CacheLine): Buffer {
+function encodeHit(line: CacheLine): Buffer {
   const { safe, state } = line;
   if (line.responseRecord === safe && line.responseState === state && line.response !== undefined) return line.response;
-  const answer = encode([safe.value, safe.version, state, 'hit']);
-  if (answer.length > READY_BYTES_MAX) return answer;
-  line.response = unpooled(answer);
+  const response = encode([safe.value, safe.version, state, 'hit']);
+  if (response.length > CACHED_RESPONSE_BYTES_MAX) return response;
+  line.response = unpooled(response);
   line.responseRecord = safe;
   line.responseState = state;
   return line.response;

@@ -7,14 +7,14 @@ import type { CacheLine, CacheState } from '../../protocol/node-state.js';
 import type { LineState } from '../../protocol/services/cache.js';
 
 /** Most rows in one answer to `lines`. */
-const LINES_MAX = 1000;
+const LISTED_LINES_MAX = 1000;
 
-const keyText = text(LIMITS.name_length_max);
+const keyField = text(LIMITS.name_length_max);
 const state = oneOf('M', 'E', 'S', 'I');
 const policy = oneOf('lru', 'sieve');
 
 /** The answer to `cache`. */
-export interface CacheAnswer extends Omit<CacheState, 'changes'> {
+export interface CacheStatsResponse extends Omit<CacheState, 'changes'> {
   readonly invalidations: number;
   readonly writebacks: number;
   readonly evictions: number;
@@ -28,74 +28,82 @@ export interface CacheAnswer extends Omit<CacheState, 'changes'> {
 }
 
 /** An admin word, read. `run` carries it out; `isDone` tells when everything that it began has ended. */
-export interface Order<R> {
+export interface CacheAdminRequest<R> {
   readonly run: (controller: CacheController<R>, now_ms: number) => void;
   readonly isDone: (controller: CacheController<R>) => boolean;
-  readonly answer: (controller: CacheController<R>, backup: string) => unknown;
+  readonly response: (controller: CacheController<R>, backup: string) => unknown;
 }
 
-export function isCacheWord(word: string): boolean {
-  return word === 'cache' || word === 'lines' || word === 'evict';
+export function isCacheAdminRequest(command: string): boolean {
+  return command === 'cache' || command === 'lines' || command === 'evict';
 }
 
 /** @throws FieldError */
-export function orderOf<R>(word: string, argument: Readonly<Record<string, unknown>>): Order<R> {
-  if (word === 'evict') return evict(keyText.check(argument['key']));
-  if (word === 'lines') return createLinesRequest(argument);
+export function parseCacheAdminRequest<R>(
+  command: string,
+  argument: Readonly<Record<string, unknown>>,
+): CacheAdminRequest<R> {
+  if (command === 'evict') return createEvictRequest(keyField.check(argument['key']));
+  if (command === 'lines') return createLinesRequest(argument);
   const { flush, capacity } = argument;
-  const next = argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as EvictionPolicyName);
-  const key = flush === undefined || flush === true ? undefined : keyText.check(flush);
-  const most = capacity === undefined ? undefined : u53.check(capacity);
-  if (most === 0) throw new FieldError('the cache capacity must be at least 1');
+  const newPolicy =
+    argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as EvictionPolicyName);
+  const key = flush === undefined || flush === true ? undefined : keyField.check(flush);
+  const newCapacity = capacity === undefined ? undefined : u53.check(capacity);
+  if (newCapacity === 0) throw new FieldError('the cache capacity must be at least 1');
   return {
     run(controller, now_ms) {
       if (flush !== undefined) controller.flush(key, now_ms);
-      if (next !== undefined) controller.setPolicy(next);
-      if (most !== undefined) controller.resize(most, now_ms);
+      if (newPolicy !== undefined) controller.setPolicy(newPolicy);
+      if (newCapacity !== undefined) controller.resize(newCapacity, now_ms);
     },
     isDone: (controller) =>
       flush === undefined ||
       (key === undefined ? controller.history.linesByState.M === 0 : controller.stateOf(key) !== 'M'),
-    answer: answerOf,
+    response: buildStatsResponse,
   };
 }
 
-function evict<R>(key: string): Order<R> {
+function createEvictRequest<R>(key: string): CacheAdminRequest<R> {
   return {
     run: (controller, now_ms) => controller.evict(key, now_ms),
     isDone: (controller) => (controller.stateOf(key) ?? 'I') === 'I',
-    answer: (controller) => controller.stateOf(key) ?? 'I',
+    response: (controller) => controller.stateOf(key) ?? 'I',
   };
 }
 
-function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Order<R> {
-  const only = argument['state'] === undefined ? undefined : (state.check(argument['state']) as LineState);
-  const key = argument['key'] === undefined ? undefined : keyText.check(argument['key']);
-  const limit = Math.min(LINES_MAX, argument['limit'] === undefined ? LINES_MAX : u53.check(argument['limit']));
+function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): CacheAdminRequest<R> {
+  const stateFilter = argument['state'] === undefined ? undefined : (state.check(argument['state']) as LineState);
+  const key = argument['key'] === undefined ? undefined : keyField.check(argument['key']);
+  const limit = Math.min(
+    LISTED_LINES_MAX,
+    argument['limit'] === undefined ? LISTED_LINES_MAX : u53.check(argument['limit']),
+  );
   return {
     run: () => {},
     isDone: () => true,
-    answer(controller) {
-      const rows: Row[] = [];
+    response(controller) {
+      const rows: CacheLineRow[] = [];
       // Return the first keys by name: whoever asks several nodes for a limited number of rows has to get the same keys from all.
-      let last: string | undefined;
+      let cutoffKey: string | undefined;
       for (const row of controller.list(key)) {
-        const [name, held] = row;
-        if ((only !== undefined && held !== only) || (last !== undefined && name >= last)) continue;
+        const [name, lineState] = row;
+        if ((stateFilter !== undefined && lineState !== stateFilter) || (cutoffKey !== undefined && name >= cutoffKey))
+          continue;
         rows.push(row);
         if (rows.length < 2 * limit) continue;
-        rows.sort(byKey).splice(limit);
-        [last] = rows.at(-1) ?? [];
+        rows.sort(compareByKey).splice(limit);
+        [cutoffKey] = rows.at(-1) ?? [];
       }
-      return rows.sort(byKey).slice(0, limit);
+      return rows.sort(compareByKey).slice(0, limit);
     },
   };
 }
 
-type Row = readonly [key: string, state: LineState, version: number, backup: number];
+type CacheLineRow = readonly [key: string, state: LineState, version: number, backup: number];
 
-function byKey([one]: Row, [other]: Row): number {
-  return one < other ? -1 : 1;
+function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
+  return a < b ? -1 : 1;
 }
 
 /** What the state of the node tells about its cache. */
@@ -117,12 +125,12 @@ export function cacheState<R>({ history }: CacheController<R>, now_ms: number): 
   };
 }
 
-function answerOf<R>(controller: CacheController<R>, backup: string): CacheAnswer {
+function buildStatsResponse<R>(controller: CacheController<R>, backup: string): CacheStatsResponse {
   const { invalidations, write_backs: writebacks, evictions } = controller.history.counts;
   const { changes: _, ...state } = cacheState(controller, 0);
   const { modified, exclusive, shared } = state;
   const lines = modified + exclusive + shared;
-  const { policy: used, lines_max } = controller;
+  const { policy: activePolicy, lines_max } = controller;
   return {
     ...state,
     invalidations,
@@ -130,7 +138,7 @@ function answerOf<R>(controller: CacheController<R>, backup: string): CacheAnswe
     evictions,
     lines,
     dirty: modified,
-    policy: used,
+    policy: activePolicy,
     capacity: lines_max,
     backup,
   };

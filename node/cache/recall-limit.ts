@@ -12,34 +12,34 @@ import { Lines } from '../services/cache/lines.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
-const GRACE_MS = 200;
-const RECLAIM_MS = GRACE_MS + CACHE_SESSION_TTL_MS;
+const RECALL_GRACE_MS = 200;
+const RECLAIM_AFTER_MS = RECALL_GRACE_MS + CACHE_SESSION_TTL_MS;
 /** Interval between checks, and between reports of overdue sessions, ms. */
-const CHECK_MS = 50;
+const CHECK_INTERVAL_MS = 50;
 
 const { lines_per_command_max } = CACHE_SERVICE.limits;
 
-interface Groups extends Directory {
+interface RecallLimitGroups extends Directory {
   readonly coordination: Replica;
   shards(): Iterable<Replica>;
 }
 
 export interface RecallLimitHost {
   /** Sends the overdue sessions of all shards that this node leads to the leader of `c`. */
-  report(sessions: number[]): void;
+  reportOverdue(sessions: number[]): void;
   reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
 }
 
 export class RecallLimit {
-  readonly #groups: Groups;
+  readonly #groups: RecallLimitGroups;
   readonly #host: RecallLimitHost;
   /** The `line.reclaim` commands in flight. */
   readonly #reclaiming = new Set<string>();
-  #checkAt = Number.NEGATIVE_INFINITY;
-  #isWatching = false;
+  #nextCheckAt = Number.NEGATIVE_INFINITY;
+  #hasOpenRecalls = false;
   #hasReported = false;
 
-  constructor(groups: Groups, host: RecallLimitHost) {
+  constructor(groups: RecallLimitGroups, host: RecallLimitHost) {
     this.#groups = groups;
     this.#host = host;
   }
@@ -48,40 +48,40 @@ export class RecallLimit {
    * Returns the monotonic time of the next check, ms. While no recall is watched it returns Infinity, so that an idle
    * node does not wake: heartbeats and keepalives cause enough turns to notice a new recall.
    */
-  turn(now: number): number {
-    if (now >= this.#checkAt) {
-      this.#checkAt = now + CHECK_MS;
+  poll(now: number): number {
+    if (now >= this.#nextCheckAt) {
+      this.#nextCheckAt = now + CHECK_INTERVAL_MS;
       this.#check();
     }
-    return this.#isWatching ? this.#checkAt : Number.POSITIVE_INFINITY;
+    return this.#hasOpenRecalls ? this.#nextCheckAt : Number.POSITIVE_INFINITY;
   }
 
   #check(): void {
     const overdue = new Set<number>();
-    this.#isWatching = false;
+    this.#hasOpenRecalls = false;
     if (!this.#groups.coordination.suspended)
       for (const shard of this.#groups.shards())
         if (shard.raft.leads && !shard.suspended && shard.stopped === null) this.#checkShard(shard, overdue);
-    if (overdue.size > 0 || this.#hasReported) this.#host.report([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
+    if (overdue.size > 0 || this.#hasReported) this.#host.reportOverdue([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
     this.#hasReported = overdue.size > 0;
   }
 
   #checkShard(shard: Replica, overdue: Set<number>): void {
     const lines = shard.machine.service(Lines);
     if (lines === undefined) return;
-    for (const [session, time] of lines.oldestRecalls()) {
+    for (const [session, recalledAt] of lines.oldestRecalls()) {
       const ttl_ms = this.#ttlOfClient(session);
       if (ttl_ms === undefined) continue;
-      this.#isWatching = true;
-      const age_ms = shard.time - time;
+      this.#hasOpenRecalls = true;
+      const age_ms = shard.time - recalledAt;
       if (ttl_ms <= CACHE_SESSION_TTL_MS) {
-        if (age_ms >= GRACE_MS) overdue.add(session);
-      } else if (age_ms >= RECLAIM_MS) this.#reclaim(shard, session, false);
+        if (age_ms >= RECALL_GRACE_MS) overdue.add(session);
+      } else if (age_ms >= RECLAIM_AFTER_MS) this.#reclaim(shard, session, false);
     }
     // Only the cache of a node receives an owner's writes, so no other backup has anything to recover.
     for (const backup of lines.awaited()) {
       if (this.#ttlOfClient(backup) === undefined) continue;
-      this.#isWatching = true;
+      this.#hasOpenRecalls = true;
       this.#reclaim(shard, backup, true);
     }
   }

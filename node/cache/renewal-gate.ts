@@ -5,25 +5,25 @@
  */
 
 /** A report that is not repeated counts for this long, ms. Its sender may have failed. */
-const REPORT_MS = 1000;
+const REPORT_TTL_MS = 1000;
 
-interface Report {
+interface OverdueReport {
   readonly sessions: ReadonlySet<number>;
   /** Monotonic ms. */
-  readonly until: number;
+  readonly expiresAt: number;
 }
 
 export class RenewalGate {
   /** By the node that sent the report. */
-  readonly #reports = new Map<string, Report>();
+  readonly #reportsByNode = new Map<string, OverdueReport>();
   /** By session. The request limit of each connection bounds their number. */
   readonly #delayed = new Map<number, (() => void)[]>();
 
   /** Replaces the overdue sessions of the shards that `node` leads. */
-  report(node: string, sessions: readonly number[], now: number): void {
-    if (sessions.length === 0) this.#reports.delete(node);
-    else this.#reports.set(node, { sessions: new Set(sessions), until: now + REPORT_MS });
-    this.#release();
+  reportOverdue(node: string, sessions: readonly number[], now: number): void {
+    if (sessions.length === 0) this.#reportsByNode.delete(node);
+    else this.#reportsByNode.set(node, { sessions: new Set(sessions), expiresAt: now + REPORT_TTL_MS });
+    this.#releaseDelayed();
   }
 
   /** Calls `renew` as soon as the session is not overdue. */
@@ -35,22 +35,22 @@ export class RenewalGate {
   }
 
   /** Drops expired reports. Returns the monotonic time at which the next report expires, ms. */
-  turn(now: number): number {
+  expireReports(now: number): number {
     let next = Number.POSITIVE_INFINITY;
-    if (this.#reports.size === 0) return next;
-    for (const [node, { until }] of this.#reports) {
-      if (until <= now) this.report(node, [], now);
-      else next = Math.min(next, until);
+    if (this.#reportsByNode.size === 0) return next;
+    for (const [node, { expiresAt }] of this.#reportsByNode) {
+      if (expiresAt <= now) this.reportOverdue(node, [], now);
+      else next = Math.min(next, expiresAt);
     }
     return next;
   }
 
   #isOverdue(session: number): boolean {
-    for (const { sessions } of this.#reports.values()) if (sessions.has(session)) return true;
+    for (const { sessions } of this.#reportsByNode.values()) if (sessions.has(session)) return true;
     return false;
   }
 
-  #release(): void {
+  #releaseDelayed(): void {
     for (const [session, delayed] of this.#delayed) {
       if (this.#isOverdue(session)) continue;
       this.#delayed.delete(session);

@@ -7,85 +7,85 @@ import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { MessageOf } from '../../protocol/messages.js';
 
 /** Interval between questions of a node that is about to stop, ms. */
-const ASK_MS = 20;
+const QUERY_INTERVAL_MS = 20;
 
 /** The cache of this node. */
-export type StoppingHost = Pick<CacheHost<unknown>, 'alarms' | 'areWritesSafe' | 'trackPendingFlushes'>;
+export type ShutdownHost = Pick<CacheHost<unknown>, 'alarms' | 'areWritesSafe' | 'trackPendingFlushes'>;
 
 /** What this node keeps in memory for others, and others for it. */
-export interface Memory {
+export interface BackupControl {
   /** True while records are being written to the log. */
-  isSaving(): boolean;
+  isFlushingOrphans(): boolean;
   /** Looks for a new backup, because a node that is about to stop cannot be one. */
-  choose(): void;
+  chooseBackup(): void;
 }
 
 /** What a stopping node needs to know about the other nodes. */
-export interface Bystanders {
+export interface ShutdownPeers {
   /** Connected other members. */
-  up(): readonly string[];
+  connected(): readonly string[];
   /** True when that member can answer the question. */
-  understands(node: string): boolean;
+  supportsShutdownQuery(node: string): boolean;
   send(to: string, message: MessageOf<'stopping'> | MessageOf<'needed'>): void;
 }
 
-export class Stops {
-  readonly #host: StoppingHost;
-  readonly #peers: Bystanders;
-  readonly #memory: Memory;
+export class ShutdownCoordinator {
+  readonly #host: ShutdownHost;
+  readonly #peers: ShutdownPeers;
+  readonly #backups: BackupControl;
   /** Other nodes that are about to stop. Each function tells whether everything is in the log that was on its way there when the node said so. */
-  readonly #others = new Map<string, () => boolean>();
+  readonly #stoppingPeers = new Map<string, () => boolean>();
   /** Nodes that no longer need this one, which is about to stop. */
-  readonly #free = new Set<string>();
-  #askAt_ms = Number.NEGATIVE_INFINITY;
+  readonly #releasedBy = new Set<string>();
+  #nextQueryAt_ms = Number.NEGATIVE_INFINITY;
 
-  constructor(host: StoppingHost, peers: Bystanders, memory: Memory) {
+  constructor(host: ShutdownHost, peers: ShutdownPeers, backups: BackupControl) {
     this.#host = host;
     this.#peers = peers;
-    this.#memory = memory;
+    this.#backups = backups;
   }
 
   /** True for a node that is about to stop. */
-  has(node: string): boolean {
-    return this.#others.has(node);
+  isStopping(node: string): boolean {
+    return this.#stoppingPeers.has(node);
   }
 
   /** Members have joined or left. */
-  look(): void {
-    const up = this.#peers.up();
-    for (const node of this.#others.keys()) if (!up.includes(node)) this.#others.delete(node);
-    for (const node of this.#free) if (!up.includes(node)) this.#free.delete(node);
+  onPeersChanged(): void {
+    const connected = this.#peers.connected();
+    for (const node of this.#stoppingPeers.keys()) if (!connected.includes(node)) this.#stoppingPeers.delete(node);
+    for (const node of this.#releasedBy) if (!connected.includes(node)) this.#releasedBy.delete(node);
   }
 
   /** `node` is about to stop, and asks whether this one needs it. */
-  asked(node: string): void {
-    const isWritten = this.#others.get(node);
-    if (isWritten !== undefined) {
-      const needed = !isWritten() || !this.#host.areWritesSafe || this.#memory.isSaving();
+  onQuery(node: string): void {
+    const isFlushed = this.#stoppingPeers.get(node);
+    if (isFlushed !== undefined) {
+      const needed = !isFlushed() || !this.#host.areWritesSafe || this.#backups.isFlushingOrphans();
       this.#peers.send(node, { kind: 'needed', needed });
       return;
     }
-    this.#others.set(node, () => false);
-    this.#memory.choose();
+    this.#stoppingPeers.set(node, () => false);
+    this.#backups.chooseBackup();
     // Wait until this turn's messages are on their way.
     this.#host.alarms.defer(() => {
-      if (!this.#others.has(node)) return;
-      this.#others.set(node, this.#host.trackPendingFlushes());
-      this.asked(node);
+      if (!this.#stoppingPeers.has(node)) return;
+      this.#stoppingPeers.set(node, this.#host.trackPendingFlushes());
+      this.onQuery(node);
     });
   }
 
-  answered(node: string, { needed }: MessageOf<'needed'>): void {
-    if (needed) this.#free.delete(node);
-    else this.#free.add(node);
+  onResponse(node: string, { needed }: MessageOf<'needed'>): void {
+    if (needed) this.#releasedBy.delete(node);
+    else this.#releasedBy.add(node);
   }
 
   /** Asks those of `others` that still need this node. True when there are none. */
-  isFree(others: readonly string[]): boolean {
-    const waiting = others.filter((node) => this.#peers.understands(node) && !this.#free.has(node));
+  isReleasedBy(peers: readonly string[]): boolean {
+    const waiting = peers.filter((node) => this.#peers.supportsShutdownQuery(node) && !this.#releasedBy.has(node));
     const now_ms = this.#host.alarms.now();
-    if (waiting.length > 0 && now_ms >= this.#askAt_ms) {
-      this.#askAt_ms = now_ms + ASK_MS;
+    if (waiting.length > 0 && now_ms >= this.#nextQueryAt_ms) {
+      this.#nextQueryAt_ms = now_ms + QUERY_INTERVAL_MS;
       for (const node of waiting) this.#peers.send(node, { kind: 'stopping' });
     }
     return waiting.length === 0;

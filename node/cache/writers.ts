@@ -3,43 +3,43 @@ import { deleteOldest } from '../../protocol/maps.js';
 import type { MessageOf } from '../../protocol/messages.js';
 
 /** The outcome of a write. */
-export type Outcome = MessageOf<'reply'> | MessageOf<'failure'>;
+export type CacheWriteOutcome = MessageOf<'reply'> | MessageOf<'failure'>;
 
 /** Limits for what is remembered. */
-export interface WriterLimits {
+export interface DeduplicatorLimits {
   /** Most clients, and most unconfirmed writes of each. Further ones have to wait. */
   readonly writers_max: number;
   readonly writes_max: number;
   /** Most bytes of all outcomes. Of an outcome that does not fit, only the fact that the write was done is remembered. */
   readonly bytes_max: number;
   /** Most silent clients: their outcomes are forgotten, and only their last number is remembered. */
-  readonly silent_max: number;
+  readonly idle_max: number;
 }
 
-const WRITER_LIMITS: WriterLimits = {
+const DEFAULT_LIMITS: DeduplicatorLimits = {
   writers_max: 16_384,
   writes_max: 65_536,
   bytes_max: 64 << 20,
-  silent_max: 65_536,
+  idle_max: 65_536,
 };
 /**
  * When a client has been silent for this long, the outcomes of its writes are forgotten, ms. The client stops sending a write again before that
  * (protocol/client/session/ask.ts).
  */
-const SILENCE_MS = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
-interface Writer<R> {
+interface WriterState<R> {
   /** By number of the write: the request that waits for it, or its outcome; null when the outcome is forgotten. */
-  readonly writes: Map<number, R | Outcome | null>;
+  readonly writes: Map<number, R | CacheWriteOutcome | null>;
   /** The client waits for no write up to this number. Late copies of such writes are not done. */
   confirmed: number;
   /** The greatest number that has arrived. */
-  last: number;
-  heard_ms: number;
+  highestSequence: number;
+  lastActiveAt_ms: number;
 }
 
 /** A write that a client sends. */
-export interface Numbered {
+export interface SequencedWrite {
   /** Identifies the client. */
   readonly session: number;
   readonly number: number;
@@ -47,17 +47,17 @@ export interface Numbered {
 }
 
 /** The clients that have written here lately. The one that has been silent longest comes first. */
-export class Writers<R extends object> {
-  readonly #limits: WriterLimits;
-  readonly #writers = new Map<number, Writer<R>>();
+export class WriteDeduplicator<R extends object> {
+  readonly #limits: DeduplicatorLimits;
+  readonly #writers = new Map<number, WriterState<R>>();
   /**
    * For each client that has been silent for long, the greatest number that has arrived. Copies of its writes may still arrive from a process or a network that
    * was stuck for longer than that: they are not done again.
    */
-  readonly #silent = new Map<number, number>();
+  readonly #idleWriters = new Map<number, number>();
   #bytes = 0;
 
-  constructor(limits = WRITER_LIMITS) {
+  constructor(limits = DEFAULT_LIMITS) {
     this.#limits = limits;
   }
 
@@ -65,29 +65,33 @@ export class Writers<R extends object> {
    * Begins a write for `request`. Returns undefined when it is new and may be done now. Otherwise returns its outcome, or the earlier request that waited for
    * it and is now replaced by this one; null when the outcome is forgotten; `full` when there is no room to remember the write.
    */
-  begin({ session, number, confirmed }: Numbered, request: R, now_ms: number): Outcome | R | null | undefined | 'full' {
+  begin(
+    { session, number, confirmed }: SequencedWrite,
+    request: R,
+    now_ms: number,
+  ): CacheWriteOutcome | R | null | undefined | 'full' {
     let writer = this.#writers.get(session);
     this.#writers.delete(session);
-    this.#forgetSilent(now_ms);
+    this.#evictIdleWriters(now_ms);
     if (this.#writers.size >= this.#limits.writers_max) return 'full';
     if (writer === undefined) {
-      const last = this.#silent.get(session) ?? 0;
-      this.#silent.delete(session);
-      writer = { writes: new Map(), confirmed: last, last, heard_ms: now_ms };
+      const highestSequence = this.#idleWriters.get(session) ?? 0;
+      this.#idleWriters.delete(session);
+      writer = { writes: new Map(), confirmed: highestSequence, highestSequence, lastActiveAt_ms: now_ms };
     }
     this.#writers.set(session, writer);
-    writer.heard_ms = now_ms;
-    writer.last = Math.max(writer.last, number);
+    writer.lastActiveAt_ms = now_ms;
+    writer.highestSequence = Math.max(writer.highestSequence, number);
     this.#confirm(writer, confirmed);
     if (number <= writer.confirmed) return null;
-    const known = writer.writes.get(number);
-    if (known === undefined && writer.writes.size >= this.#limits.writes_max) return 'full';
-    if (known === undefined || (known !== null && !isOutcome(known))) writer.writes.set(number, request);
-    return known;
+    const entry = writer.writes.get(number);
+    if (entry === undefined && writer.writes.size >= this.#limits.writes_max) return 'full';
+    if (entry === undefined || (entry !== null && !isOutcome(entry))) writer.writes.set(number, request);
+    return entry;
   }
 
   /** Records the outcome of a write. Returns the request that waits for it. */
-  end(session: number, number: number, outcome: Outcome): R | undefined {
+  complete(session: number, number: number, outcome: CacheWriteOutcome): R | undefined {
     const writes = this.#writers.get(session)?.writes;
     const waiting = writes?.get(number);
     if (writes === undefined || waiting == null || isOutcome(waiting)) return undefined;
@@ -102,31 +106,31 @@ export class Writers<R extends object> {
     return waiting;
   }
 
-  #confirm(writer: Writer<R>, confirmed: number): void {
+  #confirm(writer: WriterState<R>, confirmed: number): void {
     writer.confirmed = Math.max(writer.confirmed, confirmed);
-    for (const [number, known] of writer.writes) {
+    for (const [number, entry] of writer.writes) {
       if (number > writer.confirmed) return;
       writer.writes.delete(number);
-      if (known !== null && isOutcome(known)) this.#bytes -= bytesOf(known);
+      if (entry !== null && isOutcome(entry)) this.#bytes -= bytesOf(entry);
     }
   }
 
-  #forgetSilent(now_ms: number): void {
+  #evictIdleWriters(now_ms: number): void {
     for (const [session, writer] of this.#writers) {
-      if (now_ms - writer.heard_ms < SILENCE_MS) return;
-      if ([...writer.writes.values()].some((known) => known !== null && !isOutcome(known))) return;
-      this.#confirm(writer, writer.last);
+      if (now_ms - writer.lastActiveAt_ms < IDLE_TIMEOUT_MS) return;
+      if ([...writer.writes.values()].some((entry) => entry !== null && !isOutcome(entry))) return;
+      this.#confirm(writer, writer.highestSequence);
       this.#writers.delete(session);
-      this.#silent.set(session, writer.last);
-      if (this.#silent.size > this.#limits.silent_max) deleteOldest(this.#silent);
+      this.#idleWriters.set(session, writer.highestSequence);
+      if (this.#idleWriters.size > this.#limits.idle_max) deleteOldest(this.#idleWriters);
     }
   }
 }
 
-function isOutcome<R extends object>(write: R | Outcome): write is Outcome {
+function isOutcome<R extends object>(write: R | CacheWriteOutcome): write is CacheWriteOutcome {
   return 'kind' in write;
 }
 
-function bytesOf(outcome: Outcome): number {
+function bytesOf(outcome: CacheWriteOutcome): number {
   return outcome.kind === 'reply' ? outcome.result.length : 0;
 }

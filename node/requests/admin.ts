@@ -8,7 +8,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import type { RequestTimings } from '../../protocol/told.js';
-import { isCacheWord } from '../cache/orders.js';
+import { isCacheAdminRequest } from '../cache/orders.js';
 import { type FaultInjection, type FaultWord, isFaultWord } from '../faults/injection.js';
 import { isFileWord } from '../files/words.js';
 import { type Client, fail, Traced } from '../network/client.js';
@@ -150,7 +150,7 @@ export class Admin {
     else if (word === INVITED) host.invited(argument, respond);
     else if (word === 'certificate') host.certificate(argument, respond);
     else if (word === 'backup') host.backup(argument, deadline_ms, respond);
-    else if (isCacheWord(word)) host.cache(word, argument, deadline_ms, (value) => respond(null, value));
+    else if (isCacheAdminRequest(word)) host.cache(word, argument, deadline_ms, (value) => respond(null, value));
     else if (isFileWord(word)) host.files(word, argument, respond);
     else if (isFaultWord(word)) this.#break(word, argument, respond);
     else throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${word}`);

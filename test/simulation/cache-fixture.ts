@@ -13,7 +13,7 @@ export async function startCaches(): Promise<CacheFixture> {
   const cluster = await running({ shards: 1 });
   const client = await cluster.result(cluster.client('a'));
   await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
-  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
   return { cluster, client };
 }
 

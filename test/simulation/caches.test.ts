@@ -16,7 +16,7 @@ describe('coherent cache', () => {
     cluster = await running({ ids, shards: 4 });
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
-    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
     cache = client.cache<string>();
   };
   beforeEach(() => begin('n1', 'n2', 'n3'));
@@ -118,15 +118,15 @@ describe('coherent cache', () => {
   });
 
   it('does not mistake a client for a node cache if it has the same name', async () => {
-    const { backup } = cluster.node('n1').cache;
-    const namesake = await cluster.result(cluster.client(`cache:${backup}`));
+    const { backupNode } = cluster.node('n1').cache;
+    const namesake = await cluster.result(cluster.client(`cache:${backupNode}`));
     await cluster.result(namesake.queue().enqueue('x'));
     const { id } = namesake.session;
     await set('city', 'first', 'n1');
-    expect(cluster.node('n1').cache.backup, 'the backup replica is unchanged').to.equal(backup);
-    cluster.kill(backup);
-    cluster.start(backup);
-    await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, SOON_MS);
+    expect(cluster.node('n1').cache.backupNode, 'the backup replica is unchanged').to.equal(backupNode);
+    cluster.kill(backupNode);
+    cluster.start(backupNode);
+    await cluster.until(() => cluster.machine(backupNode).node?.cache.host.hasLease() === true, SOON_MS);
     await cluster.pass(1000);
     expect(
       cluster.node('n1').groups.sessions.alive(id),
@@ -148,7 +148,7 @@ describe('coherent cache', () => {
     await set('city', 'first', 'n1');
     await cluster.pass(2000);
     await set('city', 'second', 'n1');
-    const gone = ['n1', cluster.node('n1').cache.backup];
+    const gone = ['n1', cluster.node('n1').cache.backupNode];
     for (const id of gone) cluster.kill(id);
     cluster.start(...gone);
     expect((await read('city', 'n1'))?.[0]).to.equal('first');
@@ -165,7 +165,7 @@ describe('coherent cache', () => {
   it('recovers the cache lines of a dead owner whose backup replica has never used their shard', async () => {
     await cluster.result(cache.set('city', 'first', { durability: 'quorum' }));
     expect(await read('city', 'n1')).to.deep.equal(['first', 'E', 'miss']);
-    const other = cluster.node('n1').cache.backup === 'n2' ? 'n3' : 'n2';
+    const other = cluster.node('n1').cache.backupNode === 'n2' ? 'n3' : 'n2';
     cluster.kill('n1');
     expect(await read('city', other)).to.deep.equal(['first', 'E', 'miss']);
   });
@@ -187,11 +187,11 @@ describe('coherent cache', () => {
 
   it('rejects reads with STOPPING while the node closes its cache session, even after a late keepalive response', async () => {
     await set('city', 'third', 'n1');
-    const { backup } = cluster.node('n1').cache;
-    const other = backup === 'n2' ? 'n3' : 'n2';
+    const { backupNode } = cluster.node('n1').cache;
+    const other = backupNode === 'n2' ? 'n3' : 'n2';
     await lead(cluster, other, 'c');
-    await lead(cluster, backup, ...cluster.groups.slice(1));
-    for (const from of [backup, other]) cluster.network.block(from, 'n1');
+    await lead(cluster, backupNode, ...cluster.groups.slice(1));
+    for (const from of [backupNode, other]) cluster.network.block(from, 'n1');
     const unanswered = cache.set('city', 'fourth', { node: 'n1' }).catch(() => {});
     await cluster.pass(1750);
     cluster.stop('n1');
@@ -491,7 +491,7 @@ describe('coherent cache', () => {
     cluster = await running({ ids: ['n1', 'n2', 'n3'], shards: 1 });
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
-    await cluster.until(() => cluster.node('n1').cache.backup !== '', SOON_MS);
+    await cluster.until(() => cluster.node('n1').cache.backupNode !== '', SOON_MS);
     cache = client.cache<string>();
     const keys = Array.from({ length: 1000 }, (_, i) => `${i}`.padEnd(255, '東'));
     const write = (value: string) =>
@@ -606,11 +606,11 @@ describe('coherent cache', () => {
         await set('city', 'first', 'n1');
         await cluster.pass(2000);
         await set('city', 'second', 'n1');
-        const { backup } = cluster.node('n1').cache;
+        const { backupNode } = cluster.node('n1').cache;
         end('n1');
         await cluster.pass(gap_ms);
-        end(backup);
-        cluster.start('n1', backup);
+        end(backupNode);
+        cluster.start('n1', backupNode);
         expect((await read('city', 'n1'))?.[0]).to.equal('second');
       });
   });
@@ -636,7 +636,7 @@ describe('coherent cache', () => {
     const own = async () => {
       told = [];
       await set('city', 'first', 'n1');
-      backup = cluster.node('n1').cache.backup;
+      backup = cluster.node('n1').cache.backupNode;
       other = backup === 'n2' ? 'n3' : 'n2';
       await lead(cluster, other, ...cluster.groups);
     };
@@ -718,11 +718,11 @@ describe('coherent cache', () => {
       cluster.network.block(backup, 'n1');
       write('second');
       await cluster.pass(300);
-      expect(cluster.node('n1').cache.backup).to.equal(other);
+      expect(cluster.node('n1').cache.backupNode).to.equal(other);
       // Then the other node is out of reach, and the former backup is heard again.
       cluster.network.unblock(backup, 'n1');
       cluster.network.drop('n1', other);
-      expect(cluster.node('n1').cache.backup).to.equal(backup);
+      expect(cluster.node('n1').cache.backupNode).to.equal(backup);
       write('third');
       await cluster.pass(50);
       cluster.network.unblock('n1', other);
@@ -740,7 +740,7 @@ describe('coherent cache', () => {
       cluster.start(backup);
       await cluster.until(() => cluster.machine(backup).node?.cache.host.hasLease() === true, 2000);
       // n1 has not heard yet that the session of its backup's cache has ended.
-      await cluster.until(() => cluster.node('n1').cache.backup === backup, 2000);
+      await cluster.until(() => cluster.node('n1').cache.backupNode === backup, 2000);
       write('second');
       await cluster.pass(50);
       cluster.kill('n1');

@@ -26,7 +26,7 @@ async function start(): Promise<void> {
   cluster.start(...cluster.ids);
   await lead(cluster, 'n1', 'c');
   await lead(cluster, 'n2', 's0');
-  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
   operator = await cluster.result(cluster.client('operator'));
   await write(1);
 }

@@ -77,7 +77,7 @@ function whenWell(stage: Stage, act: (ids: readonly string[]) => void): void {
   const until = cluster.time.now() + WELL_MS_MAX;
   const isWell = (id: string) => {
     const cache = cluster.machine(id).node?.cache;
-    return cache?.host.hasLease() === true && (cache.backup !== '' || ids.length === 1);
+    return cache?.host.hasLease() === true && (cache.backupNode !== '' || ids.length === 1);
   };
   const look = () => {
     if (cluster.network.isCalm && ids.every(isWell)) act(ids);

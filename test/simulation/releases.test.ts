@@ -133,7 +133,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
 
   it('keeps a cache write if its owner dies, and stops gracefully within 500 ms', async () => {
     await lead(cluster, 'n2', 'c', 's0');
-    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backup !== ''), SOON_MS);
+    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
     await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
     await cluster.result(client.cache().set('city', 'Bern', { node: 'n1' }));
     cluster.kill('n1');

@@ -52,11 +52,11 @@ export function someLeader({ cluster, dice }: Stage): [leader: string, group: st
 /** A node with values that no row has yet, if there is one, and the node that keeps these; otherwise '' and ''. */
 export function someOwner({ cluster, dice }: Stage): [owner: string, backup: string] {
   const cacheOf = (id: string) => cluster.machine(id).node?.cache;
-  const owners = cluster.ids.filter((id) => (cacheOf(id)?.backup ?? '') !== '');
+  const owners = cluster.ids.filter((id) => (cacheOf(id)?.backupNode ?? '') !== '');
   const ahead = owners.filter((id) => (cacheOf(id)?.state.modified ?? 0) > 0);
   const some = ahead.length > 0 ? ahead : owners;
   const owner = some[dice.below(Math.max(1, some.length))];
-  return owner === undefined ? ['', ''] : [owner, cacheOf(owner)?.backup ?? ''];
+  return owner === undefined ? ['', ''] : [owner, cacheOf(owner)?.backupNode ?? ''];
 }
 
 /** Both directions between one node and others. */

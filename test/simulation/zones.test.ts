@@ -76,7 +76,7 @@ describe('availability zones', () => {
   it('survives the loss of the zone with most nodes, keeping a recent file and an in-memory cache write', async () => {
     const { cluster, client } = await placed({ zones: UNEVEN });
     await cluster.pass(2000);
-    for (const id of ['n1', 'n2', 'n3']) expect(cluster.node(id).cache.backup).to.be.oneOf(['n4', 'n5']);
+    for (const id of ['n1', 'n2', 'n3']) expect(cluster.node(id).cache.backupNode).to.be.oneOf(['n4', 'n5']);
     await cluster.result(client.files.put('before', Buffer.from('before')));
     await cluster.result(client.cache().set('recent', 1, { durability: 'memory' }));
     for (const id of ['n1', 'n2', 'n3']) cluster.retire(id);

@@ -1,7 +1,7 @@
 /** Who keeps the writes of a node's cache in memory until the log has them. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Keeping } from '../../node/cache/keeping.js';
+import { BackupReplication } from '../../node/cache/keeping.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { FakeWorld } from './fake-world.js';
 import { HOST, PEERS } from './keeping-world.js';
@@ -13,7 +13,7 @@ describe('a change of the backup replica of a cache', () => {
     const sent: string[] = [];
     const up = ['n2', 'n3'];
     const sessions = [1, 2, 3].map((id) => ({ id, node: `n${id}` }));
-    const keeping = new Keeping(
+    const keeping = new BackupReplication(
       {
         alarms: new TimerHeap(new FakeWorld().scheduler),
         session: { id: 1, state: 'open' },
@@ -23,20 +23,20 @@ describe('a change of the backup replica of a cache', () => {
         ...PEERS,
         self: 'n1',
         sessions: (from) => sessions.filter(({ id }) => id >= from),
-        up: () => up,
+        connected: () => up,
         send: (to, message) => {
           if (message.kind !== 'record') return;
           sent.push(`${to} ${message.record.length > 0 ? 'keeps' : 'forgets'} ${message.key}`);
         },
       },
     );
-    keeping.look();
-    keeping.record('a', 2, RECORD);
+    keeping.checkSessions();
+    keeping.replicate('a', 2, RECORD);
     up.shift();
-    keeping.choose();
-    expect(keeping.node).to.equal('n3');
-    keeping.record('a', 3, RECORD);
-    keeping.flushed('a', 2);
+    keeping.chooseBackup();
+    expect(keeping.backupNode).to.equal('n3');
+    keeping.replicate('a', 3, RECORD);
+    keeping.onFlushed('a', 2);
     expect(sent).to.deep.equal(['n2 keeps a', 'n3 keeps a', 'n3 forgets a', 'n2 forgets a']);
   });
 });

@@ -1,7 +1,7 @@
 /** What `lines` tells where nodes have more keys than fit into an answer. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { orderOf } from '../../node/cache/orders.js';
+import { parseCacheAdminRequest } from '../../node/cache/orders.js';
 import { contextOf, FakeCluster, result } from './terminal-fakes.js';
 
 type Row = readonly [key: string, letter: string, version: number, backup: number];
@@ -10,7 +10,7 @@ type Row = readonly [key: string, letter: string, version: number, backup: numbe
 function node(keys: readonly string[]) {
   const rows = keys.map((key): Row => [key, 'S', 1, 0]);
   return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>
-    orderOf('lines', argument).answer({ list: () => rows.values() } as never, '') as Row[];
+    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as Row[];
 }
 
 describe('the `lines` command with truncated responses', () => {

@@ -3,7 +3,7 @@
  * reads or writes is held against one register for each key.
  */
 import { expect } from 'chai';
-import { Backups, type KeptRecord } from '../../node/cache/backups.js';
+import { type BackupRecord, BackupRecords } from '../../node/cache/backups.js';
 import type { CacheAction, ControllerSettings } from '../../protocol/client/cache/actions.js';
 import { CacheController } from '../../protocol/client/cache/controller.js';
 import type { CacheWrite, LineRecord } from '../../protocol/client/cache/line.js';
@@ -34,7 +34,7 @@ class Player {
   up: { readonly command: Command; readonly left_ms: number }[] = [];
   down: Told[] = [];
   waiting = new Set<Request>();
-  backups = new Backups(1 << 20);
+  backups = new BackupRecords(1 << 20);
 
   constructor(id: string, rate: number, controller: CacheController<Request>, session: number) {
     this.id = id;
@@ -58,7 +58,7 @@ export interface CacheWorldOptions {
 
 /** On its way to a backup, or back: the version is kept. */
 type Copy = { readonly owner: number; readonly backup: number; readonly key: string } & (
-  | { readonly record: KeptRecord }
+  | { readonly record: BackupRecord }
   | { readonly kept: number }
 );
 
@@ -292,7 +292,7 @@ export class CacheWorld {
     }
     const player = this.players.find(({ session }) => session === backup);
     // What is meant for a former life of it finds nobody.
-    if (player?.sure && player.backups.keep(owner, key, copy.record))
+    if (player?.sure && player.backups.store(owner, key, copy.record))
       this.#copies.push({ owner, backup, key, kept: copy.record.version });
   }
 

@@ -1,8 +1,8 @@
 /** What surrounds the memory that caches of nodes have for each other, where a test says nothing else: all is well, and nothing comes of anything. */
-import type { Keeping } from '../../node/cache/keeping.js';
+import type { BackupReplication } from '../../node/cache/keeping.js';
 
-type Host = ConstructorParameters<typeof Keeping>[0];
-type Peers = ConstructorParameters<typeof Keeping>[1];
+type Host = ConstructorParameters<typeof BackupReplication>[0];
+type Peers = ConstructorParameters<typeof BackupReplication>[1];
 
 export const HOST: Omit<Host, 'alarms' | 'session'> = {
   hasLease: () => true,
@@ -14,12 +14,12 @@ export const HOST: Omit<Host, 'alarms' | 'session'> = {
   withController: () => {},
 };
 
-export const PEERS: Omit<Peers, 'self' | 'sessions' | 'up' | 'send'> = {
-  isOpen: () => true,
+export const PEERS: Omit<Peers, 'self' | 'sessions' | 'connected' | 'send'> = {
+  isSessionOpen: () => true,
   nodeOf: () => undefined,
   isUp: () => true,
-  heard: () => 0,
-  understands: () => true,
-  suffice: () => true,
+  messagesReceivedFrom: () => 0,
+  supportsShutdownQuery: () => true,
+  isQuorum: () => true,
   zoneOf: () => '',
 };

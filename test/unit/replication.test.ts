@@ -1,6 +1,6 @@
 /** The replication factor and zones: in the settings, on the cluster map, in the cache, and as the CLI reports them. */
 import { expect } from 'chai';
-import { Keeping } from '../../node/cache/keeping.js';
+import { BackupReplication } from '../../node/cache/keeping.js';
 import { readConfig } from '../../node/config.js';
 import { ZoneReporter } from '../../node/placement/zone-reporter.js';
 import { TimerHeap } from '../../protocol/alarms.js';
@@ -81,22 +81,22 @@ describe("choice of a cache's backup replica with zones", () => {
       alarms: new TimerHeap(new SimulatedTime().process('n1')),
       session: { id: 1, state: 'open' as const },
     };
-    const keeping = new Keeping(host, {
+    const keeping = new BackupReplication(host, {
       ...PEERS,
       self: 'n1',
       sessions: (from) => [1, 2, 3].filter((id) => id >= from).map((id) => ({ id, node: `n${id}` })),
-      up: () => up,
+      connected: () => up,
       zoneOf: (id) => zones.get(id) ?? '',
       send: () => {},
     });
-    keeping.look();
-    expect(keeping.node).to.equal('n2');
+    keeping.checkSessions();
+    expect(keeping.backupNode).to.equal('n2');
     zones.set('n1', 'a').set('n2', 'a').set('n3', 'b');
-    keeping.choose();
-    expect(keeping.node).to.equal('n3');
+    keeping.chooseBackup();
+    expect(keeping.backupNode).to.equal('n3');
     up = ['n2'];
-    keeping.choose();
-    expect(keeping.node).to.equal('n2');
+    keeping.chooseBackup();
+    expect(keeping.backupNode).to.equal('n2');
   });
 });
 
