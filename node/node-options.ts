@@ -1,6 +1,6 @@
 /** The options of a node, and what it reports to the program that runs it. */
 import type { CacheSettings } from './cache/node-cache.js';
-import type { Budgets } from './checkpoints/checkpoints.js';
+import type { StorageBudgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
 import type { FileSettings } from './files/settings.js';
 import type { NetworkOptions } from './network/network.js';
@@ -20,7 +20,7 @@ export interface NodeOptions extends NetworkOptions, MapPlan {
   readonly raft: RaftSettings;
   readonly version: string;
   readonly pid: number;
-  readonly budgets: Budgets;
+  readonly budgets: StorageBudgets;
   /** Maximum number of queues that have metrics by name. Default: 100. */
   readonly queue_metrics?: number;
   /** If true, /metrics shows the metrics that have a queue's name. Default: false. */

@@ -268,7 +268,7 @@ export class Node {
     const { messages, changes, moved } = output;
     layout.take(output);
     for (const { to, message } of messages) network.peers.send(to, message);
-    stateStorage.take(output);
+    stateStorage.handleOutput(output);
     this.#flush();
     this.#subsystems.groupCommit.pump(this.groups.busy());
     for (const change of changes) {
@@ -287,7 +287,7 @@ export class Node {
     admin.turn(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
     if (moved) this.#subsystems.status.touch();
-    const storageDeadline = Math.min(this.integrity.turn(now), stateStorage.turn());
+    const storageDeadline = Math.min(this.integrity.turn(now), stateStorage.poll());
     const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
     return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
   }

@@ -5,7 +5,7 @@ import { FILE_SERVICE } from '../protocol/services/files.js';
 import { CACHE_SETTINGS, NodeCache } from './cache/node-cache.js';
 import { RecallLimit } from './cache/recall-limit.js';
 import { RenewalGate } from './cache/renewal-gate.js';
-import { StateKeeper } from './checkpoints/state-keeper.js';
+import { StateStorage } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
 import { FILE_SETTINGS, limitsFor } from './files/settings.js';
 import { FullDisk } from './groups/full-disk.js';
@@ -71,7 +71,7 @@ export class Subsystems {
   readonly startedAt: number;
   readonly loop: MainLoop;
   readonly groups: Groups;
-  readonly stateStorage: StateKeeper;
+  readonly stateStorage: StateStorage;
   readonly integrity: Integrity;
   readonly diskGuard: FullDisk;
   readonly groupCommit: Disk;
@@ -173,7 +173,7 @@ export class Subsystems {
 
   #createGroups({ store, heads, recovered }: Found, skipped: SkippedEntries): Groups {
     const { options, env } = this;
-    const spaceOf = (group: string) => this.stateStorage.checkpoints.of(group)?.space ?? 0;
+    const spaceOf = (group: string) => this.stateStorage.checkpoints.latestOf(group)?.space ?? 0;
     const groupsOptions: GroupsOptions = {
       self: options.id,
       firstMembers: options.firstMembers,
@@ -209,20 +209,20 @@ export class Subsystems {
     });
   }
 
-  #createStateStorage(recovered: Found): StateKeeper {
+  #createStateStorage(recovered: Found): StateStorage {
     const { budgets, identity } = this.options;
-    const storageOptions = { ...recovered, groups: this.groups, budgets, isDamaged: identity.repairing.length > 0 };
-    return new StateKeeper(this.env, storageOptions, {
+    const storageOptions = { ...recovered, groups: this.groups, budgets, needsRepair: identity.repairing.length > 0 };
+    return new StateStorage(this.env, storageOptions, {
       wake: this.wake,
       fatal: this.fatal,
       event: this.handlers.event,
-      touch: () => this.status.touch(),
+      onStatusChanged: () => this.status.touch(),
       send: (to, message) => this.network.peers.send(to, message),
-      reach: (to) => this.network.peers.reach(to),
-      members: () => this.#members.others(),
+      ensureConnected: (to) => this.network.peers.reach(to),
+      peers: () => this.#members.others(),
       isRebuildSource: (group, member) => this.integrity.stops.isRebuildSource(group, member),
-      rebuilt: (replica) => this.integrity.stops.rebuilt(replica),
-      repaired: (group, done) => this.#members.repaired(group, done),
+      onRebuilt: (replica) => this.integrity.stops.rebuilt(replica),
+      persistRepaired: (group, done) => this.#members.repaired(group, done),
     });
   }
 
@@ -261,7 +261,7 @@ export class Subsystems {
 
   #createAdmin(): Admin {
     const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
-    const backup = new BackupWord(stateStorage.backups, this);
+    const backup = new BackupWord(stateStorage.backupExporter, this);
     const invitations = new Invited(this);
     return new Admin({
       self: options.id,
@@ -271,7 +271,7 @@ export class Subsystems {
       notLeaderError,
       failed: reportException,
       load: (batch, done) => this.#readEntryBatch(batch.place, done, () => done(null)),
-      checkpoint: (group) => stateStorage.checkpoints.index(group),
+      checkpoint: (group) => stateStorage.checkpoints.indexOf(group),
       compare: (target, deadline, done) => integrity.comparisons.request(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => nodeState(this),

@@ -16,13 +16,13 @@ import type { RowReader, StateStore } from '../world/state-store.js';
 import type { Checkpoints } from './checkpoints.js';
 
 /** Groups that are read at a time: an open reader keeps everything that is overwritten. */
-const READING_MAX = 4;
+const EXPORTS_MAX = 4;
 /** A reading that nobody goes on with for this long is given up, ms. */
-const SILENT_MS = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 /** Bytes of rows in which one part looks for files. */
-const LOOK_BYTES = 64 << 10;
+const FILE_SCAN_BYTES = 64 << 10;
 
-const FILES = prefixOf('files');
+const FILES_PREFIX = prefixOf('files');
 
 /** The next part of a group: rows, or behind the last of them the files that they name. Of the last part both are empty. */
 export interface BackupPart {
@@ -30,52 +30,52 @@ export interface BackupPart {
   readonly files: readonly (readonly [root: Buffer, size: number])[];
 }
 
-export interface BackupsHost {
+export interface BackupExporterHost {
   now(): number;
   /** Called when rows of this node's own state store are damaged. */
   fatal(error: Error): void;
 }
 
-interface Reading {
+interface GroupExport {
   readonly chunks: Chunks;
   /** The rows of files, and those behind them. */
-  readonly files: RowReader;
-  heardAt: number;
+  readonly fileReader: RowReader;
+  lastRequestAt: number;
   /** The number of parts that were returned. */
-  parts: number;
+  partsSent: number;
 }
 
-export class Backups {
+export class BackupExporter {
   readonly #store: StateStore;
   readonly #checkpoints: Checkpoints;
-  readonly #host: BackupsHost;
-  readonly #readings = new Map<number, Reading>();
-  #last = 0;
+  readonly #host: BackupExporterHost;
+  readonly #exports = new Map<number, GroupExport>();
+  #lastId = 0;
 
-  constructor(store: StateStore, checkpoints: Checkpoints, host: BackupsHost) {
+  constructor(store: StateStore, checkpoints: Checkpoints, host: BackupExporterHost) {
     this.#store = store;
     this.#checkpoints = checkpoints;
     this.#host = host;
   }
 
   /** Begins to read a group as of `index` or a later entry. `done` gets the number of the reading, and the head of the group. */
-  begin(group: GroupId, index: number, done: (error: ConcordError | null, id: number, head: Buffer) => void): void {
-    this.#checkpoints.want(group, index, (head) => {
-      if (this.#readings.size >= READING_MAX) {
+  begin(group: GroupId, index: number, done: (error: ConcordError | null, id: number, metadata: Buffer) => void): void {
+    this.#checkpoints.request(group, index, (metadata) => {
+      if (this.#exports.size >= EXPORTS_MAX) {
         done(
           new ConcordError('OVERLOADED', 'too many backups are in progress on this node: retry when one has finished'),
           0,
-          NOTHING,
+          NO_BYTES,
         );
         return;
       }
-      this.#readings.set(++this.#last, {
-        chunks: new Chunks(this.#store.read(head.space, null)),
-        files: this.#store.read(head.space, FILES),
-        heardAt: this.#host.now(),
-        parts: 0,
+      this.#exports.set(++this.#lastId, {
+        chunks: new Chunks(this.#store.read(metadata.space, null)),
+        fileReader: this.#store.read(metadata.space, FILES_PREFIX),
+        lastRequestAt: this.#host.now(),
+        partsSent: 0,
       });
-      done(null, this.#last, encodeHead(head));
+      done(null, this.#lastId, encodeHead(metadata));
     });
   }
 
@@ -84,16 +84,16 @@ export class Backups {
    * @throws ConcordError INVALID when there is no such reading any more, STOPPING when the rows are damaged
    */
   next(id: number, part: number | null = null): BackupPart {
-    const reading = this.#readings.get(id);
-    if (reading === undefined)
+    const groupExport = this.#exports.get(id);
+    if (groupExport === undefined)
       throw new ConcordError('INVALID', 'this node has aborted the backup: run `backup` again');
     // A resent request, or a request of another client, would otherwise leave a gap in a backup with a valid checksum.
-    if (part !== null && part !== reading.parts)
+    if (part !== null && part !== groupExport.partsSent)
       throw new ConcordError('INVALID', 'a part of the backup was lost in transit: run `backup` again');
-    reading.parts++;
-    reading.heardAt = this.#host.now();
+    groupExport.partsSent++;
+    groupExport.lastRequestAt = this.#host.now();
     try {
-      return this.#take(id, reading);
+      return this.#readPart(id, groupExport);
     } catch (error) {
       if (isContainable(error)) throw error;
       this.#host.fatal(error as Error);
@@ -104,58 +104,60 @@ export class Backups {
     }
   }
 
-  #take(id: number, reading: Reading): BackupPart {
-    const rows = reading.chunks.take();
+  #readPart(id: number, groupExport: GroupExport): BackupPart {
+    const rows = groupExport.chunks.take();
     if (rows !== null) return { rows, files: [] };
-    const files = filesIn(reading.files);
-    if (files.length === 0) this.#end(id, reading);
-    return { rows: NOTHING, files };
+    const files = readFileRoots(groupExport.fileReader);
+    if (files.length === 0) this.#closeExport(id, groupExport);
+    return { rows: NO_BYTES, files };
   }
 
   /** Gives up what nobody goes on with. Returns when to call it again, monotonic ms. */
-  turn(): number {
+  expireIdle(): number {
     let next = Number.POSITIVE_INFINITY;
-    for (const [id, reading] of this.#readings) {
-      const end = reading.heardAt + SILENT_MS;
-      if (this.#host.now() >= end) this.#end(id, reading);
-      else next = Math.min(next, end);
+    for (const [id, groupExport] of this.#exports) {
+      const expiresAt = groupExport.lastRequestAt + IDLE_TIMEOUT_MS;
+      if (this.#host.now() >= expiresAt) this.#closeExport(id, groupExport);
+      else next = Math.min(next, expiresAt);
     }
     return next;
   }
 
   close(): void {
-    for (const [id, reading] of this.#readings) this.#end(id, reading);
+    for (const [id, groupExport] of this.#exports) this.#closeExport(id, groupExport);
   }
 
-  #end(id: number, { chunks, files }: Reading): void {
-    this.#readings.delete(id);
+  #closeExport(id: number, { chunks, fileReader }: GroupExport): void {
+    this.#exports.delete(id);
     chunks.close();
-    files.close();
+    fileReader.close();
   }
 }
 
-const NOTHING = Buffer.alloc(0);
+const NO_BYTES = Buffer.alloc(0);
 
 /** The versions of all files in the rows of `c`. */
-export function* fileRoots(store: StateStore, space: number): IterableIterator<FileRoot> {
-  const reader = store.read(space, FILES);
+export function* listFileRoots(store: StateStore, space: number): IterableIterator<FileRoot> {
+  const reader = store.read(space, FILES_PREFIX);
   try {
-    for (let files = filesIn(reader); files.length > 0; files = filesIn(reader)) yield* files;
+    for (let files = readFileRoots(reader); files.length > 0; files = readFileRoots(reader)) yield* files;
   } finally {
     reader.close();
   }
 }
 
 /** The versions of the next files; none when there are no more. */
-function filesIn(reader: RowReader): (readonly [Buffer, number])[] {
-  const found: (readonly [Buffer, number])[] = [];
-  while (found.length === 0) {
-    const rows = reader.next(LOOK_BYTES).filter(({ key }) => key.subarray(0, FILES.length).equals(FILES));
+function readFileRoots(reader: RowReader): (readonly [Buffer, number])[] {
+  const roots: (readonly [Buffer, number])[] = [];
+  while (roots.length === 0) {
+    const rows = reader
+      .next(FILE_SCAN_BYTES)
+      .filter(({ key }) => key.subarray(0, FILES_PREFIX.length).equals(FILES_PREFIX));
     if (rows.length === 0) break;
     for (const { key, value } of rows) {
-      const { versions } = FILE_ROW.unpack(decode(value), stringKey.decode(key.subarray(FILES.length)));
-      for (const { root, size } of versions) found.push([hashBytes(root), size]);
+      const { versions } = FILE_ROW.unpack(decode(value), stringKey.decode(key.subarray(FILES_PREFIX.length)));
+      for (const { root, size } of versions) roots.push([hashBytes(root), size]);
     }
   }
-  return found;
+  return roots;
 }

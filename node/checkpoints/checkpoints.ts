@@ -13,7 +13,7 @@ import type { Log } from '../storage/log.js';
 import type { StateStore, StoreWrite } from '../world/state-store.js';
 
 /** Limits for the memory and the disk space of a node. */
-export interface Budgets {
+export interface StorageBudgets {
   /** Most bytes in memory of messages, and of rows that are not in the state store yet. */
   readonly memory_budget: number;
   /** Bytes of log on disk. */
@@ -24,31 +24,31 @@ export interface Budgets {
 const SLICE_BYTES = 128 << 10;
 /** A checkpoint of a group is due when a start would have to replay more of its log than this many bytes, or than this share of the log budget. */
 const REPLAY_BYTES_MAX = 64 << 20;
-const REPLAY_SHARE = 1 / 8;
+const REPLAY_FRACTION = 1 / 8;
 /** A checkpoint is also due when rows that are not in the state store take this share of the memory budget. */
-const MEMORY_SHARE = 1 / 16;
+const DIRTY_FRACTION = 1 / 16;
 /**
  * So that a cluster that does little starts at once, one is due sooner when a start would have to replay this many bytes: once the group has applied nothing for
  * QUIET_MS, and at the latest BUSY_MS after the last one began.
  */
 const REPLAY_BYTES_MIN = 64 << 10;
-const QUIET_MS = 5000;
-const BUSY_MS = 10_000;
+const IDLE_CHECKPOINT_MS = 5000;
+const BUSY_CHECKPOINT_MS = 10_000;
 /** When all log takes this share of its budget, a checkpoint is due of the group that keeps the oldest segment. */
-const LOG_SHARE = 1 / 2;
+const RETAINED_LOG_FRACTION = 1 / 2;
 /**
  * Entries that are not applied keep old log too, and no checkpoint helps: they are written again at the end of the log. They may take this share of the log
  * that is kept, or it would fill up again; in a group that this node has left, REWRITE_LEFT_SHARE, because no more entries arrive there.
  */
-const REWRITE_SHARE = 1 / 4;
-const REWRITE_LEFT_SHARE = 1 / 2;
+const REWRITE_FRACTION = 1 / 4;
+const REWRITE_FRACTION_AFTER_LEAVING = 1 / 2;
 /** The log may grow to this many times its budget for members that need old entries because they are being sent a snapshot or entries. */
-const SENDING_SHARE = 2;
+const CATCH_UP_BUDGET_FACTOR = 2;
 /** Most runs in the logs of all groups. The place of each run on disk is kept in memory, and single commands make small runs, so a short log may have many. */
-export const RUNS_MAX = 200_000;
+export const ENTRY_BATCHES_MAX = 200_000;
 
 /** A member that understands entries of this version also understands rows with the number of other rows. */
-const COUNTING_SINCE = 3;
+const ROW_COUNTS_VERSION = 3;
 
 /** What checkpoints need from their node. */
 export interface CheckpointsHost {
@@ -56,344 +56,358 @@ export interface CheckpointsHost {
   replicas(): Iterable<Replica>;
   replica(group: GroupId): Replica | undefined;
   /** The entry behind which other members need the log of a group. */
-  needs(group: GroupId): number;
+  neededAfter(group: GroupId): number;
   /** Called when a checkpoint was flushed, or log was removed. */
-  moved(): void;
+  onProgress(): void;
   /** Called when the state store can no longer be written. */
   fatal(error: Error): void;
 }
 
-interface Writing {
+interface RunningCheckpoint {
   readonly replica: Replica;
-  readonly head: CheckpointHead;
+  readonly metadata: CheckpointHead;
   /** The term of the replica when the checkpoint began. */
   readonly term: number;
   /** When the checkpoint began, monotonic ms. */
-  readonly since: number;
-  readonly cut: Cut;
-  readonly write: StoreWrite;
+  readonly startedAt: number;
+  readonly view: Cut;
+  readonly transaction: StoreWrite;
   /** Bytes of the rows that were added to the transaction. */
   bytes: number;
   /** True once all rows were added. */
-  isComplete: boolean;
+  hasAllRows: boolean;
   /** True while the transaction is being committed. */
-  committing: boolean;
-  readonly flushed: OnFlushed | undefined;
+  isCommitting: boolean;
+  readonly onFlushed: CheckpointCallback | undefined;
 }
 
 /** Within the call, the state store has exactly the rows of that checkpoint. null: the checkpoint failed. */
-type OnFlushed = (head: CheckpointHead | null) => void;
+type CheckpointCallback = (metadata: CheckpointHead | null) => void;
 
 export class Checkpoints {
   /** Checkpoints written since this node was started. */
-  written = 0;
+  writtenCount = 0;
   /** The duration of each checkpoint until it was flushed. */
-  readonly times = new DurationHistogram();
+  readonly durations = new DurationHistogram();
   /** Bytes of rows of each checkpoint. */
   readonly sizes = new Histogram();
   readonly #store: StateStore;
   readonly #log: Log;
-  readonly #budgets: Budgets;
+  readonly #budgets: StorageBudgets;
   readonly #host: CheckpointsHost;
   /** The newest flushed checkpoints. */
-  readonly #flushed: Map<GroupId, CheckpointHead>;
+  readonly #latest: Map<GroupId, CheckpointHead>;
   /** Groups that are installing a snapshot. */
-  readonly #locked = new Set<GroupId>();
+  readonly #installingGroups = new Set<GroupId>();
   /** For each group, the bytes that it had applied when its last checkpoint began, and the monotonic time, ms. */
-  readonly #begunAt = new Map<GroupId, { readonly applied: number; readonly at: number }>();
+  readonly #lastBegun = new Map<GroupId, { readonly applied: number; readonly at: number }>();
   /** The same for groups that have had none since the start of the node. */
-  readonly #started: { readonly applied: number; readonly at: number };
+  readonly #nodeStart: { readonly applied: number; readonly at: number };
   /**
    * What was last seen of each group, since only few groups do anything in a turn: the bytes that it had applied, and the bytes of changed rows. `at`: since
    * when it has applied nothing more, monotonic ms.
    */
-  readonly #seen = new Map<GroupId, { readonly applied: number; readonly dirty: number; readonly at: number }>();
+  readonly #observed = new Map<GroupId, { readonly applied: number; readonly dirty: number; readonly at: number }>();
   /** The greatest number of a space that was ever used in the state store. */
-  #space: number;
+  #lastSpace: number;
   /** Checkpoints that have begun, at most one per group. Only the first is being written. */
-  readonly #writings = new Map<GroupId, Writing>();
+  readonly #running = new Map<GroupId, RunningCheckpoint>();
   /** Who waits for a checkpoint of a group that has everything up to an entry. */
-  #wanted: { readonly group: GroupId; readonly index: number; readonly done: (head: CheckpointHead) => void }[] = [];
+  #requests: { readonly group: GroupId; readonly index: number; readonly done: (metadata: CheckpointHead) => void }[] =
+    [];
   /** Called once the running checkpoint of the group has ended. */
-  readonly #waiting = new Map<GroupId, () => void>();
+  readonly #afterCheckpoint = new Map<GroupId, () => void>();
 
   /** `heads`: those of the checkpoints in the state store. */
   constructor(
     store: StateStore,
-    heads: ReadonlyMap<GroupId, CheckpointHead>,
+    metadata: ReadonlyMap<GroupId, CheckpointHead>,
     log: Log,
-    budgets: Budgets,
+    budgets: StorageBudgets,
     host: CheckpointsHost,
   ) {
     this.#store = store;
     this.#log = log;
     this.#budgets = budgets;
     this.#host = host;
-    this.#started = { applied: 0, at: host.now() };
-    this.#flushed = new Map(heads);
-    this.#space = Math.max(0, ...store.spaces(), ...[...heads.values()].map(({ space }) => space));
+    this.#nodeStart = { applied: 0, at: host.now() };
+    this.#latest = new Map(metadata);
+    this.#lastSpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
   }
 
   /** The newest flushed checkpoint of a group. */
-  of(group: GroupId): CheckpointHead | undefined {
-    return this.#flushed.get(group);
+  latestOf(group: GroupId): CheckpointHead | undefined {
+    return this.#latest.get(group);
   }
 
   /** The index of the newest flushed checkpoint of a group; 0 when there is none. */
-  index(group: GroupId): number {
-    return this.#flushed.get(group)?.index ?? 0;
+  indexOf(group: GroupId): number {
+    return this.#latest.get(group)?.index ?? 0;
   }
 
   /** Number of runs in the logs of all groups. */
-  get runs(): number {
-    let runs = 0;
-    for (const { raft } of this.#host.replicas()) runs += raft.log.runs;
-    return runs;
+  get entryBatchCount(): number {
+    let count = 0;
+    for (const { raft } of this.#host.replicas()) count += raft.log.runs;
+    return count;
   }
 
   /** The number of an empty space of the state store. */
-  newSpace(): number {
-    return ++this.#space;
+  allocateSpace(): number {
+    return ++this.#lastSpace;
   }
 
   /** Calls `done` as soon as the newest checkpoint of the group has everything up to `index`: within the call, the state store has just those rows. */
-  want(group: GroupId, index: number, done: (head: CheckpointHead) => void): void {
-    this.#wanted.push({ group, index, done });
-    this.#host.moved();
+  request(group: GroupId, index: number, done: (metadata: CheckpointHead) => void): void {
+    this.#requests.push({ group, index, done });
+    this.#host.onProgress();
   }
 
   /** True when somebody waits for a checkpoint. */
-  get isWanted(): boolean {
-    return this.#wanted.length > 0;
+  get hasRequests(): boolean {
+    return this.#requests.length > 0;
   }
 
   /** Begins a checkpoint if one is due, and removes log that is no longer needed. */
-  look(): void {
-    if (this.isWanted) this.#tell();
-    const due = this.#writings.size === 0 ? this.#due() : null;
+  checkDue(): void {
+    if (this.hasRequests) this.#resolveRequests();
+    const due = this.#running.size === 0 ? this.#findDueReplica() : null;
     if (due !== null) this.#begin(due);
-    this.#giveBack();
+    this.#compactLog();
   }
 
   /** Writes the next part of the running checkpoint. True when more is left for the next turn. */
-  turn(): boolean {
-    const [writing] = this.#writings.values();
-    return writing !== undefined && this.#goOn(writing);
+  writeSlice(): boolean {
+    const [checkpoint] = this.#running.values();
+    return checkpoint !== undefined && this.#advance(checkpoint);
   }
 
   /** Begins a checkpoint of exactly the entries that the replica has applied. False if none can begin now. */
-  capture(replica: Replica, flushed: OnFlushed): boolean {
-    if (!this.#mayBegin(replica)) return false;
-    this.#begin(replica, flushed);
-    this.#host.moved();
+  capture(replica: Replica, onFlushed: CheckpointCallback): boolean {
+    if (!this.#canBegin(replica)) return false;
+    this.#begin(replica, onFlushed);
+    this.#host.onProgress();
     return true;
   }
 
   /** True while the rows of the group in the state store are being changed by a checkpoint or a snapshot. */
   isChanging(group: GroupId): boolean {
-    return this.#writings.has(group) || this.#locked.has(group);
+    return this.#running.has(group) || this.#installingGroups.has(group);
   }
 
   /** Calls `begins` once no checkpoint of the group is being written. If it returns true, no checkpoint begins before `installed`. */
-  whenQuiet(group: GroupId, begins: () => boolean): void {
+  lockWhenIdle(group: GroupId, tryBegin: () => boolean): void {
     const begin = () => {
-      if (begins()) this.#locked.add(group);
+      if (tryBegin()) this.#installingGroups.add(group);
     };
-    if (this.#writings.has(group)) this.#waiting.set(group, begin);
+    if (this.#running.has(group)) this.#afterCheckpoint.set(group, begin);
     else begin();
   }
 
   /** A snapshot with this head is in the state store. Drops the rows that the group had before. */
-  installed(group: GroupId, head: CheckpointHead): void {
-    const before = this.#flushed.get(group);
-    this.#flushed.set(group, head);
-    this.#locked.delete(group);
-    if (before !== undefined) this.#drop(before.space);
+  onSnapshotInstalled(group: GroupId, metadata: CheckpointHead): void {
+    const previous = this.#latest.get(group);
+    this.#latest.set(group, metadata);
+    this.#installingGroups.delete(group);
+    if (previous !== undefined) this.#dropSpace(previous.space);
   }
 
   /** Gives up the running checkpoint, unless it is being committed. */
   close(): void {
-    for (const { committing, write } of this.#writings.values()) if (!committing) write.abandon();
+    for (const { isCommitting, transaction } of this.#running.values()) if (!isCommitting) transaction.abandon();
   }
 
-  #begin(replica: Replica, flushed?: OnFlushed): void {
+  #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
     const { raft, machine } = replica;
     const index = replica.applied;
-    if (replica.outdated(COUNTING_SINCE) === '') machine.countRows();
-    const head: CheckpointHead = {
-      space: this.#flushed.get(raft.id)?.space ?? this.newSpace(),
+    if (replica.outdated(ROW_COUNTS_VERSION) === '') machine.countRows();
+    const metadata: CheckpointHead = {
+      space: this.#latest.get(raft.id)?.space ?? this.allocateSpace(),
       index,
       term: raft.log.termAt(index) ?? 0,
       time: machine.time,
       configuration: raft.configurationAt(index),
       rows: machine.rowsVersion,
     };
-    const since = this.#host.now();
-    this.#begunAt.set(raft.id, { applied: replica.appliedBytes, at: since });
-    const write = this.#store.begin();
-    const cut = machine.cut();
-    const progress = { bytes: 0, isComplete: false, committing: false };
-    this.#writings.set(raft.id, { replica, head, term: raft.term, since, cut, write, flushed, ...progress });
+    const startedAt = this.#host.now();
+    this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });
+    const transaction = this.#store.begin();
+    const view = machine.cut();
+    const progress = { bytes: 0, hasAllRows: false, isCommitting: false };
+    this.#running.set(raft.id, {
+      replica,
+      metadata,
+      term: raft.term,
+      startedAt,
+      view,
+      transaction,
+      onFlushed,
+      ...progress,
+    });
   }
 
-  #tell(): void {
-    const met = this.#wanted.filter(({ group, index }) => this.index(group) >= index && !this.#writings.has(group));
+  #resolveRequests(): void {
+    const satisfied = this.#requests.filter(
+      ({ group, index }) => this.indexOf(group) >= index && !this.#running.has(group),
+    );
     // A stopped replica may never get that far. The request that waits for it ends by its own timeout.
-    const isHopeless = ({ group, index }: { group: GroupId; index: number }) => {
+    const isUnreachable = ({ group, index }: { group: GroupId; index: number }) => {
       const replica = this.#host.replica(group);
       return replica?.stopped != null && replica.known < index;
     };
-    this.#wanted = this.#wanted.filter((one) => !met.includes(one) && !isHopeless(one));
-    for (const { group, done } of met) {
-      const head = this.#flushed.get(group);
-      if (head !== undefined) done(head);
+    this.#requests = this.#requests.filter((request) => !satisfied.includes(request) && !isUnreachable(request));
+    for (const { group, done } of satisfied) {
+      const metadata = this.#latest.get(group);
+      if (metadata !== undefined) done(metadata);
     }
   }
 
   /** The group whose checkpoint is due, or null. */
-  #due(): Replica | null {
-    for (const { group, index } of this.#wanted) {
+  #findDueReplica(): Replica | null {
+    for (const { group, index } of this.#requests) {
       const replica = this.#host.replica(group);
-      if (replica !== undefined && replica.applied >= index && this.#mayBegin(replica)) return replica;
+      if (replica !== undefined && replica.applied >= index && this.#canBegin(replica)) return replica;
     }
     const { log_budget } = this.#budgets;
-    const pin = this.#pin();
+    const pin = this.#findOldestPin();
     if (pin !== null) {
       const replica = this.#host.replica(pin.group);
-      if (replica !== undefined && this.index(pin.group) < pin.index) {
-        if (this.#mayBegin(replica)) return replica;
+      if (replica !== undefined && this.indexOf(pin.group) < pin.index) {
+        if (this.#canBegin(replica)) return replica;
         // The entries that keep the segment are not committed, and may never be.
-        if (replica.applied === this.index(pin.group)) {
-          const share = replica.raft.takesPart ? REWRITE_SHARE : REWRITE_LEFT_SHARE;
-          replica.raft.rewrite(log_budget * LOG_SHARE * share, this.#host.now());
+        if (replica.applied === this.indexOf(pin.group)) {
+          const fraction = replica.raft.takesPart ? REWRITE_FRACTION : REWRITE_FRACTION_AFTER_LEAVING;
+          replica.raft.rewrite(log_budget * RETAINED_LOG_FRACTION * fraction, this.#host.now());
         }
       }
     }
     const now = this.#host.now();
-    let isNews = false;
+    let hasChanges = false;
     let dirty = 0;
     let dirtiest: Replica | null = null;
-    let most = 0;
+    let mostDirty = 0;
     for (const replica of this.#host.replicas()) {
       const { id } = replica.raft;
-      const begun = this.#begunAt.get(id) ?? this.#started;
-      const replayed = replica.appliedBytes - begun.applied;
-      let seen = this.#seen.get(id);
-      if (seen?.applied === replica.appliedBytes) {
-        if (replayed > REPLAY_BYTES_MIN && now > seen.at + QUIET_MS && this.#mayBegin(replica)) {
-          this.#seen.delete(id);
+      const begun = this.#lastBegun.get(id) ?? this.#nodeStart;
+      const replayBytes = replica.appliedBytes - begun.applied;
+      let observed = this.#observed.get(id);
+      if (observed?.applied === replica.appliedBytes) {
+        if (replayBytes > REPLAY_BYTES_MIN && now > observed.at + IDLE_CHECKPOINT_MS && this.#canBegin(replica)) {
+          this.#observed.delete(id);
           return replica;
         }
       } else {
-        isNews = true;
-        const replay_max = now > begun.at + BUSY_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
-        const long = replayed > Math.min(replay_max, log_budget * REPLAY_SHARE);
-        if (long && this.#mayBegin(replica)) return replica;
-        seen = { applied: replica.appliedBytes, dirty: replica.machine.dirty, at: now };
-        this.#seen.set(id, seen);
+        hasChanges = true;
+        const replay_max = now > begun.at + BUSY_CHECKPOINT_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
+        const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_FRACTION);
+        if (isReplayTooLong && this.#canBegin(replica)) return replica;
+        observed = { applied: replica.appliedBytes, dirty: replica.machine.dirty, at: now };
+        this.#observed.set(id, observed);
       }
-      dirty += seen.dirty;
-      if (seen.dirty > most && this.#mayBegin(replica)) {
+      dirty += observed.dirty;
+      if (observed.dirty > mostDirty && this.#canBegin(replica)) {
         dirtiest = replica;
-        most = seen.dirty;
+        mostDirty = observed.dirty;
       }
     }
-    if (!isNews || dirty <= dirtyMax(this.#budgets)) return null;
+    if (!hasChanges || dirty <= dirtyBytesMax(this.#budgets)) return null;
     // Look at all groups anew next time: one that may not begin now may do so by then, and the one that begins has less to write.
-    this.#seen.clear();
+    this.#observed.clear();
     return dirtiest;
   }
 
-  #mayBegin(replica: Replica): boolean {
+  #canBegin(replica: Replica): boolean {
     const group = replica.raft.id;
-    const free = !this.isChanging(group) && !replica.suspended;
-    return free && replica.applied > this.index(group);
+    const isAvailable = !this.isChanging(group) && !replica.suspended;
+    return isAvailable && replica.applied > this.indexOf(group);
   }
 
   /** Adds the next rows, or commits them when there are no more. True when more rows are left. */
-  #goOn(writing: Writing): boolean {
-    const { write, head, replica } = writing;
-    if (writing.committing) return false;
-    if (!writing.isComplete) {
-      const rows = this.#nextRows(writing);
+  #advance(checkpoint: RunningCheckpoint): boolean {
+    const { transaction, metadata, replica } = checkpoint;
+    if (checkpoint.isCommitting) return false;
+    if (!checkpoint.hasAllRows) {
+      const rows = this.#encodeNextRows(checkpoint);
       if (rows === undefined) return false;
       if (rows !== null && rows.length > 0) {
-        writing.bytes += rows.length;
-        write.add(head.space, rows);
+        checkpoint.bytes += rows.length;
+        transaction.add(metadata.space, rows);
       }
-      writing.isComplete = rows === null;
-      if (!writing.isComplete) return true;
+      checkpoint.hasAllRows = rows === null;
+      if (!checkpoint.hasAllRows) return true;
     }
     // The term of the replica has to be durable first. Otherwise, after a crash, it could follow a deposed leader that lacks entries of the checkpoint.
-    if (replica.raft.durableTerm < writing.term) return false;
-    writing.committing = true;
+    if (replica.raft.durableTerm < checkpoint.term) return false;
+    checkpoint.isCommitting = true;
     const { id } = replica.raft;
-    write.commit({ group: id, bytes: encodeHead(head) }, (error) => {
+    transaction.commit({ group: id, bytes: encodeHead(metadata) }, (error) => {
       if (error !== null) this.#host.fatal(error);
-      else this.#done(id, writing);
+      else this.#onCommitted(id, checkpoint);
     });
     return false;
   }
 
   /** Returns undefined if a row cannot be encoded, which abandons the checkpoint and stops the replica. */
-  #nextRows(writing: Writing): Buffer | null | undefined {
-    const { cut, write, replica } = writing;
+  #encodeNextRows(checkpoint: RunningCheckpoint): Buffer | null | undefined {
+    const { view, transaction, replica } = checkpoint;
     try {
-      return cut.next(SLICE_BYTES, write.spare?.());
+      return view.next(SLICE_BYTES, transaction.spare?.());
     } catch (error) {
       replica.fail('state', error);
-      write.abandon();
-      this.#end(writing, null);
+      transaction.abandon();
+      this.#finish(checkpoint, null);
       return undefined;
     }
   }
 
-  #done(group: GroupId, writing: Writing): void {
-    const { head, cut, since, bytes } = writing;
-    cut.flushed();
-    this.written++;
-    this.times.recordMs(this.#host.now() - since);
+  #onCommitted(group: GroupId, checkpoint: RunningCheckpoint): void {
+    const { metadata, view, startedAt, bytes } = checkpoint;
+    view.flushed();
+    this.writtenCount++;
+    this.durations.recordMs(this.#host.now() - startedAt);
     this.sizes.record(bytes);
-    this.#flushed.set(group, head);
-    this.#end(writing, head);
+    this.#latest.set(group, metadata);
+    this.#finish(checkpoint, metadata);
   }
 
-  #end({ replica: { raft }, flushed }: Writing, head: CheckpointHead | null): void {
-    this.#writings.delete(raft.id);
-    flushed?.(head);
-    const waiting = this.#waiting.get(raft.id);
-    this.#waiting.delete(raft.id);
-    waiting?.();
-    this.#host.moved();
+  #finish({ replica: { raft }, onFlushed }: RunningCheckpoint, metadata: CheckpointHead | null): void {
+    this.#running.delete(raft.id);
+    onFlushed?.(metadata);
+    const callback = this.#afterCheckpoint.get(raft.id);
+    this.#afterCheckpoint.delete(raft.id);
+    callback?.();
+    this.#host.onProgress();
   }
 
   /** Removes the oldest segments of the log, except what is kept for members that were away for a short while. */
-  #giveBack(): void {
-    for (let pin = this.#pin(); pin !== null; pin = this.#pin()) {
+  #compactLog(): void {
+    for (let pin = this.#findOldestPin(); pin !== null; pin = this.#findOldestPin()) {
       const { group, index, bytes } = pin;
       const replica = this.#host.replica(group);
       if (replica === undefined) return;
-      const isFar = bytes > this.#budgets.log_budget * SENDING_SHARE || this.runs > RUNS_MAX * SENDING_SHARE;
-      const kept = isFar ? index : this.#host.needs(group);
-      if (this.index(group) < index || kept < index) return;
-      replica.raft.compact(index, this.index(group));
+      const isOverHardLimit =
+        bytes > this.#budgets.log_budget * CATCH_UP_BUDGET_FACTOR ||
+        this.entryBatchCount > ENTRY_BATCHES_MAX * CATCH_UP_BUDGET_FACTOR;
+      const compactableIndex = isOverHardLimit ? index : this.#host.neededAfter(group);
+      if (this.indexOf(group) < index || compactableIndex < index) return;
+      replica.raft.compact(index, this.indexOf(group));
       this.#log.release(group, index);
-      this.#host.moved();
+      this.#host.onProgress();
     }
   }
 
   // The group that keeps the oldest segment when the log is too long, else null. The length of the whole log is checked first, because that costs nothing.
-  #pin(): Pin | null {
-    if (!this.#isTooMuch(this.#log.bytes())) return null;
+  #findOldestPin(): Pin | null {
+    if (!this.#isLogTooLong(this.#log.bytes())) return null;
     const pin = this.#log.pinned();
-    return pin !== null && this.#isTooMuch(pin.bytes) ? pin : null;
+    return pin !== null && this.#isLogTooLong(pin.bytes) ? pin : null;
   }
 
-  #isTooMuch(bytes: number): boolean {
-    return bytes > this.#budgets.log_budget * LOG_SHARE || this.runs > RUNS_MAX;
+  #isLogTooLong(bytes: number): boolean {
+    return bytes > this.#budgets.log_budget * RETAINED_LOG_FRACTION || this.entryBatchCount > ENTRY_BATCHES_MAX;
   }
 
-  #drop(space: number): void {
+  #dropSpace(space: number): void {
     this.#store.drop(space, (error) => {
       if (error !== null) this.#host.fatal(error);
     });
@@ -401,6 +415,6 @@ export class Checkpoints {
 }
 
 /** A checkpoint is due when all groups together have more bytes than this that are not in the state store. It is taken of the group that has most of them. */
-export function dirtyMax({ memory_budget }: Budgets): number {
-  return memory_budget * MEMORY_SHARE;
+export function dirtyBytesMax({ memory_budget }: StorageBudgets): number {
+  return memory_budget * DIRTY_FRACTION;
 }

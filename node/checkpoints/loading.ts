@@ -6,10 +6,10 @@ import type { Replica } from '../replicas/replica.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 
 /** Fills the machine of a replica from the checkpoint with that head. */
-export type Fill = (replica: Replica, head: CheckpointHead, done: () => void) => void;
+export type LoadCheckpoint = (replica: Replica, metadata: CheckpointHead, done: () => void) => void;
 
-export class Loading {
-  readonly #left = new Map<Replica, CheckpointHead>();
+export class StateLoader {
+  readonly #pending = new Map<Replica, CheckpointHead>();
   readonly #coordination: Replica;
 
   /** `coordination`: the replica of `c`. It comes first, because all others need it. */
@@ -18,32 +18,32 @@ export class Loading {
   }
 
   /** Suspends a replica until it is loaded. */
-  add(replica: Replica, head: CheckpointHead): void {
-    this.#left.set(replica, head);
+  add(replica: Replica, metadata: CheckpointHead): void {
+    this.#pending.set(replica, metadata);
     replica.suspend(replica.machine);
   }
 
   /** True while the replica is not loaded. */
-  awaits(replica: Replica): boolean {
-    return this.#left.has(replica);
+  isPending(replica: Replica): boolean {
+    return this.#pending.has(replica);
   }
 
   /** Loads all replicas, then calls `done`. */
-  run(fill: Fill, done: () => void): void {
-    const [next] = [...this.#left].sort(([a], [b]) => this.#urgency(b) - this.#urgency(a));
+  loadAll(load: LoadCheckpoint, done: () => void): void {
+    const [next] = [...this.#pending].sort(([a], [b]) => this.#priorityOf(b) - this.#priorityOf(a));
     if (next === undefined) {
       done();
       return;
     }
-    const [replica, head] = next;
-    fill(replica, head, () => {
-      this.#left.delete(replica);
-      this.run(fill, done);
+    const [replica, metadata] = next;
+    load(replica, metadata, () => {
+      this.#pending.delete(replica);
+      this.loadAll(load, done);
     });
   }
 
   /** Clients wait for groups that this node leads; those that wait already come first. */
-  #urgency(replica: Replica): number {
+  #priorityOf(replica: Replica): number {
     if (replica === this.#coordination) return Number.POSITIVE_INFINITY;
     return Number(replica.raft.leads) + replica.commandsWaiting + replica.readsWaiting;
   }

@@ -9,55 +9,55 @@ import type { RaftGroup } from '../raft/group.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 
 /** What a repair needs from its node. */
-export interface RepairHost {
+export interface NodeRepairHost {
   now(): number;
   send(to: NodeId, message: Message): void;
   /** Makes sure that there is a link to a member. */
-  reach(to: NodeId): void;
+  ensureConnected(to: NodeId): void;
   /** True when this node should have a replica of the group, as far as it knows. */
-  takesPart(group: GroupId): boolean;
+  isMemberOf(group: GroupId): boolean;
   /** Records that the repair of the group is over. */
-  remember(group: GroupId, done: () => void): void;
+  persistRepaired(group: GroupId, done: () => void): void;
   /** Called when all replicas are whole that are members of their groups. */
-  over(): void;
+  onComplete(): void;
 }
 
 /** Interval between questions to all members, ms. */
-const ASK_AGAIN_MS = 500;
+const QUERY_INTERVAL_MS = 500;
 
-export class Repair {
-  readonly #host: RepairHost;
+export class NodeRepair {
+  readonly #host: NodeRepairHost;
   /** All other members, as far as they are known now. */
-  readonly #others: () => readonly NodeId[];
+  readonly #peers: () => readonly NodeId[];
   /** Members that have answered, or that need not. */
-  readonly #heard = new Set<NodeId>();
+  readonly #responded = new Set<NodeId>();
   /** True once all members were heard. */
-  #begun = false;
+  #hasAllTerms = false;
   /** The greatest term of each group that a member has told. */
-  readonly #terms = new Map<GroupId, number>();
+  readonly #highestTerms = new Map<GroupId, number>();
   /** Replicas that are not whole yet. */
-  readonly #broken: Map<GroupId, RaftGroup>;
-  #askAt = Number.NEGATIVE_INFINITY;
+  readonly #unrepaired: Map<GroupId, RaftGroup>;
+  #nextQueryAt = Number.NEGATIVE_INFINITY;
 
   /** `broken`: the replicas without a vote. `others`: all other members; some may come and go meanwhile. */
-  constructor(broken: Iterable<RaftGroup>, others: () => readonly NodeId[], host: RepairHost) {
-    this.#broken = new Map([...broken].map((group) => [group.id, group]));
+  constructor(unrepaired: Iterable<RaftGroup>, peers: () => readonly NodeId[], host: NodeRepairHost) {
+    this.#unrepaired = new Map([...unrepaired].map((group) => [group.id, group]));
     this.#host = host;
-    this.#others = others;
+    this.#peers = peers;
   }
 
   /** Members that have to answer before the repair can go on. */
-  get unheard(): readonly NodeId[] {
-    return this.#begun
+  get awaitedMembers(): readonly NodeId[] {
+    return this.#hasAllTerms
       ? []
-      : this.#others()
-          .filter((id) => !this.#heard.has(id))
+      : this.#peers()
+          .filter((id) => !this.#responded.has(id))
           .sort();
   }
 
   /** True when no broken replica is left that is a member of its group. */
-  get isOver(): boolean {
-    return this.#begun && ![...this.#broken.keys()].some((group) => this.#host.takesPart(group));
+  get isComplete(): boolean {
+    return this.#hasAllTerms && ![...this.#unrepaired.keys()].some((group) => this.#host.isMemberOf(group));
   }
 
   /**
@@ -65,19 +65,19 @@ export class Repair {
    * links that are gone. Members that have answered are still asked, until the repair is over: a node without a vote has nothing else to send, and would not
    * notice for long that a leader has lost its power.
    */
-  turn(): number {
+  poll(): number {
     const now = this.#host.now();
-    if (now >= this.#askAt) {
-      if (this.isOver) return Number.POSITIVE_INFINITY;
+    if (now >= this.#nextQueryAt) {
+      if (this.isComplete) return Number.POSITIVE_INFINITY;
       // The first time, leave the others time to connect.
-      const again = this.#askAt > Number.NEGATIVE_INFINITY;
-      this.#askAt = now + ASK_AGAIN_MS;
-      for (const peer of this.#others()) {
-        if (again) this.#host.reach(peer);
+      const isRetry = this.#nextQueryAt > Number.NEGATIVE_INFINITY;
+      this.#nextQueryAt = now + QUERY_INTERVAL_MS;
+      for (const peer of this.#peers()) {
+        if (isRetry) this.#host.ensureConnected(peer);
         this.#host.send(peer, { kind: 'terms_ask' });
       }
     }
-    return this.#askAt;
+    return this.#nextQueryAt;
   }
 
   /**
@@ -85,22 +85,23 @@ export class Repair {
    * to them counts, and one of that majority is among the members that answer.
    */
   onTerms(peer: NodeId, terms: readonly (readonly [GroupId, number])[], removed: readonly NodeId[]): void {
-    if (this.#begun) return;
-    for (const id of [peer, ...removed]) this.#heard.add(id);
-    for (const [group, term] of terms) this.#terms.set(group, Math.max(term, this.#terms.get(group) ?? 0));
-    if (this.unheard.length > 0) return;
-    this.#begun = true;
-    for (const [id, group] of this.#broken) group.repairTerm(this.#terms.get(id) ?? 0, this.#host.now());
+    if (this.#hasAllTerms) return;
+    for (const id of [peer, ...removed]) this.#responded.add(id);
+    for (const [group, term] of terms)
+      this.#highestTerms.set(group, Math.max(term, this.#highestTerms.get(group) ?? 0));
+    if (this.awaitedMembers.length > 0) return;
+    this.#hasAllTerms = true;
+    for (const [id, group] of this.#unrepaired) group.repairTerm(this.#highestTerms.get(id) ?? 0, this.#host.now());
   }
 
   /** A replica holds everything again that it can have acknowledged. */
-  repaired(id: GroupId): void {
-    const group = this.#broken.get(id);
+  onReplicaRepaired(id: GroupId): void {
+    const group = this.#unrepaired.get(id);
     if (group === undefined) return;
-    this.#host.remember(id, () => {
-      this.#broken.delete(id);
+    this.#host.persistRepaired(id, () => {
+      this.#unrepaired.delete(id);
       group.repairDone();
-      if (this.isOver) this.#host.over();
+      if (this.isComplete) this.#host.onComplete();
     });
   }
 }

@@ -10,41 +10,41 @@ const SLICE_BYTES_MAX = 256 << 10;
 const SLICE_BYTES_MIN = 256;
 
 /** Where a machine is restored from. */
-export interface Source {
+export interface RestoreSource {
   readonly scheduler: Scheduler;
   readonly store: StateStore;
   /** True when the state store is being closed: then nothing more is read, and `done` is not called. */
-  closed(): boolean;
+  isClosed(): boolean;
 }
 
 /** Fills an empty machine. `done` is called later, with an error when rows are damaged or of an unknown format. */
-export function restore(
-  { scheduler, store, closed }: Source,
+export function restoreCheckpoint(
+  { scheduler, store, isClosed }: RestoreSource,
   machine: GroupMachine,
-  head: CheckpointHead,
+  metadata: CheckpointHead,
   done: (error: Error | null) => void,
 ): void {
-  let reader = store.read(head.space, null);
+  let reader = store.read(metadata.space, null);
   let bytes_max = SLICE_BYTES_MIN;
-  const step = () => {
+  const loadSlice = () => {
     // A reader of a closed state store returns no rows, which is not the end of the rows.
-    if (closed()) return;
+    if (isClosed()) return;
     try {
       const rows = reader.next(bytes_max);
       bytes_max = Math.min(4 * bytes_max, SLICE_BYTES_MAX);
       for (const { key, value } of rows) {
-        const behind = machine.feed(key, value);
-        if (behind === undefined) continue;
+        const resumeAfter = machine.feed(key, value);
+        if (resumeAfter === undefined) continue;
         reader.close();
-        reader = store.read(head.space, behind);
+        reader = store.read(metadata.space, resumeAfter);
         bytes_max = SLICE_BYTES_MIN;
         break;
       }
       if (rows.length > 0) {
-        scheduler.defer(step);
+        scheduler.defer(loadSlice);
         return;
       }
-      machine.restored(head.time);
+      machine.restored(metadata.time);
     } catch (error) {
       reader.close();
       done(error as Error);
@@ -53,5 +53,5 @@ export function restore(
     reader.close();
     done(null);
   };
-  scheduler.defer(step);
+  scheduler.defer(loadSlice);
 }

@@ -1,6 +1,6 @@
 /** What the modules in this directory need from their node. */
 import type { Message } from '../../protocol/messages.js';
-import type { StateKeeper } from '../checkpoints/state-keeper.js';
+import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
 import { everyone } from '../raft/quorum.js';
 import type { NodeId } from '../raft/types.js';
@@ -9,7 +9,7 @@ import type { Replica } from '../replicas/replica.js';
 export interface IntegrityHost {
   readonly self: NodeId;
   readonly groups: Groups;
-  readonly keeper: StateKeeper;
+  readonly keeper: StateStorage;
   /** Monotonic time, ms. */
   now(): number;
   /** The node's status may have changed, or there is work for the next loop iteration. */

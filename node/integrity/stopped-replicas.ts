@@ -148,9 +148,9 @@ export class StoppedReplicas {
   }
 
   onRebuildRequest(from: NodeId, replica: Replica, index: number): void {
-    const { checkpoints, sender } = this.#host.keeper;
+    const { checkpoints, snapshotSender } = this.#host.keeper;
     const { id: group } = replica.raft;
-    if (replica.known >= index) checkpoints.want(group, index, () => sender.begin(group, from, true));
+    if (replica.known >= index) checkpoints.request(group, index, () => snapshotSender.begin(group, from, true));
   }
 
   /**
@@ -246,7 +246,7 @@ export class StoppedReplicas {
 
   #copy(recovery: Recovery): void {
     const { id: group } = recovery.replica.raft;
-    const head = this.#host.keeper.checkpoints.of(group);
+    const head = this.#host.keeper.checkpoints.latestOf(group);
     // Without a checkpoint, the log has the whole history.
     recovery.copy = head === undefined ? 'done' : 'running';
     if (head === undefined) return;
@@ -271,7 +271,7 @@ export class StoppedReplicas {
   #end({ replica }: Recovery): void {
     const { keeper } = this.#host;
     this.#recoveries.delete(replica.raft.id);
-    if (keeper.isIdle(replica)) keeper.receiver.cancelRebuild(replica.raft.id);
+    if (keeper.isIdle(replica)) keeper.snapshotReceiver.cancelRebuild(replica.raft.id);
     replica.restart();
     this.#host.changed();
   }

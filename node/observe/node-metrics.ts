@@ -5,8 +5,8 @@ import type { Histogram } from '../../protocol/histogram.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { majorityOf } from '../../protocol/replication.js';
 import { describeWait } from '../../protocol/waits.js';
-import { dirtyMax, RUNS_MAX } from '../checkpoints/checkpoints.js';
-import { BODIES_SHARE } from '../checkpoints/state-keeper.js';
+import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js';
+import { BODY_MEMORY_FRACTION } from '../checkpoints/state-keeper.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Disk } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
@@ -218,43 +218,43 @@ function addDisk(metrics: Metrics, { groupCommit, log, stateStorage }: Parts): v
   metrics.histogram('disk_batch_bytes', {}, groupCommit.batchBytes);
   metrics.add('disk_runs_read_total', {}, () => log.reads);
   metrics.limited('disk_log_bytes', {}, stateStorage.budgets.log_budget, () => log.bytes());
-  metrics.limited('log_runs', {}, RUNS_MAX, () => stateStorage.checkpoints.runs);
+  metrics.limited('log_runs', {}, ENTRY_BATCHES_MAX, () => stateStorage.checkpoints.entryBatchCount);
   for (const state of ['ok', 'low', 'full'] as const)
     metrics.add('disk_space', { state }, () => Number(log.space() === state));
 }
 
 function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
-  const { store, budgets, checkpoints, sender, receiver, damaged } = stateStorage;
+  const { store, budgets, checkpoints, snapshotSender, snapshotReceiver, corruptions } = stateStorage;
   const messageBytes = (id: string, part: 'resident' | 'indexed') =>
     groups.messagesOf(id).reduce((bytes, messages) => bytes + messages[part], 0);
   const lastBackup = () => groups.coordination.machine.service(LastBackup)?.time ?? 0;
   metrics.add('last_backup_time_seconds', {}, () => Math.floor(lastBackup() / 1000));
-  metrics.histogram('checkpoint_seconds', {}, checkpoints.times);
+  metrics.histogram('checkpoint_seconds', {}, checkpoints.durations);
   metrics.histogram('checkpoint_bytes', {}, checkpoints.sizes);
   for (const replica of groups.replicas()) {
     const { id } = replica.raft;
     const labels = { group: id };
-    metrics.add('checkpoint_index', labels, () => checkpoints.index(id));
-    metrics.limited('dirty_bytes', labels, dirtyMax(budgets), () => replica.machine.dirty);
+    metrics.add('checkpoint_index', labels, () => checkpoints.indexOf(id));
+    metrics.limited('dirty_bytes', labels, dirtyBytesMax(budgets), () => replica.machine.dirty);
     if (groups.messagesOf(id).length === 0) continue;
     metrics.add('message_bodies_bytes', labels, () => messageBytes(id, 'resident'));
     metrics.add('message_index_bytes', labels, () => messageBytes(id, 'indexed'));
   }
   const memory = () => groups.messages().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
-  metrics.limited('message_memory_bytes', {}, budgets.memory_budget * BODIES_SHARE, memory);
+  metrics.limited('message_memory_bytes', {}, budgets.memory_budget * BODY_MEMORY_FRACTION, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
   metrics.add('base_full', {}, () => Number(store.full));
-  metrics.limited('snapshots_sending', {}, SENDING_MAX, () => sender.sending);
-  metrics.limited('snapshot_chunks', {}, SENDING_MAX * CHUNKS_IN_FLIGHT_MAX, () => sender.inFlight);
-  metrics.add('snapshots_sent_total', {}, () => sender.sent);
-  metrics.add('snapshots_unsent_total', {}, () => sender.failed);
-  metrics.add('snapshot_sent_bytes_total', {}, () => sender.sentBytes);
-  metrics.limited('snapshots_receiving', {}, groups.multi.groups.size, () => receiver.receiving);
-  metrics.add('snapshots_installed_total', {}, () => receiver.installed);
-  metrics.add('snapshots_declined_total', {}, () => receiver.failed);
-  metrics.add('snapshot_received_bytes_total', {}, () => receiver.receivedBytes);
+  metrics.limited('snapshots_sending', {}, SENDING_MAX, () => snapshotSender.sending);
+  metrics.limited('snapshot_chunks', {}, SENDING_MAX * CHUNKS_IN_FLIGHT_MAX, () => snapshotSender.inFlight);
+  metrics.add('snapshots_sent_total', {}, () => snapshotSender.sent);
+  metrics.add('snapshots_unsent_total', {}, () => snapshotSender.failed);
+  metrics.add('snapshot_sent_bytes_total', {}, () => snapshotSender.sentBytes);
+  metrics.limited('snapshots_receiving', {}, groups.multi.groups.size, () => snapshotReceiver.receiving);
+  metrics.add('snapshots_installed_total', {}, () => snapshotReceiver.installed);
+  metrics.add('snapshots_declined_total', {}, () => snapshotReceiver.failed);
+  metrics.add('snapshot_received_bytes_total', {}, () => snapshotReceiver.receivedBytes);
   for (const part of ['log', 'base'] as const)
-    metrics.add('damage_found_total', { part }, () => damaged.filter((one) => one.part === part).length);
+    metrics.add('damage_found_total', { part }, () => corruptions.filter((one) => one.part === part).length);
 }
 
 function addIntegrity(metrics: Metrics, { groups, integrity }: Parts): void {

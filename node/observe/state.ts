@@ -11,7 +11,7 @@ import type {
 import { lockModeName } from '../../protocol/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
-import type { StateKeeper } from '../checkpoints/state-keeper.js';
+import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
 import type { Integrity } from '../integrity/integrity.js';
 import { clusterName } from '../network/bootstrap.js';
@@ -41,7 +41,7 @@ export interface StateSources {
   readonly network: Network;
   readonly redirects: Redirects;
   readonly log: Log;
-  readonly stateStorage: StateKeeper;
+  readonly stateStorage: StateStorage;
   readonly integrity: Integrity;
   readonly cache: NodeCache;
   /** Monotonic ms. */
@@ -92,11 +92,11 @@ export function nodeState(sources: StateSources): NodeState {
       applied: replica.applied,
       first,
       last,
-      checkpoint: stateStorage.checkpoints.index(group),
+      checkpoint: stateStorage.checkpoints.indexOf(group),
       repairing,
       installing: stateStorage.isInstalling(group),
-      installed: stateStorage.installed(group),
-      sending: stateStorage.sender.members(group),
+      installed: stateStorage.lastInstalledSnapshot(group),
+      sending: stateStorage.snapshotSender.members(group),
       match: replica.raft.matches(),
       since_ms: Math.round(groups.since(group)),
       voters: configuration.voters,

@@ -3,7 +3,7 @@
 import { encode } from '../../protocol/codec.js';
 import { CLUSTER_SERVICE } from '../../protocol/services/cluster.js';
 import type { NodeCache } from '../cache/node-cache.js';
-import type { StateKeeper } from '../checkpoints/state-keeper.js';
+import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { Integrity } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
@@ -24,7 +24,7 @@ const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
 export interface LayoutHost {
   readonly groups: Groups;
   readonly network: Network;
-  readonly stateStorage: StateKeeper;
+  readonly stateStorage: StateStorage;
   readonly cache: NodeCache;
   readonly integrity: Integrity;
   readonly now: () => number;
@@ -54,7 +54,7 @@ export class Layout {
       cluster: () => network.members.identity.cluster,
       firstMembers: () => network.members.firstMembers(),
       isUp: (id) => id === self || network.peers.isUp(id),
-      repairs: (id) => stateStorage.repairs(id),
+      repairs: (id) => stateStorage.repairDuration_ms(id),
       hasFiles: (leaving, staying) => files.needed(leaving, staying),
     });
     this.#mover = new GroupMover({

@@ -1,7 +1,7 @@
 /** The state machine of one Raft group outside a node, on the rows of a state store that this process may write. */
 import { decode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { restore } from '../checkpoints/restore.js';
+import { restoreCheckpoint } from '../checkpoints/restore.js';
 import { GroupRows, type RowReads } from '../groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
 import { prefixOf } from '../services/cut.js';
@@ -51,8 +51,8 @@ export class OfflineMachine {
   /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
   static async load(world: World, store: StateStore, group: string, head: CheckpointHead): Promise<OfflineMachine> {
     const loaded = new OfflineMachine(store, group, head.space);
-    const source = { scheduler: world.scheduler, store, closed: () => false };
-    if (head.index > 0) await called<void>((done) => restore(source, loaded.machine, head, done));
+    const source = { scheduler: world.scheduler, store, isClosed: () => false };
+    if (head.index > 0) await called<void>((done) => restoreCheckpoint(source, loaded.machine, head, done));
     return loaded;
   }
 

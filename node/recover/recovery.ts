@@ -5,7 +5,7 @@ import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { shardGroupNames } from '../../protocol/shards.js';
-import { fileRoots } from '../checkpoints/backups.js';
+import { listFileRoots } from '../checkpoints/backups.js';
 import type { Configuration } from '../raft/types.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
@@ -98,7 +98,7 @@ export class ClusterRecovery {
         chunks.close();
       }
     }
-    const files = fileRoots(coordination.survivor.store, coordination.head.space);
+    const files = listFileRoots(coordination.survivor.store, coordination.head.space);
     for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
       if (chunk === null) this.missingChunks++;
       else yield writer.add(RECORD_KIND.chunk, chunk);

@@ -3,7 +3,7 @@ import type { BackupContents } from '../../protocol/backup.js';
 import { readChunks } from '../../protocol/backup-chunks.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { fileRoots } from '../checkpoints/backups.js';
+import { listFileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
 import { hashText } from '../services/files/rows.js';
 import { required } from '../startup/join.js';
@@ -61,7 +61,7 @@ async function countMissingChunks(store: StateStore, head: CheckpointHead, direc
   const reader = await ChunkReader.open(directory);
   let missing = 0;
   try {
-    for await (const chunk of readChunks(fileRoots(store, head.space), (hash) => reader.read(hashText(hash))))
+    for await (const chunk of readChunks(listFileRoots(store, head.space), (hash) => reader.read(hashText(hash))))
       if (chunk === null) missing++;
   } finally {
     await reader.close();

@@ -2,7 +2,7 @@
 import { bytes, orNull, text, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
-import type { Backups } from '../checkpoints/backups.js';
+import type { BackupExporter } from '../checkpoints/backups.js';
 import type { NodeFiles } from '../files/node-files.js';
 import { ledReplicaOf, type ReplicaSource, type Respond } from './admin.js';
 
@@ -14,10 +14,10 @@ const groupText = text(LIMITS.group_length_max);
 const hash = bytes(HASH_BYTES);
 
 export class BackupWord {
-  readonly #backups: Backups;
+  readonly #backups: BackupExporter;
   readonly #host: BackupHost;
 
-  constructor(backups: Backups, host: BackupHost) {
+  constructor(backups: BackupExporter, host: BackupHost) {
     this.#backups = backups;
     this.#host = host;
   }

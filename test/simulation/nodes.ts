@@ -1,7 +1,7 @@
 /** Real nodes in one simulated world, which is made from one seed: how they start and end, and what they report. */
 
 import type { CacheSettings } from '../../node/cache/node-cache.js';
-import type { Budgets } from '../../node/checkpoints/checkpoints.js';
+import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import type { Node } from '../../node/node.js';
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
@@ -37,7 +37,7 @@ export interface SimulationOptions {
   readonly own?: Readonly<Record<string, Partial<RaftSettings>>>;
   /** Length of a log segment. */
   readonly segment_bytes?: number;
-  readonly budgets?: Budgets;
+  readonly budgets?: StorageBudgets;
   /** Number of shards, and replicas of each. Default: 1 and 3. */
   readonly shards?: number;
   readonly copies?: number;

@@ -1,6 +1,6 @@
 /** The properties that a seed draws: its cluster, its clocks and its network, and how often what goes wrong. */
 import type { CacheSettings } from '../../node/cache/node-cache.js';
-import type { Budgets } from '../../node/checkpoints/checkpoints.js';
+import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { MachineLimits } from '../../node/services/machines.js';
@@ -57,7 +57,7 @@ export interface Swarm extends Changes, DateSwarm {
   /** What clients do. */
   readonly workload: WorkName;
   readonly locks: LockSwarm;
-  readonly budgets: Budgets;
+  readonly budgets: StorageBudgets;
   /** The queues that clients use, if they use any. */
   readonly queues: readonly [string, ...string[]];
   /** Settings of the nodes' caches. */
@@ -194,7 +194,7 @@ export function drawSwarm(dice: Dice): Omit<Swarm, 'queues' | 'cache' | 'caches'
 }
 
 // Mostly so small that there are many checkpoints and snapshots, and that bodies leave memory.
-function drawBudgets(dice: Dice, segment_bytes: number): Budgets {
+function drawBudgets(dice: Dice, segment_bytes: number): StorageBudgets {
   if (dice.happens(0.15)) return { memory_budget: 256 << 20, log_budget: 512 << 20 };
   return { memory_budget: (16 << 10) * dice.one([1, 2, 4, 16]), log_budget: segment_bytes * dice.one([4, 4, 8, 16]) };
 }

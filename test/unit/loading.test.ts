@@ -1,6 +1,6 @@
 /** In which order a node loads the state of its groups after a start. */
 import { expect } from 'chai';
-import { Loading } from '../../node/checkpoints/loading.js';
+import { StateLoader } from '../../node/checkpoints/loading.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { CheckpointHead } from '../../node/storage/checkpoint-head.js';
 
@@ -25,7 +25,7 @@ class FakeReplica {
 describe('state loading at startup', () => {
   const ids = ['s0', 's1', 's2', 's3', 'c'];
   let replicas: Record<string, FakeReplica>;
-  let loading: Loading;
+  let loading: StateLoader;
   let filled: string[];
   let goOn: () => void;
   let isOver: boolean;
@@ -35,11 +35,11 @@ describe('state loading at startup', () => {
 
   beforeEach(() => {
     replicas = Object.fromEntries(ids.map((id) => [id, new FakeReplica(id)]));
-    loading = new Loading(real('c'));
+    loading = new StateLoader(real('c'));
     for (const id of ids) loading.add(real(id), HEAD);
     filled = [];
     isOver = false;
-    loading.run(
+    loading.loadAll(
       (replica, _, done) => {
         filled.push(replica.raft.id);
         goOn = done;
@@ -69,8 +69,8 @@ describe('state loading at startup', () => {
 
   it('suspends every replica, and reports it as pending until its state is loaded', () => {
     expect(ids.map((id) => one(id).suspended)).to.not.include(false);
-    expect([loading.awaits(real('c')), loading.awaits(real('s0'))]).to.deep.equal([true, true]);
+    expect([loading.isPending(real('c')), loading.isPending(real('s0'))]).to.deep.equal([true, true]);
     goOn();
-    expect([loading.awaits(real('c')), loading.awaits(real('s0'))]).to.deep.equal([false, true]);
+    expect([loading.isPending(real('c')), loading.isPending(real('s0'))]).to.deep.equal([false, true]);
   });
 });
