@@ -2,7 +2,7 @@
 import type { NodeId } from '../raft/types.js';
 
 /** What has to be known of the replica's state. */
-export interface Standing {
+export interface ElectionState {
   readonly leads: boolean;
   readonly term: number;
   /** '' while the replica knows no leader. */
@@ -13,17 +13,17 @@ export interface Standing {
   readonly repairing: boolean;
 }
 
-export class Leadership {
+export class ElectionCounts {
   /** Elections in which this node was a candidate, and those that it won. */
-  started = 0;
+  campaigns = 0;
   won = 0;
   /** Times it stopped leading. */
   lost = 0;
   /** Changes of leader. The same leader in a new term counts as a change. */
-  changes = 0;
+  leaderChanges = 0;
   readonly #self: NodeId;
   #term: number;
-  #led = false;
+  #wasLeader = false;
   #leader: NodeId = '';
   #leaderTerm = 0;
 
@@ -34,18 +34,18 @@ export class Leadership {
   }
 
   /** Takes the state at the end of a turn. A change that is undone within the same turn is not counted. */
-  see({ leads, term, leader, vote, repairing }: Standing): void {
+  observe({ leads, term, leader, vote, repairing }: ElectionState): void {
     const isNewTerm = term > this.#term;
     // A candidate votes for itself in a new term.
-    if (isNewTerm && vote === this.#self && !repairing) this.started++;
-    if (this.#led && (!leads || isNewTerm)) this.lost++;
-    if (leads && (!this.#led || isNewTerm)) this.won++;
+    if (isNewTerm && vote === this.#self && !repairing) this.campaigns++;
+    if (this.#wasLeader && (!leads || isNewTerm)) this.lost++;
+    if (leads && (!this.#wasLeader || isNewTerm)) this.won++;
     if (leader !== '' && (leader !== this.#leader || term > this.#leaderTerm)) {
-      this.changes++;
+      this.leaderChanges++;
       this.#leader = leader;
       this.#leaderTerm = term;
     }
     this.#term = term;
-    this.#led = leads;
+    this.#wasLeader = leads;
   }
 }

@@ -3,10 +3,10 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { majorityOf } from '../../protocol/replication.js';
 import { shardGroupNames } from '../../protocol/shards.js';
-import { Leadership } from '../counts/leadership.js';
+import { ElectionCounts } from '../counts/leadership.js';
 import { ReplicaCounts } from '../counts/replica-counts.js';
-import { Slowest } from '../counts/slowest.js';
-import { Tally } from '../counts/tally.js';
+import { SlowestItems } from '../counts/slowest.js';
+import { RequestCounts } from '../counts/tally.js';
 import type { SessionWatch } from '../leader/session-expiry.js';
 import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi.js';
@@ -85,9 +85,9 @@ export class Groups {
   readonly hasLogins: boolean;
   readonly counts = new ServiceCounts();
   /** Counts of commands and reads of all groups by outcome. */
-  readonly commands = new Tally();
-  readonly reads = new Tally();
-  readonly #slowest = new Slowest<SlowCommand>();
+  readonly commands = new RequestCounts();
+  readonly reads = new RequestCounts();
+  readonly #slowest = new SlowestItems<SlowCommand>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #machines: StateMachines;
@@ -293,7 +293,7 @@ export class Groups {
       if (out.reads.length > 0) replica.reads.onResults(out.reads);
       if (!out.changed) continue;
       replica.onChange();
-      replica.counts.leadership.see(raft);
+      replica.counts.elections.observe(raft);
       changes.push(this.#changed(raft, out.reason));
     }
     messages.push(...this.multi.take());
@@ -337,7 +337,7 @@ export class Groups {
       this.#host.now(),
     );
     this.multi.add(raft);
-    const counts = new ReplicaCounts(this.commands, new Leadership(options.self, raft.term));
+    const counts = new ReplicaCounts(this.commands, new ElectionCounts(options.self, raft.term));
     const replica = new Replica(raft, machine, options.heads.get(id)?.index ?? 0, counts, {
       ...this.#host,
       wake: () => {

@@ -13,7 +13,7 @@ import {
   type MetricPage,
   type MetricRow,
 } from '../../protocol/metrics.js';
-import type { Tally } from '../counts/tally.js';
+import type { RequestCounts } from '../counts/tally.js';
 import { fitsGlob } from '../services/glob.js';
 
 /** Series of a node: labels name what is bounded by configuration, and never more than a few names of clients' making. */
@@ -97,7 +97,7 @@ export class Metrics {
   }
 
   /** A counter for each operation and outcome; those that have counted nothing are not told. */
-  tally(name: 'commands_total' | 'reads_total', tally: Tally): void {
+  tally(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
     const rows = () =>
       tally.rows().map(({ operation, outcome, count }) => row(name, '', { operation, outcome }, count));
     this.#add({ name, labels: {}, rows });

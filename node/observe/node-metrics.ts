@@ -114,25 +114,25 @@ function causesOf(groups: Groups): Map<string, number> {
 
 function addReplica(metrics: Metrics, replica: Replica, settings: RaftSettings, connections_max: number): void {
   const { raft, counts } = replica;
-  const { leadership } = counts;
+  const { elections } = counts;
   const labels = { group: raft.id };
-  metrics.histogram('command_seconds', labels, counts.commandTimes);
-  metrics.histogram('read_seconds', labels, counts.readTimes);
+  metrics.histogram('command_seconds', labels, counts.commandLatency);
+  metrics.histogram('read_seconds', labels, counts.readLatency);
   // Each client may have this many commands under way, and all of them may be in one group.
   const requests_max = connections_max * LIMITS.requests_max;
   metrics.limited('commands_waiting', labels, requests_max, () => replica.commandsWaiting);
   metrics.limited('reads_waiting', labels, READS_MAX, () => replica.readsWaiting);
-  metrics.add('fenced_total', labels, () => counts.fenced);
+  metrics.add('fenced_total', labels, () => counts.fencedCommands);
   metrics.add('term', labels, () => raft.term);
   metrics.add('leads', labels, () => Number(raft.leads));
-  metrics.add('elections_started_total', labels, () => leadership.started);
-  metrics.add('elections_won_total', labels, () => leadership.won);
-  metrics.add('leaderships_lost_total', labels, () => leadership.lost);
-  metrics.add('leader_changes_total', labels, () => leadership.changes);
-  metrics.histogram('proposal_entries', labels, counts.proposals);
+  metrics.add('elections_started_total', labels, () => elections.campaigns);
+  metrics.add('elections_won_total', labels, () => elections.won);
+  metrics.add('leaderships_lost_total', labels, () => elections.lost);
+  metrics.add('leader_changes_total', labels, () => elections.leaderChanges);
+  metrics.histogram('proposal_entries', labels, counts.proposalSizes);
   metrics.add('proposed_bytes_total', labels, () => counts.proposedBytes);
-  metrics.add('proposals_refused_total', labels, () => counts.proposalsRefused);
-  metrics.add('entries_applied_total', labels, () => counts.applied);
+  metrics.add('proposals_refused_total', labels, () => counts.rejectedProposals);
+  metrics.add('entries_applied_total', labels, () => counts.appliedEntries);
   metrics.add('entries_ignored_total', labels, () => replica.machine.ignored);
   metrics.add('commit_index', labels, () => raft.commit);
   metrics.add('applied_index', labels, () => replica.applied);

@@ -137,7 +137,7 @@ export function nodeState(sources: StateSources): NodeState {
     queues: busiestQueues(led, groups.sessions),
     locks: leadsC ? recentLocks(groups) : [],
     files: leadsC ? groups.files.recent() : [],
-    served: groups.commands.work + groups.reads.work + cache.servedCount,
+    served: groups.commands.applicationTotal + groups.reads.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.wrong(network.members.all()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
     slowest: slowestCommands(groups),

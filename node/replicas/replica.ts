@@ -10,8 +10,8 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
 import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import type { ReplicaCounts } from '../counts/replica-counts.js';
-import type { Slowest } from '../counts/slowest.js';
-import { OUTCOMES } from '../counts/tally.js';
+import type { SlowestItems } from '../counts/slowest.js';
+import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Client } from '../network/client.js';
 import type { RaftGroup } from '../raft/group.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
@@ -43,7 +43,11 @@ const LOAD_BYTES_MAX = 1 << 20;
  */
 const TICK_MS_MIN = 10;
 /** How the outcomes of commands are counted. */
-const COUNTED_AS = { result: OUTCOMES.done, refusal: OUTCOMES.refused, pending: OUTCOMES.pending } as const;
+const COUNTED_AS = {
+  result: REQUEST_OUTCOMES.done,
+  refusal: REQUEST_OUTCOMES.refused,
+  pending: REQUEST_OUTCOMES.pending,
+} as const;
 const WATCH = CACHE_SERVICE.operations['line.watch'].number;
 /** The version of entries that introduced dates. */
 const DATES_SINCE = 3;
@@ -100,7 +104,7 @@ export interface ReplicaHost extends PendingReadsHost {
   /** How long a message to a member and its answer take together, ms. */
   trip(member: string): number;
   /** Those of all groups of the node. */
-  readonly slowest: Slowest<SlowCommand>;
+  readonly slowest: SlowestItems<SlowCommand>;
 }
 
 export class Replica {
@@ -355,7 +359,7 @@ export class Replica {
     );
     if (typeof first === 'number') {
       if (date !== undefined) this.#dates.tells(date);
-      this.counts.proposals.record(queue.length);
+      this.counts.proposalSizes.record(queue.length);
       queue.forEach(({ proposal, waiter }, i) => {
         this.counts.proposedBytes += proposal.payload.length;
         if (waiter !== null) this.#waiters.add(first + i, waiter);
@@ -363,7 +367,7 @@ export class Replica {
       return;
     }
     this.#tickProposed = false;
-    this.counts.proposalsRefused += queue.length;
+    this.counts.rejectedProposals += queue.length;
     const error =
       first === 'too much uncommitted'
         ? new ConcordError('OVERLOADED', `Raft group ${this.raft.id} has too much uncommitted data: retry shortly`)
@@ -444,7 +448,7 @@ export class Replica {
       });
       const count = this.#applied - from + 1;
       budget -= count;
-      this.counts.applied += count;
+      this.counts.appliedEntries += count;
       this.appliedBytes += (run.size * count) / run.count;
     }
     this.raft.applied(this.#applied);
@@ -492,10 +496,10 @@ export class Replica {
     if (applied.outcome !== undefined && waiter !== undefined) {
       waiter.client.answer(this.#reply(waiter.correlation, at.index, at.term, applied.outcome));
       this.#gathering.answered(now);
-      this.counts.commands.count(waiter.operation, COUNTED_AS[applied.outcome.form]);
+      this.counts.commands.increment(waiter.operation, COUNTED_AS[applied.outcome.form]);
       this.#countFenced(applied.outcome);
-      this.counts.commandTimes.recordMs(now - waiter.since);
-      if (applied.outcome.form !== 'pending' && this.#host.slowest.wants(now - waiter.since, now))
+      this.counts.commandLatency.recordMs(now - waiter.since);
+      if (applied.outcome.form !== 'pending' && this.#host.slowest.isSlowEnough(now - waiter.since, now))
         this.#noteSlow(waiter, entry, at.index, now);
     }
     if (this.#led) this.#watchers.tell(applied.notices);
@@ -540,11 +544,14 @@ export class Replica {
   }
 
   #countFenced(outcome: Outcome): void {
-    if (outcome.form === 'refusal' && outcome.code === 'FENCED') this.counts.fenced++;
+    if (outcome.form === 'refusal' && outcome.code === 'FENCED') this.counts.fencedCommands++;
   }
 
   #giveUp(waiter: Waiter, error: ConcordError): void {
-    this.counts.commands.count(waiter.operation, error.definite ? OUTCOMES.failed : OUTCOMES.unknown);
+    this.counts.commands.increment(
+      waiter.operation,
+      error.definite ? REQUEST_OUTCOMES.failed : REQUEST_OUTCOMES.unknown,
+    );
     waiter.refuse(error);
   }
 

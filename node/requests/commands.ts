@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { validateArgument } from '../../protocol/validate.js';
-import { OUTCOMES } from '../counts/tally.js';
+import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
@@ -385,7 +385,7 @@ function backupIn({ operation, body }: Envelope): number {
 }
 
 function refuse({ client, correlation, operation, replica }: Command, error: ConcordError): typeof REFUSED {
-  replica.counts.commands.count(operation, OUTCOMES.failed);
+  replica.counts.commands.increment(operation, REQUEST_OUTCOMES.failed);
   fail(client, correlation, error);
   return REFUSED;
 }

@@ -6,7 +6,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { CACHE_SERVICE } from '../../protocol/services/cache.js';
-import { OUTCOMES } from '../counts/tally.js';
+import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, fail } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
@@ -56,7 +56,7 @@ export class Reads {
       return;
     }
     const refuse = (error: ConcordError) => {
-      this.#groups.reads.count(operation, OUTCOMES.failed);
+      this.#groups.reads.increment(operation, REQUEST_OUTCOMES.failed);
       fail(client, correlation, error);
     };
     const refused = this.#whyNot(replica, message);
@@ -71,7 +71,7 @@ export class Reads {
       if (traced !== undefined) traced.by = replica.raft.leads ? this.#groups.multi.heard : replica.raft.leader;
       const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
       if (failure !== undefined) refuse(failure);
-      replica.counts.readTimes.recordMs(this.#host.now() - since);
+      replica.counts.readLatency.recordMs(this.#host.now() - since);
     });
   }
 
@@ -83,7 +83,10 @@ export class Reads {
       return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
     const answer = () => replica.answer(client, message);
     try {
-      this.#groups.reads.count(operation, (budget?.spend(answer) ?? answer()) ? OUTCOMES.done : OUTCOMES.refused);
+      this.#groups.reads.increment(
+        operation,
+        (budget?.spend(answer) ?? answer()) ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused,
+      );
       return undefined;
     } catch (error) {
       const { code, message: text } = this.#host.reportException(findOperation(operation)?.name ?? 'a read', error);

@@ -42,8 +42,10 @@ describe('checkpoints with small log budgets', () => {
     cluster.start('n3');
     const applied = (id: string) => cluster.replica(id, 's0')?.applied;
     await cluster.until(() => applied('n3') === applied('n1'), SOON_MS);
-    expect(cluster.replica('n3', 's0')?.counts.applied).to.be.at.least(behind);
-    expect(cluster.replica('n3', 's0')?.counts.applied, 'at most a few extra no-op entries').to.be.at.most(behind + 5);
+    expect(cluster.replica('n3', 's0')?.counts.appliedEntries).to.be.at.least(behind);
+    expect(cluster.replica('n3', 's0')?.counts.appliedEntries, 'at most a few extra no-op entries').to.be.at.most(
+      behind + 5,
+    );
     await kept();
   });
 

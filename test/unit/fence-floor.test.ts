@@ -66,7 +66,7 @@ describe('low-water mark of fencing tokens', () => {
     for (const id of ['n1', 'n2', 'n3']) {
       expect(floor(id), id).to.equal(FIRST + 500);
       expect(marks(id), id).to.equal(FENCE_PILE + 1 - 500);
-      expect(shard(id).counts.proposalsRefused, `rejected proposals on ${id}`).to.equal(0);
+      expect(shard(id).counts.rejectedProposals, `rejected proposals on ${id}`).to.equal(0);
     }
     expect(ask(`lock-${FIRST}:${FIRST + 499}`)).to.equal('FENCED');
     expect(ask(`lock-${FIRST}:${FIRST + 500}`)).to.equal(0);
@@ -180,7 +180,7 @@ describe('count of commands rejected with FENCED', () => {
     run('queue.size', [], 'deploy:5');
     run('queue.size', [], 'deploy:9');
     world.pass(200);
-    expect(world.replica('n1', 's0').counts.fenced).to.equal(2);
-    expect(world.replica('n2', 's0').counts.fenced).to.equal(0);
+    expect(world.replica('n1', 's0').counts.fencedCommands).to.equal(2);
+    expect(world.replica('n2', 's0').counts.fencedCommands).to.equal(0);
   });
 });

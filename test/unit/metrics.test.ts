@@ -1,8 +1,8 @@
 /** The registry of metrics: what it tells of what is measured, which names a pattern means, and where an answer ends. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Leadership } from '../../node/counts/leadership.js';
-import { OUTCOMES, Tally } from '../../node/counts/tally.js';
+import { ElectionCounts } from '../../node/counts/leadership.js';
+import { REQUEST_OUTCOMES, RequestCounts } from '../../node/counts/tally.js';
 import { Metrics, matcherOf } from '../../node/observe/metrics.js';
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.js';
@@ -75,12 +75,13 @@ describe('metrics registry', () => {
   });
 
   it("reports a tally's counts by operation and outcome", () => {
-    const tally = new Tally();
+    const tally = new RequestCounts();
     metrics.tally('commands_total', tally);
     expect(told()).to.deep.equal([]);
     const { number } = OPERATIONS['queue.enqueue'];
-    for (const outcome of [OUTCOMES.done, OUTCOMES.done, OUTCOMES.unknown]) tally.count(number, outcome);
-    for (const strange of [0, 200, 4_000_000_000]) tally.count(strange, OUTCOMES.refused);
+    for (const outcome of [REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.unknown])
+      tally.increment(number, outcome);
+    for (const strange of [0, 200, 4_000_000_000]) tally.increment(strange, REQUEST_OUTCOMES.refused);
     expect(told().sort()).to.deep.equal([
       'commands_total{operation=other,outcome=refused} 3',
       'commands_total{operation=queue.enqueue,outcome=done} 2',
@@ -185,13 +186,18 @@ describe('metric name pattern', () => {
 });
 
 describe('leadership counters', () => {
-  let counts: Leadership;
-  const counted = () => ({ started: counts.started, won: counts.won, lost: counts.lost, changes: counts.changes });
+  let counts: ElectionCounts;
+  const counted = () => ({
+    started: counts.campaigns,
+    won: counts.won,
+    lost: counts.lost,
+    changes: counts.leaderChanges,
+  });
   const see = (term: number, vote: string, leader: string, repairing = false) =>
-    counts.see({ term, vote, leader, leads: leader === 'n1', repairing });
+    counts.observe({ term, vote, leader, leads: leader === 'n1', repairing });
 
   beforeEach(() => {
-    counts = new Leadership('n1', 3);
+    counts = new ElectionCounts('n1', 3);
   });
 
   it('counts an election that the node started and won, and the later loss of leadership', () => {

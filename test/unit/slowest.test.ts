@@ -1,6 +1,6 @@
 /** The slowest commands of the last hour, and what they waited for. */
 import { expect } from 'chai';
-import { SLOWEST_MAX, Slowest } from '../../node/counts/slowest.js';
+import { SLOWEST_MAX, SlowestItems } from '../../node/counts/slowest.js';
 import type { EntryTimes } from '../../node/raft/view.js';
 import { isAwaited, slowWaits } from '../../node/replicas/slow-command.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -8,28 +8,28 @@ import { OPERATIONS } from '../../protocol/operations.js';
 const MINUTE = 60_000;
 
 /** Offers a command that took so long, as a replica does. */
-function offer(slowest: Slowest<number>, ms: number, now: number): boolean {
-  const isWanted = slowest.wants(ms, now);
+function offer(slowest: SlowestItems<number>, ms: number, now: number): boolean {
+  const isWanted = slowest.isSlowEnough(ms, now);
   if (isWanted) slowest.add(ms, ms, now);
   return isWanted;
 }
 
 describe('list of the slowest commands in the last hour', () => {
   it('keeps the 20 slowest commands, slowest first', () => {
-    const slowest = new Slowest<number>();
+    const slowest = new SlowestItems<number>();
     for (let ms = 1; ms <= 100; ms++) offer(slowest, ms, 0);
     expect(slowest.list(1)).to.deep.equal(Array.from({ length: SLOWEST_MAX }, (_, i) => 100 - i));
   });
 
   it('declines a command that is faster than all commands in a full list', () => {
-    const slowest = new Slowest<number>();
+    const slowest = new SlowestItems<number>();
     for (let i = 0; i < SLOWEST_MAX; i++) offer(slowest, 50 + i, 0);
     expect(offer(slowest, 49, 1)).to.equal(false);
     expect(offer(slowest, 51, 1)).to.equal(true);
   });
 
   it('drops commands after an hour, and lists the next slowest instead', () => {
-    const slowest = new Slowest<number>();
+    const slowest = new SlowestItems<number>();
     offer(slowest, 900, 0);
     for (let i = 0; i < 30; i++) offer(slowest, 10, 30 * MINUTE + i);
     expect(slowest.list(54 * MINUTE)[0]).to.equal(900);
