@@ -7,7 +7,7 @@ import { lockDirectory } from '../protocol/folder-lock.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config.js';
-import { breakableWorld } from './faults/injection.js';
+import { createFaultyEnvironment } from './faults/injection.js';
 import { watchHeap } from './heap.js';
 import { type NodeLog, openNodeLog } from './observe/log.js';
 import { checkDestination } from './observe/log-destination.js';
@@ -194,8 +194,8 @@ async function main(args: readonly string[]): Promise<void> {
     const start = () => {
       if (isStopping) return;
       if (faults) {
-        const faulty = breakableWorld(env, { ...nodeOptions, hold: holdWrites });
-        node = new Restarts(faulty.world, { ...nodeOptions, faults: faulty.faults }, handlers);
+        const faulty = createFaultyEnvironment(env, { ...nodeOptions, holdWrites });
+        node = new Restarts(faulty.env, { ...nodeOptions, faults: faulty.faults }, handlers);
       } else node = new Restarts(env, nodeOptions, handlers);
       node.start();
     };

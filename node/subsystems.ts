@@ -289,7 +289,8 @@ export class Subsystems {
       backup: (argument, deadline_ms, done) => backup.answer(argument, now() + deadline_ms, done),
       faults: options.faults,
       broken: (command) => {
-        if (command !== 'faults') this.handlers.event('fault', { word: command, faults: options.faults?.faults() });
+        if (command !== 'faults')
+          this.handlers.event('fault', { word: command, faults: options.faults?.activeFaults() });
         this.notifyChanged();
       },
     });

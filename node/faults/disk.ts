@@ -8,7 +8,7 @@ export class FaultyFiles implements Files {
   readonly #files: Files;
   readonly #scheduler: Scheduler;
   /** The disk is full: no file can grow, but room that was allocated before can still be written. */
-  full = false;
+  isFull = false;
   /** Shortest duration of a sync, ms. */
   sync_ms = 0;
 
@@ -38,73 +38,78 @@ export class FaultyFiles implements Files {
     this.#files.remove(path, done);
   }
 
-  room(folder: string, done: Done<number>): void {
-    this.#files.room(folder, (error, bytes) => done(error, this.full ? 0 : bytes));
+  room(directory: string, done: Done<number>): void {
+    this.#files.room(directory, (error, bytes) => done(error, this.isFull ? 0 : bytes));
   }
 
   syncFolder(path: string, done: Done): void {
-    this.#sync((ended) => this.#files.syncFolder(path, ended), done);
+    this.#delaySync((onSynced) => this.#files.syncFolder(path, onSynced), done);
   }
 
   #wrap(file: File, durable: boolean): File {
     const write: File['write'] = (offset, data, done) => this.#write(file, offset, data, done);
     return {
       size: (done) => file.size(done),
-      read: (offset, length, done, room) => file.read(offset, length, done, room),
-      write: durable ? (offset, data, done) => this.#sync((ended) => write(offset, data, ended), done) : write,
-      sync: (done) => this.#sync((ended) => file.sync(ended), done),
+      read: (offset, length, done, target) => file.read(offset, length, done, target),
+      write: durable
+        ? (offset, data, done) => this.#delaySync((onSynced) => write(offset, data, onSynced), done)
+        : write,
+      sync: (done) => this.#delaySync((onSynced) => file.sync(onSynced), done),
       close: (done) => file.close(done),
     };
   }
 
   #write(file: File, offset: number, data: Buffer, done: Done): void {
-    if (!this.full) {
+    if (!this.isFull) {
       file.write(offset, data, done);
       return;
     }
     file.size((error, size) => {
       if (error) done(error);
-      else if (offset + data.length > size) this.#refuse(done);
+      else if (offset + data.length > size) this.#failWithNoSpace(done);
       else file.write(offset, data, done);
     });
   }
 
   /** Syncs, and waits until at least `sync_ms` have passed. */
-  #sync(sync: (ended: Done) => void, done: Done): void {
-    const delay = (ended: Done) => this.#scheduler.after(this.sync_ms, () => ended(null));
+  #delaySync(sync: (onSynced: Done) => void, done: Done): void {
+    const delay = (onSynced: Done) => this.#scheduler.after(this.sync_ms, () => onSynced(null));
     if (this.sync_ms === 0) sync(done);
     else atOnce([delay, sync], done);
   }
 
-  #refuse(done: Done): void {
+  #failWithNoSpace(done: Done): void {
     const error = fileError('ENOSPC', 'ENOSPC: no space left on device (injected fault)');
     this.#scheduler.defer(() => done(error));
   }
 }
 
 /** The byte before and after. */
-export interface Flipped {
+export interface FlippedByte {
   readonly before: number;
   readonly after: number;
 }
 
 /** Simulates bit rot by durably flipping `bit` (0, the lowest, to 7) of the byte at `offset`, which must exist. */
-export function flipBit(files: Files, path: string, offset: number, bit: number, done: Done<Flipped>): void {
+export function flipBit(files: Files, path: string, offset: number, bit: number, done: Done<FlippedByte>): void {
   files.open(path, {}, (openError, file) => {
-    if (openError) return done(openError, NONE);
-    flip(file, offset, bit, (error, flipped) => file.close((closeError) => done(error ?? closeError, flipped)));
+    if (openError) return done(openError, NOT_FLIPPED);
+    flipBitInFile(file, offset, bit, (error, flipped) =>
+      file.close((closeError) => done(error ?? closeError, flipped)),
+    );
   });
 }
 
-const NONE: Flipped = { before: 0, after: 0 };
+const NOT_FLIPPED: FlippedByte = { before: 0, after: 0 };
 
-function flip(file: File, offset: number, bit: number, done: Done<Flipped>): void {
+function flipBitInFile(file: File, offset: number, bit: number, done: Done<FlippedByte>): void {
   file.read(offset, 1, (readError, bytes) => {
     const [before] = readError ? [] : bytes;
-    if (before === undefined) return done(readError ?? new Error('the offset is past the end of the file'), NONE);
+    if (before === undefined)
+      return done(readError ?? new Error('the offset is past the end of the file'), NOT_FLIPPED);
     const after = before ^ (1 << bit);
     file.write(offset, Buffer.from([after]), (writeError) => {
-      if (writeError) return done(writeError, NONE);
+      if (writeError) return done(writeError, NOT_FLIPPED);
       file.sync((error) => done(error, { before, after }));
     });
   });

@@ -8,176 +8,179 @@ import { basename, dirname, join } from 'node:path';
 import { fileError } from '../world/done.js';
 import { realFiles } from '../world/real-files.js';
 import type { Done, File, Files, OpenOptions } from '../world/world.js';
-import { HeldFile, later, type PathOnDisk } from './held-file.js';
+import { type DiskLocation, runWithAsyncCallback, VolatileFile } from './held-file.js';
 
 /** Most unsynced changes of names in a folder. */
-const STEPS_MAX = 10_000;
+const PENDING_CHANGES_MAX = 10_000;
 
 /** Makes such a file system. `aside` is the folder apart, on the same disk. Nobody else may use it: it is emptied. */
-export function holdWrites(aside: string): Files {
-  fs.rmSync(aside, { recursive: true, force: true });
-  fs.mkdirSync(aside, { recursive: true });
-  return new HeldFiles(aside);
+export function createVolatileFiles(staging: string): Files {
+  fs.rmSync(staging, { recursive: true, force: true });
+  fs.mkdirSync(staging, { recursive: true });
+  return new VolatileFiles(staging);
 }
 
-class Folder {
-  place: PathOnDisk | null;
+class VolatileDirectory {
+  location: DiskLocation | null;
   /** The names that this process has used so far; null for a removed one. */
-  readonly names = new Map<string, HeldFile | Folder | null>();
+  readonly entries = new Map<string, VolatileFile | VolatileDirectory | null>();
   /** What the next sync has to do on the disk, in order. Invariant: after it, the disk has the names that this process sees. */
-  readonly steps: (() => void)[] = [];
+  readonly pendingChanges: (() => void)[] = [];
 
   /** `place` is null for the root. */
-  constructor(place: PathOnDisk | null) {
-    this.place = place;
+  constructor(location: DiskLocation | null) {
+    this.location = location;
   }
 
-  get real(): string {
-    return this.place === null ? '/' : join(this.place.folder.real, this.place.name);
+  get realPath(): string {
+    return this.location === null ? '/' : join(this.location.directory.realPath, this.location.name);
   }
 }
 
-class HeldFiles implements Files {
-  readonly #aside: Folder;
-  readonly #root = new Folder(null);
-  #made = 0;
+class VolatileFiles implements Files {
+  readonly #staging: VolatileDirectory;
+  readonly #root = new VolatileDirectory(null);
+  #stagedCount = 0;
 
-  constructor(aside: string) {
-    this.#aside = this.#folderAt(aside);
+  constructor(staging: string) {
+    this.#staging = this.#directoryAt(staging);
   }
 
-  room(folder: string, done: Done<number>): void {
-    realFiles.room(this.#folderAt(folder).real, done);
+  room(directory: string, done: Done<number>): void {
+    realFiles.room(this.#directoryAt(directory).realPath, done);
   }
 
   makeFolder(path: string, done: Done): void {
-    later(done, () => void this.#make(path));
+    runWithAsyncCallback(done, () => void this.#ensureDirectory(path));
   }
 
   list(path: string, done: Done<string[]>): void {
-    later(done, () => {
-      const folder = this.#folderAt(path);
-      const names = new Set(fs.readdirSync(folder.real));
-      for (const [name, named] of folder.names)
-        if (named === null) names.delete(name);
+    runWithAsyncCallback(done, () => {
+      const directory = this.#directoryAt(path);
+      const names = new Set(fs.readdirSync(directory.realPath));
+      for (const [name, entry] of directory.entries)
+        if (entry === null) names.delete(name);
         else names.add(name);
       return [...names].sort();
     });
   }
 
   open(path: string, options: OpenOptions, done: Done<File>): void {
-    later(done, () => {
-      const folder = this.#folderAt(dirname(path));
+    runWithAsyncCallback(done, () => {
+      const directory = this.#directoryAt(dirname(path));
       const name = basename(path);
-      const found = this.#find(folder, name);
-      if (found instanceof Folder) throw failure('EISDIR', path);
-      if (found !== null && options.exclusive) throw failure('EEXIST', path);
-      if (found === null && !options.create && !options.exclusive) throw failure('ENOENT', path);
-      return (found ?? this.#create(folder, name)).open(options.durable === true);
+      const entry = this.#find(directory, name);
+      if (entry instanceof VolatileDirectory) throw pathError('EISDIR', path);
+      if (entry !== null && options.exclusive) throw pathError('EEXIST', path);
+      if (entry === null && !options.create && !options.exclusive) throw pathError('ENOENT', path);
+      return (entry ?? this.#createFile(directory, name)).open(options.durable === true);
     });
   }
 
   rename(from: string, to: string, done: Done): void {
-    later(done, () => {
-      const [old, folder] = [this.#folderAt(dirname(from)), this.#folderAt(dirname(to))];
-      const named = this.#find(old, basename(from));
-      if (named === null) throw failure('ENOENT', from);
+    runWithAsyncCallback(done, () => {
+      const [source, directory] = [this.#directoryAt(dirname(from)), this.#directoryAt(dirname(to))];
+      const entry = this.#find(source, basename(from));
+      if (entry === null) throw pathError('ENOENT', from);
       if (from === to) return;
       const name = basename(to);
-      if (named instanceof Folder && this.#find(folder, name) !== null) throw failure('EEXIST', to);
-      old.names.set(basename(from), null);
-      folder.names.set(name, named);
-      hold(folder, () => settle(named, { folder, name }));
+      if (entry instanceof VolatileDirectory && this.#find(directory, name) !== null) throw pathError('EEXIST', to);
+      source.entries.set(basename(from), null);
+      directory.entries.set(name, entry);
+      deferUntilSync(directory, () => moveOnDisk(entry, { directory, name }));
     });
   }
 
   remove(path: string, done: Done): void {
-    later(done, () => {
-      const folder = this.#folderAt(dirname(path));
+    runWithAsyncCallback(done, () => {
+      const directory = this.#directoryAt(dirname(path));
       const name = basename(path);
-      const named = this.#find(folder, name);
-      if (named === null) throw failure('ENOENT', path);
-      if (named instanceof Folder) throw failure('EISDIR', path);
-      folder.names.set(name, null);
-      hold(folder, () => fs.rmSync(join(folder.real, name), { force: true }));
+      const entry = this.#find(directory, name);
+      if (entry === null) throw pathError('ENOENT', path);
+      if (entry instanceof VolatileDirectory) throw pathError('EISDIR', path);
+      directory.entries.set(name, null);
+      deferUntilSync(directory, () => fs.rmSync(join(directory.realPath, name), { force: true }));
     });
   }
 
   syncFolder(path: string, done: Done): void {
     try {
-      const folder = this.#folderAt(path);
-      for (let step = folder.steps[0]; step !== undefined; step = folder.steps[0]) {
-        step();
-        folder.steps.shift();
+      const directory = this.#directoryAt(path);
+      for (let change = directory.pendingChanges[0]; change !== undefined; change = directory.pendingChanges[0]) {
+        change();
+        directory.pendingChanges.shift();
       }
-      realFiles.syncFolder(folder.real, done);
+      realFiles.syncFolder(directory.realPath, done);
     } catch (error) {
-      later(done, () => {
+      runWithAsyncCallback(done, () => {
         throw error;
       });
     }
   }
 
-  #make(path: string): Folder {
+  #ensureDirectory(path: string): VolatileDirectory {
     if (path === '/') return this.#root;
-    const parent = this.#make(dirname(path));
+    const parent = this.#ensureDirectory(dirname(path));
     const name = basename(path);
-    const found = this.#find(parent, name);
-    if (found instanceof Folder) return found;
-    if (found !== null) throw failure('EEXIST', path);
-    const made = new Folder(this.#nameAside());
-    fs.mkdirSync(made.real);
-    parent.names.set(name, made);
-    hold(parent, () => settle(made, { folder: parent, name }));
-    return made;
+    const entry = this.#find(parent, name);
+    if (entry instanceof VolatileDirectory) return entry;
+    if (entry !== null) throw pathError('EEXIST', path);
+    const created = new VolatileDirectory(this.#nextStagingLocation());
+    fs.mkdirSync(created.realPath);
+    parent.entries.set(name, created);
+    deferUntilSync(parent, () => moveOnDisk(created, { directory: parent, name }));
+    return created;
   }
 
-  #create(folder: Folder, name: string): HeldFile {
-    const made = new HeldFile(this.#nameAside(), 0);
-    fs.closeSync(fs.openSync(made.real, 'wx', 0o600));
-    folder.names.set(name, made);
+  #createFile(directory: VolatileDirectory, name: string): VolatileFile {
+    const created = new VolatileFile(this.#nextStagingLocation(), 0);
+    fs.closeSync(fs.openSync(created.realPath, 'wx', 0o600));
+    directory.entries.set(name, created);
     // It may have been renamed into another folder, and that one synced first: then it is already there.
-    hold(folder, () => made.place.folder === this.#aside && settle(made, { folder, name }));
-    return made;
+    deferUntilSync(
+      directory,
+      () => created.location.directory === this.#staging && moveOnDisk(created, { directory, name }),
+    );
+    return created;
   }
 
-  #nameAside(): PathOnDisk {
-    return { folder: this.#aside, name: String(++this.#made) };
+  #nextStagingLocation(): DiskLocation {
+    return { directory: this.#staging, name: String(++this.#stagedCount) };
   }
 
   /** @throws FileError ENOENT */
-  #folderAt(path: string): Folder {
+  #directoryAt(path: string): VolatileDirectory {
     if (path === '/') return this.#root;
-    const found = this.#find(this.#folderAt(dirname(path)), basename(path));
-    if (found instanceof Folder) return found;
-    throw failure('ENOENT', path);
+    const entry = this.#find(this.#directoryAt(dirname(path)), basename(path));
+    if (entry instanceof VolatileDirectory) return entry;
+    throw pathError('ENOENT', path);
   }
 
   /** The file or folder with that name, in memory or on the disk. */
-  #find(folder: Folder, name: string): HeldFile | Folder | null {
-    const known = folder.names.get(name);
-    if (known !== undefined) return known;
-    const place = { folder, name };
-    const stats = fs.statSync(join(folder.real, name), { throwIfNoEntry: false });
+  #find(directory: VolatileDirectory, name: string): VolatileFile | VolatileDirectory | null {
+    const cached = directory.entries.get(name);
+    if (cached !== undefined) return cached;
+    const location = { directory, name };
+    const stats = fs.statSync(join(directory.realPath, name), { throwIfNoEntry: false });
     if (stats === undefined) return null;
-    const found = stats.isDirectory() ? new Folder(place) : new HeldFile(place, stats.size);
-    folder.names.set(name, found);
-    return found;
+    const entry = stats.isDirectory() ? new VolatileDirectory(location) : new VolatileFile(location, stats.size);
+    directory.entries.set(name, entry);
+    return entry;
   }
 }
 
 /** @throws FileError ENOBUFS */
-function hold(folder: Folder, step: () => void): void {
-  if (folder.steps.length >= STEPS_MAX) throw failure('ENOBUFS', folder.real);
-  folder.steps.push(step);
+function deferUntilSync(directory: VolatileDirectory, change: () => void): void {
+  if (directory.pendingChanges.length >= PENDING_CHANGES_MAX) throw pathError('ENOBUFS', directory.realPath);
+  directory.pendingChanges.push(change);
 }
 
 /** Moves a file or folder to its durable name. */
-function settle(named: HeldFile | Folder, place: PathOnDisk): void {
-  fs.renameSync(named.real, join(place.folder.real, place.name));
-  named.place = place;
+function moveOnDisk(entry: VolatileFile | VolatileDirectory, location: DiskLocation): void {
+  fs.renameSync(entry.realPath, join(location.directory.realPath, location.name));
+  entry.location = location;
 }
 
-function failure(code: string, path: string): Error {
+function pathError(code: string, path: string): Error {
   return fileError(code, `${code}: ${path}`);
 }

@@ -11,22 +11,22 @@ import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName }
 import { FaultyLinks } from '../network/faulty-links.js';
 import type { Files, World } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';
-import { holdWrites } from './held-files.js';
+import { createVolatileFiles } from './held-files.js';
 
 /** Longest delay of a link or a sync, ms. */
-const DELAY_MS_MAX = 600_000;
+const INJECTED_DELAY_MS_MAX = 600_000;
 
 /** The admin words that inject and remove faults. */
-export const FAULT_WORDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
-export type FaultWord = (typeof FAULT_WORDS)[number];
+export const FAULT_COMMANDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
+export type FaultCommand = (typeof FAULT_COMMANDS)[number];
 
 /** True for an admin word about faults. */
-export function isFaultWord(word: string): word is FaultWord {
-  return (FAULT_WORDS as readonly string[]).includes(word);
+export function isFaultCommand(command: string): command is FaultCommand {
+  return (FAULT_COMMANDS as readonly string[]).includes(command);
 }
 
 /** What can be broken. */
-export interface Breakable {
+export interface FaultTargets {
   readonly links: FaultyLinks;
   readonly disk: FaultyFiles;
   /** The real disk, without the injected faults: bits are flipped there. */
@@ -35,32 +35,32 @@ export interface Breakable {
   readonly data: string;
 }
 
-type Argument = Readonly<Record<string, unknown>>;
-type Answer = (error: ConcordError | null, value: unknown) => void;
+type FaultArgument = Readonly<Record<string, unknown>>;
+type RespondCallback = (error: ConcordError | null, value: unknown) => void;
 
-const PEERS = list(text(LIMITS.id_length_max), LIMITS.members_max);
+const PEERS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 
 /** A folder in the data folder for files that have no durable name yet, while writes are held back. */
-const ASIDE = '.unnamed';
+const STAGING_DIRECTORY = '.unnamed';
 
 /** The node, and which faults it may get. */
-export interface FaultPlan {
+export interface FaultOptions {
   readonly id: string;
   /** The data folder, which exists. */
   readonly data: string;
   readonly members: ReadonlyMap<string, string>;
   /** Keep writes in memory until they are synced (held-files.ts). Only possible with real files. */
-  readonly hold: boolean;
+  readonly holdWrites: boolean;
 }
 
 /** Returns the wrapped world, and the faults that can be injected into it. */
-export function breakableWorld(world: World, plan: FaultPlan): { world: World; faults: FaultInjection } {
-  const files = plan.hold ? holdWrites(join(plan.data, ASIDE)) : world.files;
-  const disk = new FaultyFiles(files, world.scheduler);
-  const peers = [...plan.members.keys()].filter((id) => id !== plan.id);
-  const links = new FaultyLinks(world.scheduler, world.random, peers);
-  const faults = new FaultInjection({ links, disk, files, data: plan.data });
-  return { world: { ...world, files: disk }, faults };
+export function createFaultyEnvironment(env: World, options: FaultOptions): { env: World; faults: FaultInjection } {
+  const files = options.holdWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
+  const disk = new FaultyFiles(files, env.scheduler);
+  const peers = [...options.members.keys()].filter((id) => id !== options.id);
+  const links = new FaultyLinks(env.scheduler, env.random, peers);
+  const faults = new FaultInjection({ links, disk, files, data: options.data });
+  return { env: { ...env, files: disk }, faults };
 }
 
 export class FaultInjection {
@@ -69,14 +69,15 @@ export class FaultInjection {
   readonly #files: Files;
   readonly #data: string;
   /** The operation that throws, if any. */
-  #throwing: DeclaredOperation | undefined;
+  #throwingOperation: DeclaredOperation | undefined;
 
   /** For state machines: throws after the handler of the chosen operation has changed the state, as a bug might. */
   readonly afterOperation = (number: number): void => {
-    if (number === this.#throwing?.operation.number) throw new Error(`injected exception in ${this.#throwing.name}`);
+    if (number === this.#throwingOperation?.operation.number)
+      throw new Error(`injected exception in ${this.#throwingOperation.name}`);
   };
 
-  constructor({ links, disk, files, data }: Breakable) {
+  constructor({ links, disk, files, data }: FaultTargets) {
     this.links = links;
     this.#disk = disk;
     this.#files = files;
@@ -84,31 +85,32 @@ export class FaultInjection {
   }
 
   /** The faults in force. */
-  faults(): Fault[] {
+  activeFaults(): Fault[] {
     const rows: Fault[] = this.links.peers().flatMap((peer) => this.#linkFaults(peer));
-    if (this.#disk.full) rows.push(row({ fault: 'fill' }));
-    if (this.#disk.sync_ms > 0) rows.push(row({ fault: 'slow', ms: this.#disk.sync_ms }));
-    if (this.#throwing !== undefined) rows.push(row({ fault: 'throw', operation: this.#throwing.name }));
+    if (this.#disk.isFull) rows.push(createFaultRow({ fault: 'fill' }));
+    if (this.#disk.sync_ms > 0) rows.push(createFaultRow({ fault: 'slow', ms: this.#disk.sync_ms }));
+    if (this.#throwingOperation !== undefined)
+      rows.push(createFaultRow({ fault: 'throw', operation: this.#throwingOperation.name }));
     return rows;
   }
 
   /** Carries out a word. Answers `{faults}`, or what was flipped. When it throws, nothing has changed. @throws ConcordError, FieldError */
-  order(word: FaultWord, argument: Argument, answer: Answer): void {
-    switch (word) {
+  runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: RespondCallback): void {
+    switch (command) {
       case 'partition':
         this.#partition(argument);
         break;
       case 'slow':
-        this.#slow(argument);
+        this.#injectDelay(argument);
         break;
       case 'lose':
-        this.#lose(argument);
+        this.#injectLoss(argument);
         break;
       case 'fill':
-        this.#disk.full = true;
+        this.#disk.isFull = true;
         break;
       case 'throw':
-        this.#throw(argument);
+        this.#injectException(argument);
         break;
       case 'heal':
         this.#heal(argument);
@@ -116,67 +118,73 @@ export class FaultInjection {
       case 'faults':
         break;
       case 'flip':
-        this.#flip(argument, answer);
+        this.#injectBitFlip(argument, respond);
         return;
     }
-    answer(null, { faults: this.faults() });
+    respond(null, { faults: this.activeFaults() });
   }
 
-  #partition(argument: Argument): void {
-    const way = named('way', WAY, argument);
-    const cut = { ...(way === 'in' ? {} : { dropsOutgoing: true }), ...(way === 'out' ? {} : { dropsIncoming: true }) };
-    for (const peer of this.#peers(argument)) this.links.set(peer, cut);
+  #partition(argument: FaultArgument): void {
+    const direction = readField('way', DIRECTION_FIELD, argument);
+    const drops = {
+      ...(direction === 'in' ? {} : { dropsOutgoing: true }),
+      ...(direction === 'out' ? {} : { dropsIncoming: true }),
+    };
+    for (const peer of this.#selectPeers(argument)) this.links.set(peer, drops);
   }
 
-  #slow(argument: Argument): void {
-    const ms = named('ms', u32, argument);
-    if (ms > DELAY_MS_MAX) throw new FieldError(`ms must be at most ${DELAY_MS_MAX}`);
-    if (named('disk', flag, argument)) this.#disk.sync_ms = ms;
-    else for (const peer of this.#peers(argument)) this.links.set(peer, { delay_ms: ms });
+  #injectDelay(argument: FaultArgument): void {
+    const ms = readField('ms', u32, argument);
+    if (ms > INJECTED_DELAY_MS_MAX) throw new FieldError(`ms must be at most ${INJECTED_DELAY_MS_MAX}`);
+    if (readField('disk', flag, argument)) this.#disk.sync_ms = ms;
+    else for (const peer of this.#selectPeers(argument)) this.links.set(peer, { delay_ms: ms });
   }
 
-  #lose(argument: Argument): void {
-    const loss_percent = named('percent', PERCENT, argument);
-    for (const peer of this.#peers(argument)) this.links.set(peer, { loss_percent });
+  #injectLoss(argument: FaultArgument): void {
+    const loss_percent = readField('percent', PERCENT_FIELD, argument);
+    for (const peer of this.#selectPeers(argument)) this.links.set(peer, { loss_percent });
   }
 
-  #throw(argument: Argument): void {
-    const name = named('operation', text(LIMITS.name_length_max), argument);
+  #injectException(argument: FaultArgument): void {
+    const name = readField('operation', text(LIMITS.name_length_max), argument);
     if (!Object.hasOwn(OPERATIONS, name))
       throw new FieldError(`unknown operation ${name}; expected a name such as queue.produce or lock.acquire`);
-    this.#throwing = findOperation(OPERATIONS[name as OperationName].number);
+    this.#throwingOperation = findOperation(OPERATIONS[name as OperationName].number);
   }
 
-  #heal(argument: Argument): void {
-    for (const peer of this.#peers(argument)) this.links.heal(peer);
+  #heal(argument: FaultArgument): void {
+    for (const peer of this.#selectPeers(argument)) this.links.heal(peer);
     if (argument['peers'] != null) return;
-    this.#disk.full = false;
+    this.#disk.isFull = false;
     this.#disk.sync_ms = 0;
-    this.#throwing = undefined;
+    this.#throwingOperation = undefined;
   }
 
-  #flip(argument: Argument, answer: Answer): void {
-    const file = named('file', text(LIMITS.name_length_max), argument);
-    const offset = named('offset', u53, argument);
-    const bit = named('bit', u32, argument);
-    const inside = normalize(file);
-    if (file === '' || isAbsolute(file) || inside.startsWith('..'))
+  #injectBitFlip(argument: FaultArgument, respond: RespondCallback): void {
+    const file = readField('file', text(LIMITS.name_length_max), argument);
+    const offset = readField('offset', u53, argument);
+    const bit = readField('bit', u32, argument);
+    const relativePath = normalize(file);
+    if (file === '' || isAbsolute(file) || relativePath.startsWith('..'))
       throw new FieldError('file must be a relative path inside the data directory');
     if (bit > 7) throw new FieldError('bit must be 0 to 7');
-    flipBit(this.#files, join(this.#data, inside), offset, bit, (error, flipped) => {
-      if (error !== null) answer(new ConcordError('INVALID', `flip: ${file}, byte ${offset}: ${error.message}`), null);
-      else answer(null, { file: inside, offset, ...flipped });
+    flipBit(this.#files, join(this.#data, relativePath), offset, bit, (error, flipped) => {
+      if (error !== null) respond(new ConcordError('INVALID', `flip: ${file}, byte ${offset}: ${error.message}`), null);
+      else respond(null, { file: relativePath, offset, ...flipped });
     });
   }
 
   /** The members that the argument names, or all other members when it names none. */
-  #peers(argument: Argument): string[] {
+  #selectPeers(argument: FaultArgument): string[] {
     const all = this.links.peers();
     if (argument['peers'] == null) return all;
-    const peers = named('peers', PEERS, argument);
-    const stranger = peers.find((peer) => !all.includes(peer));
-    if (stranger === undefined) return peers;
-    throw new ConcordError('UNKNOWN_NODE', `${stranger} is not a peer of this node; its peers are ${all.join(', ')}`);
+    const peers = readField('peers', PEERS_FIELD, argument);
+    const unknownPeer = peers.find((peer) => !all.includes(peer));
+    if (unknownPeer === undefined) return peers;
+    throw new ConcordError(
+      'UNKNOWN_NODE',
+      `${unknownPeer} is not a peer of this node; its peers are ${all.join(', ')}`,
+    );
   }
 
   #linkFaults(peer: string): Fault[] {
@@ -184,15 +192,19 @@ export class FaultInjection {
     const rows: Fault[] = [];
     if (dropsOutgoing || dropsIncoming)
       rows.push(
-        row({ fault: 'partition', peer, way: dropsOutgoing && dropsIncoming ? 'both' : dropsOutgoing ? 'out' : 'in' }),
+        createFaultRow({
+          fault: 'partition',
+          peer,
+          way: dropsOutgoing && dropsIncoming ? 'both' : dropsOutgoing ? 'out' : 'in',
+        }),
       );
-    if (delay_ms > 0) rows.push(row({ fault: 'slow', peer, ms: delay_ms }));
-    if (loss_percent > 0) rows.push(row({ fault: 'lose', peer, percent: loss_percent }));
+    if (delay_ms > 0) rows.push(createFaultRow({ fault: 'slow', peer, ms: delay_ms }));
+    if (loss_percent > 0) rows.push(createFaultRow({ fault: 'lose', peer, percent: loss_percent }));
     return rows;
   }
 }
 
-const WAY: Field<'both' | 'out' | 'in'> = {
+const DIRECTION_FIELD: Field<'both' | 'out' | 'in'> = {
   typeName: 'both, out or in',
   check(value) {
     if (value === 'both' || value === 'out' || value === 'in') return value;
@@ -200,7 +212,7 @@ const WAY: Field<'both' | 'out' | 'in'> = {
   },
 };
 
-const PERCENT: Field<number> = {
+const PERCENT_FIELD: Field<number> = {
   typeName: 'a number from 0 to 100',
   check(value) {
     if (typeof value === 'number' && value >= 0 && value <= 100) return value;
@@ -208,7 +220,7 @@ const PERCENT: Field<number> = {
   },
 };
 
-function named<T>(name: string, field: Field<T>, argument: Argument): T {
+function readField<T>(name: string, field: Field<T>, argument: FaultArgument): T {
   try {
     return field.check(argument[name]);
   } catch (error) {
@@ -216,6 +228,6 @@ function named<T>(name: string, field: Field<T>, argument: Argument): T {
   }
 }
 
-function row(fault: Partial<Fault> & Pick<Fault, 'fault'>): Fault {
+function createFaultRow(fault: Partial<Fault> & Pick<Fault, 'fault'>): Fault {
   return { peer: null, way: null, ms: null, percent: null, ...fault };
 }

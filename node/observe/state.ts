@@ -141,7 +141,7 @@ export function nodeState(sources: StateSources): NodeState {
     clocks: network.members.clocks.wrong(network.members.all()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
     slowest: slowestCommands(groups),
-    ...(options.faults && { faults: options.faults.faults() }),
+    ...(options.faults && { faults: options.faults.activeFaults() }),
   };
 }
 

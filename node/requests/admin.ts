@@ -9,7 +9,7 @@ import type { ComparisonResult } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import type { RequestTimings } from '../../protocol/told.js';
 import { isCacheAdminRequest } from '../cache/orders.js';
-import { type FaultInjection, type FaultWord, isFaultWord } from '../faults/injection.js';
+import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileWord } from '../files/words.js';
 import { type Client, fail, Traced } from '../network/client.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
@@ -152,7 +152,7 @@ export class Admin {
     else if (word === 'backup') host.backup(argument, deadline_ms, respond);
     else if (isCacheAdminRequest(word)) host.cache(word, argument, deadline_ms, (value) => respond(null, value));
     else if (isFileWord(word)) host.files(word, argument, respond);
-    else if (isFaultWord(word)) this.#break(word, argument, respond);
+    else if (isFaultCommand(word)) this.#break(word, argument, respond);
     else throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${word}`);
   }
 
@@ -176,11 +176,11 @@ export class Admin {
     return this.#transfers.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Number.POSITIVE_INFINITY);
   }
 
-  #break(word: FaultWord, argument: Argument, respond: Respond): void {
+  #break(word: FaultCommand, argument: Argument, respond: Respond): void {
     const { faults, self } = this.#host;
     if (faults === undefined)
       throw new ConcordError('FAULTS_OFF', `${self} was started without --faults`, { details: { node: self } });
-    faults.order(word, argument, (error, value) => {
+    faults.runAdminRequest(word, argument, (error, value) => {
       respond(error, value);
       this.#host.broken?.(word);
     });

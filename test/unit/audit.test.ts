@@ -1,6 +1,6 @@
 /** The audit log: which requests are logged, what a line contains, and its rate limits. */
 import { expect } from 'chai';
-import { FAULT_WORDS } from '../../node/faults/injection.js';
+import { FAULT_COMMANDS } from '../../node/faults/injection.js';
 import type { Client } from '../../node/network/client.js';
 import { Audit, type AuditLine } from '../../node/requests/audit.js';
 import { encode } from '../../protocol/codec.js';
@@ -78,7 +78,7 @@ describe('the audit log', () => {
   });
 
   it('covers admin requests that change something, but not monitoring', () => {
-    const words = [...FAULT_WORDS.filter((word) => word !== 'faults'), 'transfer', 'skip', 'compare', 'invited'];
+    const words = [...FAULT_COMMANDS.filter((word) => word !== 'faults'), 'transfer', 'skip', 'compare', 'invited'];
     for (const word of [...words, 'status', 'metrics', 'faults', 'cache'])
       audit.watch(CLIENT, admin(word)).answer(DONE);
     expect(lines.map(({ action }) => action)).to.deep.equal(words);

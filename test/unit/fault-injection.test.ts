@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { breakableWorld, FAULT_WORDS, type FaultInjection } from '../../node/faults/injection.js';
+import { createFaultyEnvironment, FAULT_COMMANDS, type FaultInjection } from '../../node/faults/injection.js';
 import { Admin } from '../../node/requests/admin.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import type { Fault } from '../../protocol/node-state.js';
@@ -27,7 +27,12 @@ describe('fault injection', () => {
 
   beforeEach(() => {
     data = mkdtempSync(join(tmpdir(), 'concord-injection-'));
-    injection = breakableWorld(createRealEnvironment(), { id: 'n1', data, members: MEMBERS, hold: false }).faults;
+    injection = createFaultyEnvironment(createRealEnvironment(), {
+      id: 'n1',
+      data,
+      members: MEMBERS,
+      holdWrites: false,
+    }).faults;
     client = new Listener();
     news = [];
     correlation = 0;
@@ -88,7 +93,7 @@ describe('fault injection', () => {
 
   it('rejects every fault request on a node that was started without --faults', () => {
     admin = make(null);
-    for (const word of FAULT_WORDS)
+    for (const word of FAULT_COMMANDS)
       expect(complaint(word, { peers: ['n2'], way: 'both' })).to.equal('FAULTS_OFF: n1 was started without --faults');
     expect(news).to.deep.equal([]);
   });

@@ -55,12 +55,12 @@ describe('disk fault injection', () => {
   it('fails writes that grow a file with ENOSPC while the disk is full, and allows overwrites', () => {
     const file = opened('/a');
     expect(write(file, 0, 'hello')).to.equal('none');
-    files.full = true;
+    files.isFull = true;
     expect(write(file, 3, 'ab')).to.equal('none');
     expect(write(file, 3, 'abc')).to.equal('ENOSPC');
     expect(write(opened('/b'), 0, 'x')).to.equal('ENOSPC');
     expect(within<void>(0, (done) => file.sync(done))).to.equal('none');
-    files.full = false;
+    files.isFull = false;
     expect(write(file, 3, 'abc')).to.equal('none');
   });
 

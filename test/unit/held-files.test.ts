@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { HELD_BYTES_MAX } from '../../node/faults/held-file.js';
-import { holdWrites } from '../../node/faults/held-files.js';
+import { UNSYNCED_BYTES_MAX } from '../../node/faults/held-file.js';
+import { createVolatileFiles } from '../../node/faults/held-files.js';
 import type { File, Files } from '../../node/world/world.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
 
@@ -24,7 +24,7 @@ function newFolder(): string {
 
 filesCompliance('held back', () => {
   const folder = newFolder();
-  return { files: holdWrites(join(folder, 'aside')), folder: join(folder, 'data') };
+  return { files: createVolatileFiles(join(folder, 'aside')), folder: join(folder, 'data') };
 });
 
 describe('file system that buffers changes until a sync', () => {
@@ -48,7 +48,7 @@ describe('file system that buffers changes until a sync', () => {
   beforeEach(() => {
     home = newFolder();
     writeFileSync(at('old'), 'was here');
-    files = holdWrites(join(home, 'aside'));
+    files = createVolatileFiles(join(home, 'aside'));
   });
 
   it('shows writes to readers immediately, but writes them to disk only on sync', async () => {
@@ -180,7 +180,7 @@ describe('file system that buffers changes until a sync', () => {
   it("removes the previous process's staged files at startup", async () => {
     await open('new', { exclusive: true });
     expect(readdirSync(join(home, 'aside'))).to.have.length(1);
-    files = holdWrites(join(home, 'aside'));
+    files = createVolatileFiles(join(home, 'aside'));
     expect(readdirSync(join(home, 'aside'))).to.deep.equal([]);
     expect(await call<string[]>((done) => files.list(at(''), done))).to.deep.equal(['old']);
   });
@@ -188,7 +188,7 @@ describe('file system that buffers changes until a sync', () => {
   it('fails with ENOBUFS when the buffered bytes reach the limit', async () => {
     const file = await open('old');
     const piece = Buffer.alloc(64 << 20);
-    for (let held = 0; held + piece.length <= HELD_BYTES_MAX; held += piece.length)
+    for (let held = 0; held + piece.length <= UNSYNCED_BYTES_MAX; held += piece.length)
       await call<void>((done) => file.write(0, piece, done));
     expect(await codeOf(write(file, 0, 'x'))).to.equal('ENOBUFS');
     await sync(file);

@@ -1,11 +1,11 @@
 /** A process for held-files.test.ts: writes, syncs some of it, says so, and waits to be killed. */
 import { join } from 'node:path';
-import { holdWrites } from '../../node/faults/held-files.js';
+import { createVolatileFiles } from '../../node/faults/held-files.js';
 import type { File } from '../../node/world/world.js';
 import { call } from './files-compliance.js';
 
 const home = process.argv[2] ?? '';
-const files = holdWrites(join(home, 'aside'));
+const files = createVolatileFiles(join(home, 'aside'));
 const folder = join(home, 'data');
 const open = (name: string, create: boolean) => call<File>((done) => files.open(join(folder, name), { create }, done));
 const write = (file: File, text: string) => call<void>((done) => file.write(0, Buffer.from(text), done));
