@@ -280,7 +280,7 @@ export class Node {
     const { raft, applied } = this.groups.coordination;
     if (raft.leader !== '') {
       this.cache.onApplied(applied);
-      this.files.turn();
+      this.files.poll();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.turn(now);
     }
     commands.retry();

@@ -7,7 +7,7 @@ import { RecallLimit } from './cache/recall-limit.js';
 import { RenewalGate } from './cache/renewal-gate.js';
 import { StateStorage } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
-import { FILE_SETTINGS, limitsFor } from './files/settings.js';
+import { FILE_SETTINGS, fileLimitsFor } from './files/settings.js';
 import { FullDisk } from './groups/full-disk.js';
 import { Disk } from './groups/group-commit.js';
 import type { Found } from './groups/group-core.js';
@@ -185,7 +185,7 @@ export class Subsystems {
       repairing: options.identity.repairing,
       memory_budget: options.budgets.memory_budget,
       hasLogins: env.certificate !== undefined,
-      limits: { ...limitsFor(options.files ?? FILE_SETTINGS), ...options.limits },
+      limits: { ...fileLimitsFor(options.files ?? FILE_SETTINGS), ...options.limits },
     };
     return new Groups(groupsOptions, {
       now: this.now,
@@ -194,7 +194,7 @@ export class Subsystems {
       spread: ({ configuration }) => this.#members.clocks.spread(configuration),
       outdated: (raft, version) => this.#members.features.outdated(version, (id) => raft.hasVoter(id)),
       read: (location, done) => this.#readEntryBatch(location, done),
-      forgotten: (version) => this.files.forgotten(version),
+      forgotten: (version) => this.files.onVersionRemoved(version),
       row: (group, key) => store.get(spaceOf(group), key),
       rowsBehind: (group, key) => rowsBehind(store, spaceOf(group), key),
       usersChanged: (users) => recheck(this, users),
@@ -252,7 +252,7 @@ export class Subsystems {
       lacksSpace: ({ raft }) => this.diskGuard.refuses(raft, now()),
       whyForbidden: (user, envelope) =>
         whyForbidden(accessStateOf(groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
-      verify: (command, done) => this.files.verify(command, done),
+      verify: (command, done) => this.files.verifyChunksExist(command, done),
       watch: (client, command) =>
         audit.watchCommand(command.session === 0 ? sessionAddresses.watchOpen(client) : client, command),
     };
@@ -282,7 +282,7 @@ export class Subsystems {
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
       files: (command, argument, done) =>
         groups.coordination.confirm(now() + READ_INDEX_WAIT_MS_MAX, () =>
-          this.files.words.order(command, argument, done),
+          this.files.admin.runAdminRequest(command, argument, done),
         ),
       invited: (argument, done) => invitations.answer(argument, done),
       certificate: (argument, done) => certificateWord(env.certificate, argument, done),
@@ -333,19 +333,19 @@ export class Subsystems {
   #createFiles(): NodeFiles {
     const { groups } = this;
     const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
-    const settings = { folder: `${data}/files`, starts: identity.starts, ...files };
+    const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
     return new NodeFiles(this.env, settings, {
       self,
-      lacksSpace: this.#isLowOnSpace,
+      isLowOnSpace: this.#isLowOnSpace,
       nodes: () => [this.network.own],
-      isCut: (node) => this.#members.cutOff(node) !== null,
+      isPartitioned: (node) => this.#members.cutOff(node) !== null,
       members: () => [...groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),
-      everyone: () => [...groups.map.members()].map(({ id }) => id),
-      names: () => (groups.coordination.suspended ? null : groups.files),
-      time: () => groups.coordination.machine.time,
-      isLed: () => groups.coordination.raft.leader !== '',
-      tell: (upTo, missing, done) =>
+      allMembers: () => [...groups.map.members()].map(({ id }) => id),
+      metadata: () => (groups.coordination.suspended ? null : groups.files),
+      clusterTime: () => groups.coordination.machine.time,
+      hasLeader: () => groups.coordination.raft.leader !== '',
+      reportVersions: (upTo, missing, done) =>
         this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
           done(result === true),
         ),

@@ -3,25 +3,25 @@ import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
-import { type ChunkName, chunksIn, hasIndex } from './chunks.js';
-import type { Fetching } from './fetching.js';
-import type { OwnChunks } from './own-chunks.js';
+import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
+import type { ChunkFetcher } from './fetching.js';
+import type { LocalChunks } from './own-chunks.js';
 
 /** Chunks that are checked at the same time. */
-const TOGETHER_MAX = 2;
+const CONCURRENT_CHECKS_MAX = 2;
 /** Delay before looking again whether the names of the files are there, ms. */
-const NAMES_MS = 100;
+const METADATA_POLL_MS = 100;
 
 /** How thorough a check is, and whether it repairs. */
-export interface Look {
+export interface ScrubOptions {
   /** Read all bytes, instead of only seeing whether the chunk is there. */
   readonly deep: boolean;
   /** Fetch what is missing or damaged. */
-  readonly mend: boolean;
+  readonly repair: boolean;
 }
 
 /** What checks have found. */
-export class Findings {
+export class ScrubFindings {
   /** `checked`: chunks that were looked at. `bad`: those of them that were missing or damaged. `repaired`: the bad ones that were fetched. */
   checked = 0;
   bad = 0;
@@ -30,87 +30,104 @@ export class Findings {
   bytes = 0;
 }
 
-export class Checking {
-  readonly #own: OwnChunks;
-  readonly #fetching: Fetching;
+export class Scrubber {
+  readonly #local: LocalChunks;
+  readonly #fetcher: ChunkFetcher;
   /** Called with a version when no node could give one of its chunks. */
-  readonly #lost: (version: number) => void;
-  readonly #alarms: TimerHeap;
+  readonly #onVersionLost: (version: number) => void;
+  readonly #timers: TimerHeap;
 
-  constructor(own: OwnChunks, fetching: Fetching, lost: (version: number) => void, alarms: TimerHeap) {
-    this.#own = own;
-    this.#fetching = fetching;
-    this.#lost = lost;
-    this.#alarms = alarms;
+  constructor(local: LocalChunks, fetcher: ChunkFetcher, onVersionLost: (version: number) => void, timers: TimerHeap) {
+    this.#local = local;
+    this.#fetcher = fetcher;
+    this.#onVersionLost = onVersionLost;
+    this.#timers = timers;
   }
 
   /** Checks all files, one after the other, and waits while their names are being replaced. `pause` runs between chunks. */
-  all(names: () => Files | null, look: Look, findings: Findings, pause: Pause, done: () => void): void {
+  scrubAll(
+    metadata: () => Files | null,
+    options: ScrubOptions,
+    findings: ScrubFindings,
+    throttle: Throttle,
+    done: () => void,
+  ): void {
     const next = (after: string) => {
-      const files = names();
+      const files = metadata();
       if (files === null) {
-        this.#alarms.set(new CallbackTimer(() => next(after)), NAMES_MS);
+        this.#timers.set(new CallbackTimer(() => next(after)), METADATA_POLL_MS);
         return;
       }
       const [path, row] = files.fileAfter(after) ?? [];
       if (path === undefined || row === undefined) done();
-      else this.file(row.versions, look, findings, pause, () => this.#alarms.defer(() => next(path)));
+      else this.scrubFile(row.versions, options, findings, throttle, () => this.#timers.defer(() => next(path)));
     };
     next('');
   }
 
   /** Checks the versions of one file. A chunk that several versions share is checked once. */
-  file(versions: readonly Version[], look: Look, findings: Findings, pause: Pause, done: () => void): void {
-    const seen = new Map<ChunkName, boolean>();
-    const version = ({ number, root, size }: Version, over: () => void) => {
-      let isWhole = true;
-      const end = () => {
-        if (!isWhole && look.mend) this.#lost(number);
-        over();
+  scrubFile(
+    versions: readonly Version[],
+    options: ScrubOptions,
+    findings: ScrubFindings,
+    throttle: Throttle,
+    done: () => void,
+  ): void {
+    const checkedChunks = new Map<ChunkHash, boolean>();
+    const checkVersion = ({ number, root, size }: Version, onChecked: () => void) => {
+      let isIntact = true;
+      const finish = () => {
+        if (!isIntact && options.repair) this.#onVersionLost(number);
+        onChecked();
       };
-      const chunk = (name: ChunkName, next: () => void) => {
-        const known = seen.get(name);
-        if (known === false) isWhole = false;
-        if (known !== undefined) return next();
-        this.#chunk(name, look, findings, (isThere) => {
-          seen.set(name, isThere);
-          if (!isThere) isWhole = false;
-          pause(next);
+      const checkOnce = (name: ChunkHash, next: () => void) => {
+        const wasPresent = checkedChunks.get(name);
+        if (wasPresent === false) isIntact = false;
+        if (wasPresent !== undefined) return next();
+        this.#checkChunk(name, options, findings, (isPresent) => {
+          checkedChunks.set(name, isPresent);
+          if (!isPresent) isIntact = false;
+          throttle(next);
         });
       };
-      if (size === 0) return end();
-      chunk(root, () => {
-        if (!hasIndex(size) || !isWhole) end();
+      if (size === 0) return finish();
+      checkOnce(root, () => {
+        if (!hasIndex(size) || !isIntact) finish();
         else
-          this.#own.read(root, (index) => {
-            const chunks = (index && chunksIn(index, size)) ?? [];
-            someAtATime(chunks, TOGETHER_MAX, chunk, end);
+          this.#local.read(root, (index) => {
+            const chunks = (index && parseChunkIndex(index, size)) ?? [];
+            someAtATime(chunks, CONCURRENT_CHECKS_MAX, checkOnce, finish);
           });
       });
     };
-    someAtATime(versions, 1, version, done);
+    someAtATime(versions, 1, checkVersion, done);
   }
 
-  #chunk(chunk: ChunkName, { deep, mend }: Look, findings: Findings, done: (isThere: boolean) => void): void {
-    const found = (isThere: boolean, bytes: number, isRotten: boolean) => {
+  #checkChunk(
+    chunk: ChunkHash,
+    { deep, repair }: ScrubOptions,
+    findings: ScrubFindings,
+    done: (isPresent: boolean) => void,
+  ): void {
+    const onResult = (isPresent: boolean, bytes: number, isCorrupt: boolean) => {
       findings.checked++;
       findings.bytes += bytes;
-      if (isThere) return done(true);
+      if (isPresent) return done(true);
       findings.bad++;
-      if (!mend) done(false);
+      if (!repair) done(false);
       else
-        this.#fetching.fetch(chunk, (error, data) => {
+        this.#fetcher.fetch(chunk, (error, data) => {
           if (error === null) findings.repaired++;
           findings.bytes += data?.length ?? 0;
           // A chunk that has rotted must not count as being here.
-          if (error !== null && isRotten) this.#own.store.spoil(chunk);
+          if (error !== null && isCorrupt) this.#local.store.discardCorrupt(chunk);
           done(error === null);
         });
     };
-    if (deep) this.#own.read(chunk, (data, isRotten) => found(data !== null, data?.length ?? 0, isRotten));
-    else this.#own.have([chunk], (_, [has]) => found(has === true, 0, false));
+    if (deep) this.#local.read(chunk, (data, isCorrupt) => onResult(data !== null, data?.length ?? 0, isCorrupt));
+    else this.#local.checkPresence([chunk], (_, [isPresent]) => onResult(isPresent === true, 0, false));
   }
 }
 
 /** Calls `next` after a while. */
-export type Pause = (next: () => void) => void;
+export type Throttle = (next: () => void) => void;

@@ -3,18 +3,18 @@ import { createHash } from 'node:crypto';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import { hashBytes } from '../services/files/rows.js';
 
-export type ChunkName = string;
+export type ChunkHash = string;
 
 /** The name in hex, for messages to people. */
-export const shown = (chunk: ChunkName): string => hashBytes(chunk).toString('hex');
+export const formatChunkHash = (chunk: ChunkHash): string => hashBytes(chunk).toString('hex');
 
-export function nameOf(data: Buffer): ChunkName {
+export function hashChunk(data: Buffer): ChunkHash {
   return createHash('sha256').update(data).digest('binary');
 }
 
 /** True when `data` are the bytes of that chunk. */
-export function isChunk(chunk: ChunkName, data: Buffer): boolean {
-  return nameOf(data) === chunk;
+export function matchesChunkHash(chunk: ChunkHash, data: Buffer): boolean {
+  return hashChunk(data) === chunk;
 }
 
 /** Bytes of every chunk of a file except the last one. */
@@ -26,13 +26,14 @@ export function hasIndex(size: number): boolean {
 }
 
 /** The chunks that an index names, each once; null when it cannot be the index of a file of that size. */
-export function chunksIn(index: Buffer, size: number): ChunkName[] | null {
-  return index.length === Math.ceil(size / CHUNK_BYTES) * HASH_BYTES ? namesIn(index) : null;
+export function parseChunkIndex(index: Buffer, size: number): ChunkHash[] | null {
+  return index.length === Math.ceil(size / CHUNK_BYTES) * HASH_BYTES ? splitChunkHashes(index) : null;
 }
 
 /** The names in a list of hashes, each once. */
-export function namesIn(list: Buffer): ChunkName[] {
-  const names = new Set<ChunkName>();
-  for (let at = 0; at < list.length; at += HASH_BYTES) names.add(list.toString('latin1', at, at + HASH_BYTES));
-  return [...names];
+export function splitChunkHashes(list: Buffer): ChunkHash[] {
+  const hashes = new Set<ChunkHash>();
+  for (let offset = 0; offset < list.length; offset += HASH_BYTES)
+    hashes.add(list.toString('latin1', offset, offset + HASH_BYTES));
+  return [...hashes];
 }

@@ -6,123 +6,127 @@
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
-import { chunksIn, hasIndex } from './chunks.js';
-import { HashFilter } from './hash-filter.js';
-import type { OwnChunks } from './own-chunks.js';
-import { ABSENCE_SHARE } from './settings.js';
-import type { Touched } from './touched.js';
+import { hasIndex, parseChunkIndex } from './chunks.js';
+import { BloomFilter } from './hash-filter.js';
+import type { LocalChunks } from './own-chunks.js';
+import { DOWNTIME_FRACTION_MAX } from './settings.js';
+import type { GracePeriods } from './touched.js';
 
 /** Versions that are noted in one turn, and chunks that are checked in one turn. */
-const VERSIONS_MAX = 1000;
-const CHUNKS_MAX = 2000;
+const MARK_BATCH_MAX = 1000;
+const SWEEP_BATCH_MAX = 2000;
 /** Filter bits for each chunk. One unneeded chunk in 400 is taken for a needed one; in the next round it is another one. */
-const BITS_EACH = 16;
-const BITS_MIN = 1 << 16;
-const BITS_MAX = 2 ** 28;
+const FILTER_BITS_PER_CHUNK = 16;
+const FILTER_BITS_MIN = 1 << 16;
+const FILTER_BITS_MAX = 2 ** 28;
 
-export interface CollectingHost {
-  names(): Files | null;
+export interface GarbageCollectorHost {
+  metadata(): Files | null;
   /** Cluster time as of the last entry that was applied here, ms. */
-  time(): number;
+  clusterTime(): number;
   defer(task: () => void): void;
 }
 
-export class Collecting {
+export class GarbageCollector {
   /** Chunks that were removed since the start. */
-  removed = 0;
-  readonly #host: CollectingHost;
-  readonly #own: OwnChunks;
-  readonly #touched: Touched;
+  removedCount = 0;
+  readonly #host: GarbageCollectorHost;
+  readonly #local: LocalChunks;
+  readonly #gracePeriods: GracePeriods;
   /** Longest duration of a round, in cluster time, ms: a file that is put meanwhile may have chunks whose time to stay ends soon after. */
-  readonly #time_ms_max: number;
-  #times = 0;
+  readonly #duration_ms_max: number;
+  #runCount = 0;
 
   /** `keep_ms`: how long a chunk stays after it was touched. A file has to be put within half of that. */
-  constructor(host: CollectingHost, own: OwnChunks, touched: Touched, keep_ms: number) {
+  constructor(host: GarbageCollectorHost, local: LocalChunks, gracePeriods: GracePeriods, keep_ms: number) {
     this.#host = host;
-    this.#own = own;
-    this.#touched = touched;
-    this.#time_ms_max = keep_ms * (1 / 2 - ABSENCE_SHARE);
+    this.#local = local;
+    this.#gracePeriods = gracePeriods;
+    this.#duration_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
   /**
    * Removes the chunks that nobody needs. `done` gets the number of chunks that no file has, including those that still have to stay for a while; null when not
    * all chunks could be checked, for example because the index of a file is missing here.
    */
-  run(done: (unneeded: number | null) => void): void {
-    const until = this.#host.time() + this.#time_ms_max;
-    this.#note((noted) => {
-      if (noted === null) done(null);
-      else this.#sweep(noted, until, done);
+  collect(done: (garbageCount: number | null) => void): void {
+    const deadline = this.#host.clusterTime() + this.#duration_ms_max;
+    this.#mark((marked) => {
+      if (marked === null) done(null);
+      else this.#sweep(marked, deadline, done);
     });
   }
 
   /** Notes the chunks of all versions; null when an index cannot be read. */
-  #note(done: (noted: HashFilter | null) => void): void {
-    const chunks = this.#host.names()?.chunks ?? 0;
-    const bits = 2 ** Math.ceil(Math.log2(Math.max(BITS_MIN, chunks * BITS_EACH)));
-    const noted = new HashFilter(Math.min(BITS_MAX, bits), this.#times++ % 8);
-    const go = (from: number) => {
-      const names = this.#host.names();
-      if (names === null) return done(null);
-      const long: Version[] = [];
+  #mark(done: (marked: BloomFilter | null) => void): void {
+    const chunkCount = this.#host.metadata()?.chunks ?? 0;
+    const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
+    const marked = new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8);
+    const runBatch = (from: number) => {
+      const metadata = this.#host.metadata();
+      if (metadata === null) return done(null);
+      const multiChunk: Version[] = [];
       let last = from;
       let count = 0;
-      for (const version of names.behind(from)) {
-        noted.add(version.root);
-        if (hasIndex(version.size)) long.push(version);
+      for (const version of metadata.behind(from)) {
+        marked.add(version.root);
+        if (hasIndex(version.size)) multiChunk.push(version);
         last = version.number;
-        if (++count === VERSIONS_MAX) break;
+        if (++count === MARK_BATCH_MAX) break;
       }
       someAtATime(
-        long,
+        multiChunk,
         1,
-        (version, over: (error: 'no index' | null) => void) => this.#noteChunks(version, noted, over),
+        (version, next: (error: 'no index' | null) => void) => this.#markIndexedChunks(version, marked, next),
         (error) => {
           if (error !== null) done(null);
-          else if (count === 0) done(noted);
-          else this.#host.defer(() => go(last));
+          else if (count === 0) done(marked);
+          else this.#host.defer(() => runBatch(last));
         },
       );
     };
-    go(0);
+    runBatch(0);
   }
 
-  #noteChunks({ root, size, number }: Version, noted: HashFilter, done: (error: 'no index' | null) => void): void {
-    this.#own.read(root, (index) => {
-      const chunks = index && chunksIn(index, size);
-      for (const chunk of chunks ?? []) noted.add(chunk);
+  #markIndexedChunks(
+    { root, size, number }: Version,
+    marked: BloomFilter,
+    done: (error: 'no index' | null) => void,
+  ): void {
+    this.#local.read(root, (index) => {
+      const chunks = index && parseChunkIndex(index, size);
+      for (const chunk of chunks ?? []) marked.add(chunk);
       // An unreadable index does not matter if its version was forgotten meanwhile.
-      done(chunks === null && this.#host.names()?.version(number) !== undefined ? 'no index' : null);
+      done(chunks === null && this.#host.metadata()?.version(number) !== undefined ? 'no index' : null);
     });
   }
 
   /** Removes chunks that were not noted, some in each turn. Gives up at the cluster time `until`. */
-  #sweep(noted: HashFilter, until: number, done: (unneeded: number | null) => void): void {
-    const { store } = this.#own;
-    const names = store.names();
+  #sweep(marked: BloomFilter, deadline: number, done: (garbageCount: number | null) => void): void {
+    const { store } = this.#local;
+    const hashes = store.hashes();
     // Only chunks that were here at the beginning are looked at: newer ones are needed.
-    let left = store.size;
-    let unneeded = 0;
-    const go = () => {
-      const time = this.#host.time();
-      if (time > until) return done(null);
-      for (let i = 0; i < CHUNKS_MAX && left > 0; i++, left--) {
-        const { value: chunk } = names.next();
-        if (chunk === undefined) left = 0;
-        else if (!noted.has(chunk)) {
-          unneeded++;
-          if (this.#touched.has(chunk, time)) continue;
+    let remaining = store.chunkCount;
+    let garbageCount = 0;
+    const runBatch = () => {
+      const time = this.#host.clusterTime();
+      if (time > deadline) return done(null);
+      for (let i = 0; i < SWEEP_BATCH_MAX && remaining > 0; i++, remaining--) {
+        const { value: chunk } = hashes.next();
+        if (chunk === undefined) remaining = 0;
+        else if (!marked.has(chunk)) {
+          garbageCount++;
+          if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;
           store.remove(chunk);
-          this.removed++;
+          this.removedCount++;
         }
       }
-      if (left > 0) this.#host.defer(go);
+      if (remaining > 0) this.#host.defer(runBatch);
       else {
-        store.tidy();
-        done(unneeded);
+        store.compact();
+        done(garbageCount);
       }
     };
-    go();
+    runBatch();
   }
 }

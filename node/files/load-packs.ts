@@ -4,84 +4,92 @@
  */
 import { someAtATime } from '../world/done.js';
 import type { Done, FileError } from '../world/world.js';
-import { type Bytes, headBytes, isPacked, PACK_BEGINNING, PACK_BYTES_MAX, type Packed, readHead } from './pack.js';
+import {
+  type ChunkData,
+  decodePackHeader,
+  isEntryIntact,
+  PACK_BYTES_MAX,
+  PACK_PREAMBLE_BYTES,
+  type PackEntry,
+  packHeaderLength,
+} from './pack.js';
 import type { PackFiles } from './pack-files.js';
 
 /** Packs that are opened at a time. */
-const OPENING_MAX = 4;
+const CONCURRENT_LOADS_MAX = 4;
 /** Chunks of a pack that are read at a time. Each answer waits for a turn of a node that is busy with its log. */
-const CHECKING_MAX = 32;
+const CONCURRENT_READS_MAX = 32;
 
 /** The chunks in each pack, by the number of the pack. */
-export type Packs = ReadonlyMap<number, readonly Packed[]>;
+export type EntriesByPack = ReadonlyMap<number, readonly PackEntry[]>;
 
 /** `unsure`: how many of the last packs may be incomplete. `done` gets the packs, oldest first, and the greatest pack number found. */
 export function loadPacks(
   files: PackFiles,
-  unsure: number,
-  done: (error: FileError | null, packs: Packs, last: number) => void,
+  uncertain: number,
+  done: (error: FileError | null, packs: EntriesByPack, lastNumber: number) => void,
 ): void {
   files.list((listError, numbers) => {
     if (listError) return done(listError, new Map(), 0);
-    const firstUnsure = numbers.at(-unsure) ?? 0;
-    const heads = new Map<number, readonly Packed[]>();
+    const firstUncertain = numbers.at(-uncertain) ?? 0;
+    const entriesByPack = new Map<number, readonly PackEntry[]>();
     const load = (number: number, next: (error: null) => void) =>
-      packedIn(files, number, number < firstUnsure, (packed) => {
-        if (packed !== null) heads.set(number, packed);
+      loadPack(files, number, number < firstUncertain, (entries) => {
+        if (entries !== null) entriesByPack.set(number, entries);
         next(null);
       });
-    someAtATime(numbers, OPENING_MAX, load, () =>
+    someAtATime(numbers, CONCURRENT_LOADS_MAX, load, () =>
       // If the last process was killed, files that it made or removed may not be durable yet, although they are seen here as it left them.
-      files.syncNames(() => done(null, new Map([...heads].sort(([a], [b]) => a - b)), numbers.at(-1) ?? 0)),
+      files.syncDirectory(() => done(null, new Map([...entriesByPack].sort(([a], [b]) => a - b)), numbers.at(-1) ?? 0)),
     );
   });
 }
 
 /** The chunks in a pack; null when there are none, or when the pack cannot be read now: the next start may succeed. A pack with a rotten head is set aside. */
-function packedIn(
+function loadPack(
   files: PackFiles,
   number: number,
-  isSure: boolean,
-  done: (packed: readonly Packed[] | null) => void,
+  isComplete: boolean,
+  done: (entries: readonly PackEntry[] | null) => void,
 ): void {
-  const damaged = () => {
-    if (isSure) files.putAside(number, () => done(null));
+  const onCorrupt = () => {
+    if (isComplete) files.quarantine(number, () => done(null));
     else files.remove(number, () => done(null));
   };
-  files.read(number, 0, PACK_BEGINNING, (error, beginning) => {
+  files.read(number, 0, PACK_PREAMBLE_BYTES, (error, preamble) => {
     if (error) return done(null);
-    const bytes = headBytes(beginning);
-    if (bytes === 0 || bytes > PACK_BYTES_MAX) return damaged();
-    files.read(number, 0, bytes, (failed, head) => {
-      if (failed) return done(null);
-      const packed = readHead(head);
-      if (packed === null) damaged();
-      else if (isSure) done(packed);
+    const bytes = packHeaderLength(preamble);
+    if (bytes === 0 || bytes > PACK_BYTES_MAX) return onCorrupt();
+    files.read(number, 0, bytes, (readError, header) => {
+      if (readError) return done(null);
+      const entries = decodePackHeader(header);
+      if (entries === null) onCorrupt();
+      else if (isComplete) done(entries);
       else
-        wholeOnes(files, number, packed, (whole) => {
+        readIntactChunks(files, number, entries, (intact) => {
           // The bytes that a killed process wrote can be read, but may not be durable yet.
-          if (whole === null) done(null);
-          else if (whole.length === packed.length) files.sync(number, (error) => done(error ? null : packed));
-          else if (whole.length === 0) damaged();
-          else files.replace(number, whole, done);
+          if (intact === null) done(null);
+          else if (intact.length === entries.length) files.sync(number, (error) => done(error ? null : entries));
+          else if (intact.length === 0) onCorrupt();
+          else files.replace(number, intact, done);
         });
     });
   });
 }
 
 /** The undamaged chunks of a pack; null when they cannot be read now. */
-function wholeOnes(
+function readIntactChunks(
   files: PackFiles,
   number: number,
-  packed: readonly Packed[],
-  done: (whole: readonly Bytes[] | null) => void,
+  entries: readonly PackEntry[],
+  done: (intact: readonly ChunkData[] | null) => void,
 ): void {
-  const whole = new Map<Packed, Bytes>();
-  const read = (one: Packed, next: Done) =>
-    files.read(number, one.offset, one.length, (error, data) => {
-      if (error === null && isPacked(one, data)) whole.set(one, { ...one, data });
+  const intact = new Map<PackEntry, ChunkData>();
+  const read = (entry: PackEntry, next: Done) =>
+    files.read(number, entry.offset, entry.length, (error, data) => {
+      if (error === null && isEntryIntact(entry, data)) intact.set(entry, { ...entry, data });
       next(error);
     });
-  const inOrder = () => packed.flatMap((one) => whole.get(one) ?? []);
-  someAtATime(packed, CHECKING_MAX, read, (error: FileError | null) => done(error ? null : inOrder()));
+  const inOrder = () => entries.flatMap((entry) => intact.get(entry) ?? []);
+  someAtATime(entries, CONCURRENT_READS_MAX, read, (error: FileError | null) => done(error ? null : inOrder()));
 }

@@ -10,47 +10,47 @@ import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { type Client, fail } from '../network/client.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
-import { Appending } from './appending.js';
-import { Checking } from './checking.js';
+import { Appender } from './appending.js';
+import { Scrubber } from './checking.js';
 import { ChunkStore } from './chunk-store.js';
-import { type ChunkName, chunksIn, hasIndex, isChunk, shown } from './chunks.js';
-import { Collecting } from './collecting.js';
-import { Copies } from './copies.js';
-import { type Fetched, Fetching } from './fetching.js';
-import { Growing } from './growing.js';
-import { Others, type OthersHost } from './others.js';
-import { OwnChunks, type OwnChunksHost } from './own-chunks.js';
-import { Rounds } from './rounds.js';
+import { type ChunkHash, formatChunkHash, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
+import { GarbageCollector } from './collecting.js';
+import { ChunkHolders } from './copies.js';
+import { type ChunkCallback, ChunkFetcher } from './fetching.js';
+import { IncrementalHashes } from './growing.js';
+import { PeerChunks, type PeerChunksHost } from './others.js';
+import { LocalChunks, type LocalChunksHost } from './own-chunks.js';
+import { MaintenanceScheduler } from './rounds.js';
 import type { FileSettings } from './settings.js';
-import { Spreading, type SpreadingHost } from './spreading.js';
-import { Touched } from './touched.js';
-import { keepTouched, readTouched } from './touched-file.js';
-import { Turns } from './turns.js';
-import { Upkeep, type UpkeepHost } from './upkeep.js';
-import { FileWords } from './words.js';
+import { ChunkReplicator, type ChunkReplicatorHost } from './spreading.js';
+import { GracePeriods } from './touched.js';
+import { loadGracePeriods, saveGracePeriods } from './touched-file.js';
+import { AppendQueue } from './turns.js';
+import { VersionSync, type VersionSyncHost } from './upkeep.js';
+import { FileAdmin } from './words.js';
 
 /** Removed versions whose chunks are still to be touched. The chunks of any further ones stay for a shorter time. */
-const GONE_MAX = 10_000;
+const REMOVED_VERSIONS_MAX = 10_000;
 
-const TAKING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
+const INCOMING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
 /** The folder of the chunks, and how long chunks stay. */
-interface FolderOptions extends FileSettings {
-  readonly folder: string;
+interface NodeFilesOptions extends FileSettings {
+  readonly directory: string;
   /** Names of the starts that the data folder knows, the current one last. */
-  readonly starts: readonly string[];
+  readonly bootIds: readonly string[];
 }
 
 /** What the files of a node need from the node. */
 export interface NodeFilesHost
-  extends SpreadingHost,
-    UpkeepHost,
-    Omit<OwnChunksHost, 'comes'>,
-    Pick<OthersHost, 'nodes' | 'isCut'> {
+  extends ChunkReplicatorHost,
+    VersionSyncHost,
+    Omit<LocalChunksHost, 'onChunkArrived'>,
+    Pick<PeerChunksHost, 'nodes' | 'isPartitioned'> {
   /** All members, including those that were told to leave: they may have chunks that the others lack. */
-  everyone(): readonly string[];
+  allMembers(): readonly string[];
   /** True when this node knows of a leader of `c`. */
-  isLed(): boolean;
+  hasLeader(): boolean;
 }
 
 /** Messages about chunks. */
@@ -58,100 +58,110 @@ export type ChunkRequest = Extract<Message, { kind: `chunk${string}` | 'file_app
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;
-  readonly #others: Others;
+  readonly #peers: PeerChunks;
   /** For simulators and tests. */
   readonly store: ChunkStore;
-  readonly #own: OwnChunks;
-  readonly #fetching: Fetching;
-  readonly #spreading: Spreading;
-  readonly #growing: Growing;
-  readonly #appending: Appending;
+  readonly #local: LocalChunks;
+  readonly #fetcher: ChunkFetcher;
+  readonly #replicator: ChunkReplicator;
+  readonly #hashes: IncrementalHashes;
+  readonly #appender: Appender;
   /** Lets clients that append to the same file take turns. */
-  readonly #turns: Turns;
-  readonly #upkeep: Upkeep;
-  readonly #checking: Checking;
-  readonly #collecting: Collecting;
-  readonly #rounds: Rounds;
+  readonly #appendQueue: AppendQueue;
+  readonly #versionSync: VersionSync;
+  readonly #scrubber: Scrubber;
+  readonly #collector: GarbageCollector;
+  readonly #maintenance: MaintenanceScheduler;
   /** Removed versions whose chunks may still be read for a while. */
-  readonly #gone: Version[] = [];
+  readonly #removedVersions: Version[] = [];
   /**
    * Bytes that are being written. Those that also go to other nodes are counted apart: they wait for nodes that may in turn wait for this one, so they must
    * never keep the rest out.
    */
-  readonly #taking = { here: 0, spread: 0 };
+  readonly #incomingBytes = { here: 0, spread: 0 };
   /** Saves the touched chunks for the next start. */
-  readonly #keep: (done: () => void) => void;
+  readonly #saveGracePeriods: (done: () => void) => void;
   /** The admin words about files. */
-  readonly words: FileWords;
+  readonly admin: FileAdmin;
 
-  constructor(world: Env & { readonly files: Disk }, { folder, keep_ms, starts }: FolderOptions, host: NodeFilesHost) {
+  constructor(
+    env: Env & { readonly files: Disk },
+    { directory, keep_ms, bootIds }: NodeFilesOptions,
+    host: NodeFilesHost,
+  ) {
     this.#host = host;
-    const [start = '', before = ''] = starts.slice(-2).reverse();
-    const copies = new Copies(keep_ms);
-    this.#others = new Others(world, {
+    const [bootId = '', previousBootId = ''] = bootIds.slice(-2).reverse();
+    const holders = new ChunkHolders(keep_ms);
+    this.#peers = new PeerChunks(env, {
       ...host,
-      changed: () => this.#upkeep.retry(),
-      lost: (node) => copies.forget(node),
+      onReachabilityChanged: () => this.#versionSync.retryMissing(),
+      onConnectionLost: (node) => holders.dropNode(node),
     });
-    const { alarms } = this.#others;
-    const defer = (task: () => void) => alarms.defer(task);
-    const touched = new Touched(keep_ms);
-    this.store = new ChunkStore(world.files, folder, world.scheduler);
-    const comes = () => this.#rounds.changed();
-    this.#own = new OwnChunks(this.store, { ...host, comes }, (chunk) => touched.add(chunk, host.time()));
-    this.#growing = new Growing((chunk, done) => this.#fetching.read(chunk, (_, data) => done(data)));
-    this.#fetching = new Fetching(this.#own, this.#others, this.#growing, () => host.everyone());
-    this.#spreading = new Spreading(host, this.#own, this.#others, copies, this.#fetching);
-    this.#appending = new Appending(this.#fetching, this.#growing);
-    this.#turns = new Turns(alarms, (path) => host.names()?.newest(path)?.number ?? 0);
-    this.#upkeep = new Upkeep(host, this.store, this.#others, this.#fetching);
-    const lost = (version: number) => this.#upkeep.lost(version);
-    this.#checking = new Checking(this.#own, this.#fetching, lost, alarms);
-    this.words = new FileWords(alarms, this.#checking, () => host.names(), this.store);
-    this.#collecting = new Collecting({ ...host, defer }, this.#own, touched, keep_ms);
-    this.#rounds = new Rounds(host, alarms, this.#collecting, this.#checking, keep_ms);
-    readTouched(world.files, folder, before, (known) => {
-      if (known === null) return;
-      touched.remember(known.parts);
-      this.#rounds.remember(known.since, known.until);
+    const { timers } = this.#peers;
+    const defer = (task: () => void) => timers.defer(task);
+    const gracePeriods = new GracePeriods(keep_ms);
+    this.store = new ChunkStore(env.files, directory, env.scheduler);
+    const onChunkArrived = () => this.#maintenance.markGarbagePossible();
+    this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) =>
+      gracePeriods.touch(chunk, host.clusterTime()),
+    );
+    this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
+    this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, () => host.allMembers());
+    this.#replicator = new ChunkReplicator(host, this.#local, this.#peers, holders, this.#fetcher);
+    this.#appender = new Appender(this.#fetcher, this.#hashes);
+    this.#appendQueue = new AppendQueue(timers, (path) => host.metadata()?.newest(path)?.number ?? 0);
+    this.#versionSync = new VersionSync(host, this.store, this.#peers, this.#fetcher);
+    const onVersionLost = (version: number) => this.#versionSync.onVersionLost(version);
+    this.#scrubber = new Scrubber(this.#local, this.#fetcher, onVersionLost, timers);
+    this.admin = new FileAdmin(timers, this.#scrubber, () => host.metadata(), this.store);
+    this.#collector = new GarbageCollector({ ...host, defer }, this.#local, gracePeriods, keep_ms);
+    this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
+    loadGracePeriods(env.files, directory, previousBootId, (saved) => {
+      if (saved === null) return;
+      gracePeriods.restore(saved.buckets);
+      this.#maintenance.restoreSavedRange(saved.since, saved.until);
     });
-    this.#keep = (done) => {
-      const known = { since: this.#rounds.knownSince, until: host.time(), parts: touched.parts };
+    this.#saveGracePeriods = (done) => {
+      const saved = {
+        since: this.#maintenance.usesKnownSince,
+        until: host.clusterTime(),
+        buckets: gracePeriods.buckets,
+      };
       // Nothing can be saved before the first turn, nor while chunks of removed versions are still being touched.
-      if (start === '' || !this.#rounds.begun || this.#gone.length > 0) done();
-      else keepTouched(world.files, folder, start, known, done);
+      if (bootId === '' || !this.#maintenance.isStarted || this.#removedVersions.length > 0) done();
+      else saveGracePeriods(env.files, directory, bootId, saved, done);
     };
   }
 
   /** Called once a turn while this node knows a leader of `c`. */
-  turn(): void {
-    this.#others.begin();
-    this.#rounds.begin();
-    this.#upkeep.look();
-    this.#turns.look();
+  poll(): void {
+    this.#peers.start();
+    this.#maintenance.start();
+    this.#versionSync.checkNewVersions();
+    this.#appendQueue.checkCommits();
   }
 
   /**
    * Checks before proposal that the chunks which a command names exist, because the log cannot know. The command must be
    * valid. Returns false if there is nothing to wait for: the only chunk is here, or the command names no chunks.
    */
-  verify({ operation, body }: Envelope, done: (error: ConcordError | null) => void): boolean {
+  verifyChunksExist({ operation, body }: Envelope, done: (error: ConcordError | null) => void): boolean {
     const declared = findOperation(operation)?.operation;
     if (declared?.staged === undefined) return false;
     const { path, root: hash, size, nodes } = declared.staged(decode(body));
     const root = hashText(hash);
-    if (size === 0 || (!hasIndex(size) && this.store.knows(root))) return false;
+    if (size === 0 || (!hasIndex(size) && this.store.isStoredOrPending(root))) return false;
     const members = this.#host.members().filter((id) => nodes.includes(id));
-    const check = (chunks: readonly ChunkName[]) =>
-      this.#spreading.areThere(
-        chunks.filter((chunk) => !this.store.knows(chunk)),
+    const check = (chunks: readonly ChunkHash[]) =>
+      this.#replicator.checkAllExist(
+        chunks.filter((chunk) => !this.store.isStoredOrPending(chunk)),
         members,
-        (areThere) =>
+        (allExist) =>
           done(
-            areThere ? null : new ConcordError('RESTAGE', `no node has the contents of ${path}: upload the file again`),
+            allExist ? null : new ConcordError('RESTAGE', `no node has the contents of ${path}: upload the file again`),
           ),
       );
-    this.#chunksOf(root, size, (error, chunks) => {
+    this.#listChunks(root, size, (error, chunks) => {
       if (error?.code === 'INVALID') done(error);
       else check(error === null ? chunks : [root]);
     });
@@ -159,34 +169,40 @@ export class NodeFiles {
   }
 
   /** A version was removed. Clients that are reading it may go on for a while. */
-  forgotten(version: Version): void {
-    this.#rounds.changed();
-    if (this.#gone.length === GONE_MAX) return;
-    this.#gone.push(version);
-    if (this.#gone.length === 1) this.#touchGone();
+  onVersionRemoved(version: Version): void {
+    this.#maintenance.markGarbagePossible();
+    if (this.#removedVersions.length === REMOVED_VERSIONS_MAX) return;
+    this.#removedVersions.push(version);
+    if (this.#removedVersions.length === 1) this.#touchRemovedVersions();
   }
 
-  #touchGone(): void {
-    const [version] = this.#gone;
+  #touchRemovedVersions(): void {
+    const [version] = this.#removedVersions;
     if (version === undefined) return;
-    this.#chunksHere(version, (chunks) => {
-      for (const chunk of chunks) this.#own.touch(chunk);
-      this.#gone.shift();
-      this.#others.alarms.defer(() => this.#touchGone());
+    this.#listLocalChunks(version, (chunks) => {
+      for (const chunk of chunks) this.#local.touch(chunk);
+      this.#removedVersions.shift();
+      this.#peers.timers.defer(() => this.#touchRemovedVersions());
     });
   }
 
   /** Closes at once, except for writes under way. */
   close(done: () => void): void {
-    this.#others.halt();
-    this.#keep(() => this.store.close(done));
+    this.#peers.halt();
+    this.#saveGracePeriods(() => this.store.close(done));
   }
 
   /** Counts since the start of this process, and the number of missing versions. */
   get counts() {
-    const { chunks: fetched, bytes: fetched_bytes } = this.#fetching;
-    const { removed } = this.#collecting;
-    return { fetched, fetched_bytes, removed, damaged: this.store.damaged, missing: this.#upkeep.missing };
+    const { fetchedChunks: fetched, fetchedBytes: fetched_bytes } = this.#fetcher;
+    const { removedCount } = this.#collector;
+    return {
+      fetched,
+      fetched_bytes,
+      removed: removedCount,
+      damaged: this.store.corruptCount,
+      missing: this.#versionSync.missingCount,
+    };
   }
 
   /** True once it is known which chunks are here. */
@@ -198,79 +214,93 @@ export class NodeFiles {
   serve(client: Client, message: ChunkRequest): void {
     const { correlation } = message;
     const traced = client.traced(correlation);
-    if (traced !== undefined) this.#spreading.last = '';
-    const answer = (value: unknown) => {
-      if (traced !== undefined) Object.assign(traced, { by: this.#spreading.last, stored: true });
+    if (traced !== undefined) this.#replicator.lastStoringPeer = '';
+    const respond = (value: unknown) => {
+      if (traced !== undefined) Object.assign(traced, { by: this.#replicator.lastStoringPeer, stored: true });
       client.answer({ kind: 'answer', correlation, value });
     };
-    const refuse = (error: ConcordError) => fail(client, correlation, error);
+    const reject = (error: ConcordError) => fail(client, correlation, error);
     switch (message.kind) {
       case 'chunks_have':
-        this.#own.have(message.hashes.map(hashText), (time, flags) => answer([time, flags]));
+        this.#local.checkPresence(message.hashes.map(hashText), (time, flags) => respond([time, flags]));
         return;
       case 'chunk_write':
-        this.#write(message, answer, refuse);
+        this.#serveWrite(message, respond, reject);
         return;
       case 'chunk_read':
-        client.inTurn((over) =>
-          this.#read(message, (error, data) => {
-            if (data === null) refuse(error ?? noCopy(hashText(message.hash)));
-            else answer(data);
-            over();
+        client.inTurn((finish) =>
+          this.#serveRead(message, (error, data) => {
+            if (data === null) reject(error ?? noCopyError(hashText(message.hash)));
+            else respond(data);
+            finish();
           }),
         );
         return;
       case 'chunks_spread':
-        this.#spread(message, answer, refuse);
+        this.#serveReplicate(message, respond, reject);
         return;
       case 'chunk_grow':
-        this.#grow(message, answer, refuse);
+        this.#serveGrow(message, respond, reject);
         return;
       case 'chunk_piece':
-        client.inTurn((over) =>
-          this.#own.piece(hashText(message.hash), (bytes) => {
-            if (bytes === null) refuse(noCopy(hashText(message.hash)));
+        client.inTurn((finish) =>
+          this.#local.readOwnPiece(hashText(message.hash), (bytes) => {
+            if (bytes === null) reject(noCopyError(hashText(message.hash)));
             else {
-              const { growth, data } = bytes;
-              answer([growth === null ? null : hashBytes(growth.before), growth?.kept ?? 0, data]);
+              const { prefix, data } = bytes;
+              respond([prefix === null ? null : hashBytes(prefix.parent), prefix?.parentBytes ?? 0, data]);
             }
-            over();
+            finish();
           }),
         );
         return;
       case 'file_append':
-        this.#append(message, answer, refuse, () => client.isCancelled?.(correlation) ?? false);
+        this.#serveAppend(message, respond, reject, () => client.isCancelled?.(correlation) ?? false);
         return;
       default:
         message satisfies never;
     }
   }
 
-  #write({ hash, data, spread }: MessageOf<'chunk_write'>, answer: Answer, refuse: Refuse): void {
+  #serveWrite(
+    { hash, data, spread }: MessageOf<'chunk_write'>,
+    respond: RespondCallback,
+    reject: RejectCallback,
+  ): void {
     const chunk = hashText(hash);
-    this.#take(data, spread ? 'spread' : 'here', answer, refuse, (end) => {
-      if (!isChunk(chunk, data)) end(wrongBytes(chunk));
-      else if (spread) this.#spreading.write(chunk, data, (error) => end(error, this.#host.time()));
-      else this.#own.write({ chunk, data, growth: null }, end);
+    this.#admitData(data, spread ? 'spread' : 'here', respond, reject, (finish) => {
+      if (!matchesChunkHash(chunk, data)) finish(hashMismatchError(chunk));
+      else if (spread) this.#replicator.write(chunk, data, (error) => finish(error, this.#host.clusterTime()));
+      else this.#local.write({ chunk, data, prefix: null }, finish);
     });
   }
 
-  #grow({ hash, before, kept, data }: MessageOf<'chunk_grow'>, answer: Answer, refuse: Refuse): void {
+  #serveGrow(
+    { hash, before, kept: parentBytes, data }: MessageOf<'chunk_grow'>,
+    respond: RespondCallback,
+    reject: RejectCallback,
+  ): void {
     const chunk = hashText(hash);
-    const growth = { before: hashText(before), kept };
-    this.#take(data, 'here', answer, refuse, (end) =>
-      this.#growing.nameOf(growth, data, (name) => {
-        if (name === null) end(noCopy(growth.before));
-        else if (name !== chunk) end(wrongBytes(chunk));
-        else this.#own.write({ chunk, data, growth }, end);
+    const prefix = { parent: hashText(before), parentBytes };
+    this.#admitData(data, 'here', respond, reject, (finish) =>
+      this.#hashes.hashAppended(prefix, data, (actualHash) => {
+        if (actualHash === null) finish(noCopyError(prefix.parent));
+        else if (actualHash !== chunk) finish(hashMismatchError(chunk));
+        else this.#local.write({ chunk, data, prefix }, finish);
       }),
     );
   }
 
   /** Runs `task` with bytes that arrived, unless too many bytes are being written already. */
-  #take(data: Buffer, way: 'here' | 'spread', answer: Answer, refuse: Refuse, task: (end: End) => void): void {
-    if (this.#taking[way] + data.length > TAKING_BYTES_MAX) {
-      refuse(
+  #admitData(
+    data: Buffer,
+    kind: 'here' | 'spread',
+    respond: RespondCallback,
+    reject: RejectCallback,
+    task: (finish: FinishCallback) => void,
+  ): void {
+    if (this.#incomingBytes[kind] + data.length > INCOMING_BYTES_MAX) {
+      reject(
         new ConcordError(
           'OVERLOADED',
           `${this.#host.self} has too much file data waiting to be written: retry shortly`,
@@ -278,138 +308,165 @@ export class NodeFiles {
       );
       return;
     }
-    this.#taking[way] += data.length;
+    this.#incomingBytes[kind] += data.length;
     task((error, value) => {
-      this.#taking[way] -= data.length;
-      if (error === null) answer(value);
-      else refuse(error);
+      this.#incomingBytes[kind] -= data.length;
+      if (error === null) respond(value);
+      else reject(error);
     });
   }
 
   /** The bytes of a chunk, from this node or another one. */
-  read(hash: Buffer, done: Fetched): void {
-    this.#fetching.read(hashText(hash), done);
+  readChunk(hash: Buffer, done: ChunkCallback): void {
+    this.#fetcher.read(hashText(hash), done);
   }
 
-  #read({ hash, fetch }: MessageOf<'chunk_read'>, done: Fetched): void {
+  #serveRead({ hash, fetch }: MessageOf<'chunk_read'>, done: ChunkCallback): void {
     const chunk = hashText(hash);
-    if (fetch) this.#fetching.read(chunk, done);
-    else this.#own.read(chunk, (data) => done(null, data));
+    if (fetch) this.#fetcher.read(chunk, done);
+    else this.#local.read(chunk, (data) => done(null, data));
   }
 
-  #spread({ root, size, wanted, deadline_ms }: MessageOf<'chunks_spread'>, answer: Answer, refuse: Refuse): void {
-    this.#inTime(deadline_ms, answer, refuse, ({ end }) =>
-      this.#chunksOf(hashText(root), size, (error, chunks) => {
-        if (error !== null) end(error);
-        else this.#spreading.spread(chunks, wanted, (failed, nodes, staged_at) => end(failed, [nodes, staged_at]));
+  #serveReplicate(
+    { root, size, wanted, deadline_ms }: MessageOf<'chunks_spread'>,
+    respond: RespondCallback,
+    reject: RejectCallback,
+  ): void {
+    this.#runWithDeadline(deadline_ms, respond, reject, ({ finish }) =>
+      this.#listChunks(hashText(root), size, (error, chunks) => {
+        if (error !== null) finish(error);
+        else
+          this.#replicator.replicate(chunks, wanted, (replicationError, nodes, staged_at) =>
+            finish(replicationError, [nodes, staged_at]),
+          );
       }),
     );
   }
 
   /** `isCancelled`: the client has lost its permission, so the next writer must not wait for its commit. */
-  #append(message: MessageOf<'file_append'>, answer: Answer, refuse: Refuse, isCancelled: () => boolean): void {
+  #serveAppend(
+    message: MessageOf<'file_append'>,
+    respond: RespondCallback,
+    reject: RejectCallback,
+    isCancelled: () => boolean,
+  ): void {
     const { path, data, least, wanted, deadline_ms } = message;
-    const begin = (end: End, isOver: () => boolean) => {
-      const names = this.#host.names();
-      const version = names?.newest(path);
+    const begin = (finish: FinishCallback, isFinished: () => boolean) => {
+      const metadata = this.#host.metadata();
+      const version = metadata?.newest(path);
       const isTooBig = (version?.size ?? 0) + data.length > FILE_SERVICE.limits.file_bytes_max.value;
-      const over = (error: ConcordError | null, value?: unknown) => {
+      const finishAppend = (error: ConcordError | null, value?: unknown) => {
         // A client that hears of the conflict in time appends its bytes to the version that won.
-        this.#turns.end(path, isOver() || error !== null || value === null ? null : (version?.number ?? 0));
-        end(error, value);
+        this.#appendQueue.release(
+          path,
+          isFinished() || error !== null || value === null ? null : (version?.number ?? 0),
+        );
+        finish(error, value);
       };
-      if (isOver()) over(null);
-      else if (names === null || names.last < least)
-        over(new ConcordError('RETRY', 'this node has not yet applied the latest changes to the file: retry shortly'));
-      else if (isTooBig) over(new ConcordError('TOO_BIG', `${path} would exceed the maximum file size`));
+      if (isFinished()) finishAppend(null);
+      else if (metadata === null || metadata.last < least)
+        finishAppend(
+          new ConcordError('RETRY', 'this node has not yet applied the latest changes to the file: retry shortly'),
+        );
+      else if (isTooBig) finishAppend(new ConcordError('TOO_BIG', `${path} would exceed the maximum file size`));
       else
-        this.#appending.append(version, data, (error, appended) => {
-          if (appended === null) over(error, null);
+        this.#appender.append(version, data, (error, result) => {
+          if (result === null) finishAppend(error, null);
           else {
-            const { root, size, sha256, hashState, chunks, made } = appended;
+            const { root, size, sha256, hashState, chunks, newChunks } = result;
             const hashes = [sha256, hashState].map((hash) => (hash === '' ? null : hashBytes(hash)));
-            const what = [version?.number ?? 0, hashBytes(root), size, ...hashes];
-            this.#spreading.spread(
+            const versionFields = [version?.number ?? 0, hashBytes(root), size, ...hashes];
+            this.#replicator.replicate(
               chunks,
               wanted,
-              (failed, nodes, staged_at) => over(failed, [...what, nodes, staged_at]),
-              new Map(made.map((bytes) => [bytes.chunk, bytes])),
+              (replicationError, nodes, staged_at) =>
+                finishAppend(replicationError, [...versionFields, nodes, staged_at]),
+              new Map(newChunks.map((bytes) => [bytes.chunk, bytes])),
             );
           }
         });
     };
-    this.#take(data, 'here', answer, refuse, (taken) =>
-      this.#inTime(
+    this.#admitData(data, 'here', respond, reject, (release) =>
+      this.#runWithDeadline(
         deadline_ms,
-        (value) => taken(null, value),
-        (error) => taken(error),
-        ({ end, isOver }) => this.#turns.take(path, () => begin(end, () => isOver() || isCancelled())),
+        (value) => release(null, value),
+        (error) => release(error),
+        ({ finish, isFinished }) =>
+          this.#appendQueue.acquire(path, () => begin(finish, () => isFinished() || isCancelled())),
       ),
     );
   }
 
   /** Runs a task that brings bytes to enough nodes, and fails at its deadline. */
-  #inTime(deadline_ms: number, answer: Answer, refuse: Refuse, task: (limit: Limit) => void): void {
+  #runWithDeadline(
+    deadline_ms: number,
+    respond: RespondCallback,
+    reject: RejectCallback,
+    task: (task: DeadlineTask) => void,
+  ): void {
     // Without a leader, the cluster time as known here may be long past.
-    if (!this.#host.isLed()) {
-      refuse(new ConcordError('NO_LEADER', `${this.#host.self} cannot store the file because it knows of no leader`));
+    if (!this.#host.hasLeader()) {
+      reject(new ConcordError('NO_LEADER', `${this.#host.self} cannot store the file because it knows of no leader`));
       return;
     }
-    let isOver = false;
-    const end: End = (error, value) => {
-      if (isOver) return;
-      isOver = true;
-      this.#others.alarms.clear(late);
-      if (error === null) answer(value);
-      else refuse(error);
+    let isFinished = false;
+    const finish: FinishCallback = (error, value) => {
+      if (isFinished) return;
+      isFinished = true;
+      this.#peers.timers.clear(deadlineTimer);
+      if (error === null) respond(value);
+      else reject(error);
     };
-    const late = new CallbackTimer(() =>
-      end(new ConcordError('DEADLINE', 'timed out before enough nodes had stored the file')),
+    const deadlineTimer = new CallbackTimer(() =>
+      finish(new ConcordError('DEADLINE', 'timed out before enough nodes had stored the file')),
     );
-    this.#others.alarms.set(late, deadline_ms);
-    task({ end, isOver: () => isOver });
+    this.#peers.timers.set(deadlineTimer, deadline_ms);
+    task({ finish, isFinished: () => isFinished });
   }
 
   /** The chunks of a version, as far as this node can tell. */
-  #chunksHere({ root, size }: Version, done: (chunks: readonly ChunkName[]) => void): void {
+  #listLocalChunks({ root, size }: Version, done: (chunks: readonly ChunkHash[]) => void): void {
     if (!hasIndex(size)) done(size === 0 ? [] : [root]);
-    else this.#own.read(root, (index) => done([root, ...((index && chunksIn(index, size)) ?? [])]));
+    else this.#local.read(root, (index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
   }
 
   /** All chunks of a file, its index among them. */
-  #chunksOf(root: ChunkName, size: number, done: (error: ConcordError | null, chunks: ChunkName[]) => void): void {
+  #listChunks(root: ChunkHash, size: number, done: (error: ConcordError | null, chunks: ChunkHash[]) => void): void {
     if (size === 0) done(null, []);
     else if (!hasIndex(size)) done(null, [root]);
     else
-      this.#fetching.read(root, (error, index) => {
-        const chunks = index === null ? null : chunksIn(index, size);
+      this.#fetcher.read(root, (error, index) => {
+        const chunks = index === null ? null : parseChunkIndex(index, size);
         if (chunks !== null) done(null, [root, ...chunks]);
         else
           done(
             index === null
               ? error
-              : new ConcordError('INVALID', `${shown(root)} is not a valid chunk index for a file of ${size} bytes`),
+              : new ConcordError(
+                  'INVALID',
+                  `${formatChunkHash(root)} is not a valid chunk index for a file of ${size} bytes`,
+                ),
             [],
           );
       });
   }
 }
 
-type End = (error: ConcordError | null, value?: unknown) => void;
+type FinishCallback = (error: ConcordError | null, value?: unknown) => void;
 
 /** The deadline of a task: the first call of `end` counts. */
-interface Limit {
-  readonly end: End;
-  readonly isOver: () => boolean;
+interface DeadlineTask {
+  readonly finish: FinishCallback;
+  readonly isFinished: () => boolean;
 }
 
-type Answer = (value: unknown) => void;
-type Refuse = (error: ConcordError) => void;
+type RespondCallback = (value: unknown) => void;
+type RejectCallback = (error: ConcordError) => void;
 
-function wrongBytes(chunk: ChunkName): ConcordError {
-  return new ConcordError('INVALID', `the data does not match the hash of file chunk ${shown(chunk)}`);
+function hashMismatchError(chunk: ChunkHash): ConcordError {
+  return new ConcordError('INVALID', `the data does not match the hash of file chunk ${formatChunkHash(chunk)}`);
 }
 
-function noCopy(chunk: ChunkName): ConcordError {
-  return new ConcordError('NO_COPY', `file chunk ${shown(chunk)} is missing or corrupt on this node`);
+function noCopyError(chunk: ChunkHash): ConcordError {
+  return new ConcordError('NO_COPY', `file chunk ${formatChunkHash(chunk)} is missing or corrupt on this node`);
 }

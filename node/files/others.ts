@@ -12,75 +12,79 @@ import { getOrInsert } from '../../protocol/maps.js';
 import type { Message } from '../../protocol/messages.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
 import { hashBytes } from '../services/files/rows.js';
-import type { Bytes } from './pack.js';
+import type { ChunkData } from './pack.js';
 
 /** Most bytes of chunks on their way to one node, and most that wait for it. A node that is slower gets the other chunks later, when it asks for them. */
-const SENDING_BYTES_MAX = 8 << 20;
-const WAITING_BYTES_MAX = 32 << 20;
+const IN_FLIGHT_BYTES_MAX = 8 << 20;
+const QUEUED_BYTES_MAX = 32 << 20;
 /** Longest wait for the answer of a node, ms. */
-const ANSWER_MS = 10_000;
+const RESPONSE_TIMEOUT_MS = 10_000;
 
 /** Gets the answer of a node, or the reason why there is none. */
-export type Answered = (error: ConcordError | null, value: unknown) => void;
+export type PeerResponseCallback = (error: ConcordError | null, value: unknown) => void;
 
 /** The chunks that go to one node. */
-interface Outgoing {
-  sending_bytes: number;
-  waiting_bytes: number;
-  readonly waiting: { readonly bytes: number; readonly send: () => void }[];
+interface PeerSendQueue {
+  in_flight_bytes: number;
+  queued_bytes: number;
+  readonly queued: { readonly bytes: number; readonly send: () => void }[];
 }
 
-export interface OthersHost {
+export interface PeerChunksHost {
   readonly self: string;
   /** Addresses of the cluster. */
   nodes(): readonly string[];
   /** True while an injected fault cuts this node off from `node`. */
-  isCut(node: string): boolean;
+  isPartitioned(node: string): boolean;
   /** Called when a node has become reachable or unreachable. */
-  changed(): void;
+  onReachabilityChanged(): void;
   /** Called when the connection to a node was lost. */
-  lost(node: string): void;
+  onConnectionLost(node: string): void;
 }
 
-export class Others implements LinksWatcher {
-  readonly alarms: TimerHeap;
+export class PeerChunks implements LinksWatcher {
+  readonly timers: TimerHeap;
   readonly links: LinkPool;
-  readonly #questions: Queries;
-  readonly #host: OthersHost;
-  readonly #outgoing = new Map<string, Outgoing>();
-  #started = false;
+  readonly #queries: Queries;
+  readonly #host: PeerChunksHost;
+  readonly #sendQueues = new Map<string, PeerSendQueue>();
+  #isStarted = false;
 
-  constructor(env: Env, host: OthersHost) {
+  constructor(env: Env, host: PeerChunksHost) {
     this.#host = host;
-    this.#questions = new Queries(env, { cluster: '', clientId: FILE_CLIENT_PREFIX + host.self });
-    this.alarms = this.#questions.timers;
-    this.links = this.#questions.links;
+    this.#queries = new Queries(env, { cluster: '', clientId: FILE_CLIENT_PREFIX + host.self });
+    this.timers = this.#queries.timers;
+    this.links = this.#queries.links;
     this.links.watch(this);
   }
 
   /** Connects to the other nodes. */
-  begin(): void {
-    if (this.#started) return;
-    this.#started = true;
+  start(): void {
+    if (this.#isStarted) return;
+    this.#isStarted = true;
     this.links.start(this.#host.nodes());
   }
 
   halt(): void {
-    this.#questions.stop();
+    this.#queries.stop();
   }
 
   isUp(node: string): boolean {
-    return node !== this.#host.self && this.links.get(node) !== undefined && !this.#host.isCut(node);
+    return node !== this.#host.self && this.links.get(node) !== undefined && !this.#host.isPartitioned(node);
   }
 
   /** Asks a node. `done` is never called within the call itself. */
-  ask(node: string, buildMessage: (correlation: number, deadline_ms: number) => Message, done: Answered): void {
+  request(
+    node: string,
+    buildMessage: (correlation: number, deadline_ms: number) => Message,
+    done: PeerResponseCallback,
+  ): void {
     if (!this.isUp(node)) {
-      this.alarms.defer(() => done(new ConcordError('UNREACHABLE', `no connection to ${node}`), null));
+      this.timers.defer(() => done(new ConcordError('UNREACHABLE', `no connection to ${node}`), null));
       return;
     }
     new Query(
-      this.#questions,
+      this.#queries,
       {
         node,
         group: '',
@@ -88,62 +92,62 @@ export class Others implements LinksWatcher {
         follow: false,
         hasEffect: false,
         buildMessage,
-        onResponse: (answer) => done(null, answer.kind === 'answer' ? answer.value : null),
+        onResponse: (response) => done(null, response.kind === 'answer' ? response.value : null),
         onFailure: (error) => done(error, null),
       },
-      ANSWER_MS,
+      RESPONSE_TIMEOUT_MS,
     );
   }
 
   /** Writes a chunk to a node. The answer is the cluster time since which the node has it. */
-  write(node: string, { chunk, data, growth }: Bytes, done: Answered): void {
-    const outgoing = getOrInsert(this.#outgoing, node, () => ({ sending_bytes: 0, waiting_bytes: 0, waiting: [] }));
+  write(node: string, { chunk, data, prefix }: ChunkData, done: PeerResponseCallback): void {
+    const queue = getOrInsert(this.#sendQueues, node, () => ({ in_flight_bytes: 0, queued_bytes: 0, queued: [] }));
     const bytes = data.length;
     const hash = hashBytes(chunk);
-    const message = (correlation: number): Message =>
-      growth === null
+    const createRequest = (correlation: number): Message =>
+      prefix === null
         ? { kind: 'chunk_write', correlation, hash, data, spread: false }
-        : { kind: 'chunk_grow', correlation, hash, before: hashBytes(growth.before), kept: growth.kept, data };
+        : { kind: 'chunk_grow', correlation, hash, before: hashBytes(prefix.parent), kept: prefix.parentBytes, data };
     const send = () => {
-      outgoing.sending_bytes += bytes;
-      this.ask(node, message, (error, value) => {
-        outgoing.sending_bytes -= bytes;
-        this.#sendNext(outgoing);
+      queue.in_flight_bytes += bytes;
+      this.request(node, createRequest, (error, value) => {
+        queue.in_flight_bytes -= bytes;
+        this.#sendNext(queue);
         done(error, value);
       });
     };
-    if (hasRoom(outgoing)) send();
-    else if (outgoing.waiting_bytes + bytes <= WAITING_BYTES_MAX) {
-      outgoing.waiting_bytes += bytes;
-      outgoing.waiting.push({ bytes, send });
+    if (hasCapacity(queue)) send();
+    else if (queue.queued_bytes + bytes <= QUEUED_BYTES_MAX) {
+      queue.queued_bytes += bytes;
+      queue.queued.push({ bytes, send });
     } else
-      this.alarms.defer(() =>
+      this.timers.defer(() =>
         done(new ConcordError('OVERLOADED', `too many file chunks are waiting to be sent to ${node}`), null),
       );
   }
 
-  #sendNext(outgoing: Outgoing): void {
-    while (hasRoom(outgoing)) {
-      const next = outgoing.waiting.shift();
+  #sendNext(queue: PeerSendQueue): void {
+    while (hasCapacity(queue)) {
+      const next = queue.queued.shift();
       if (next === undefined) return;
-      outgoing.waiting_bytes -= next.bytes;
+      queue.queued_bytes -= next.bytes;
       next.send();
     }
   }
 
   onLinksChanged(): void {
-    this.#host.changed();
+    this.#host.onReachabilityChanged();
   }
 
   onLinkDown({ node }: Link, wasUp: boolean): void {
-    if (wasUp) this.#host.lost(node);
+    if (wasUp) this.#host.onConnectionLost(node);
   }
 
   onMemberRemoved(node: string): void {
-    this.#outgoing.delete(node);
+    this.#sendQueues.delete(node);
   }
 }
 
-function hasRoom({ sending_bytes }: Outgoing): boolean {
-  return sending_bytes < SENDING_BYTES_MAX;
+function hasCapacity({ in_flight_bytes }: PeerSendQueue): boolean {
+  return in_flight_bytes < IN_FLIGHT_BYTES_MAX;
 }

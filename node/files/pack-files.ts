@@ -3,37 +3,38 @@ import { makeDurableFolder } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
 import { atOnce, fileError, someAtATime } from '../world/done.js';
 import type { Done, FileError, Files, OpenOptions } from '../world/world.js';
-import { type Bytes, type Packed, readHead, writeHead } from './pack.js';
+import { type ChunkData, decodePackHeader, encodePackHeader, type PackEntry } from './pack.js';
 
 /** Writes to one pack that run at the same time. */
-const PIECES_MAX = 4;
+const CONCURRENT_WRITES_MAX = 4;
 /** Small chunks are joined into writes of up to this many bytes. */
-const WRITE_BYTES = 256 << 10;
+const COALESCED_WRITE_BYTES = 256 << 10;
 /** Free disk space that is left to the log and the state of the node, bytes. */
 const RESERVE_BYTES = 256 << 20;
 /** Name endings: of a pack that is to replace another one, and of a pack whose head is damaged. */
-const NEW = '.new';
-const DAMAGED = '.damaged';
+const REPLACEMENT_SUFFIX = '.new';
+const CORRUPT_SUFFIX = '.damaged';
 
 export class PackFiles {
   readonly #files: Files;
-  readonly #folder: string;
+  readonly #directory: string;
   /** Files that are open for reading. */
-  readonly #open: SegmentFiles;
+  readonly #readers: SegmentFiles;
   /** True once the folder is known to be durable. */
-  #hasFolder = false;
+  #isDirectoryDurable = false;
 
-  constructor(files: Files, folder: string) {
+  constructor(files: Files, directory: string) {
     this.#files = files;
-    this.#folder = folder;
-    this.#open = new SegmentFiles(files, folder, (_, number) => this.#pathOf(number));
+    this.#directory = directory;
+    this.#readers = new SegmentFiles(files, directory, (_, number) => this.#pathOf(number));
   }
 
   /** The numbers of all packs, ascending. Removes replacements that were left unfinished. */
   list(done: Done<readonly number[]>): void {
-    this.#files.list(this.#folder, (error, names) => {
+    this.#files.list(this.#directory, (error, names) => {
       if (error) return done(error.code === 'ENOENT' ? null : error, []);
-      for (const name of names) if (name.endsWith(NEW)) this.#files.remove(`${this.#folder}/${name}`, () => {});
+      for (const name of names)
+        if (name.endsWith(REPLACEMENT_SUFFIX)) this.#files.remove(`${this.#directory}/${name}`, () => {});
       const numbers = names.filter((name) => /^\d+$/.test(name)).map(Number);
       done(
         null,
@@ -43,49 +44,49 @@ export class PackFiles {
   }
 
   read(number: number, offset: number, length: number, done: Done<Buffer>): void {
-    this.#open.read(number, offset, length, done);
+    this.#readers.read(number, offset, length, done);
   }
 
   /**
    * Writes a pack of these chunks. `useReserve`: may use the space that is left to the log. Calls `done` when the pack is durable, or when nothing of it is
    * left.
    */
-  make(number: number, chunks: readonly Bytes[], useReserve: boolean, done: Done<readonly Packed[]>): void {
+  create(number: number, chunks: readonly ChunkData[], useReserve: boolean, done: Done<readonly PackEntry[]>): void {
     const path = this.#pathOf(number);
     const fail = (error: FileError) => {
       // Somebody may have removed the folder.
-      this.#hasFolder = false;
-      this.#files.remove(path, () => this.syncNames(() => done(error, [])));
+      this.#isDirectoryDurable = false;
+      this.#files.remove(path, () => this.syncDirectory(() => done(error, [])));
     };
-    this.#prepare(useReserve, (unfit) => {
-      if (unfit) done(unfit, []);
+    this.#prepare(useReserve, (prepareError) => {
+      if (prepareError) done(prepareError, []);
       else
-        this.#create(path, { exclusive: true }, chunks, (error, packed) => {
+        this.#writePackFile(path, { exclusive: true }, chunks, (error, entries) => {
           if (error) fail(error);
-          else done(null, packed);
+          else done(null, entries);
         });
     });
   }
 
   /** Replaces a pack by one that has only these chunks. `done` gets the chunks that are there afterwards, null when the new pack could not be written. */
-  replace(number: number, chunks: readonly Bytes[], done: (packed: readonly Packed[] | null) => void): void {
+  replace(number: number, chunks: readonly ChunkData[], done: (entries: readonly PackEntry[] | null) => void): void {
     const path = this.#pathOf(number);
-    this.#create(path + NEW, { create: true }, chunks, (error, packed) =>
-      this.#open.retire(number, () => {
-        if (error) this.#files.remove(path + NEW, () => this.#files.remove(path, () => done(null)));
-        else this.#files.rename(path + NEW, path, () => done(packed));
+    this.#writePackFile(path + REPLACEMENT_SUFFIX, { create: true }, chunks, (error, entries) =>
+      this.#readers.retire(number, () => {
+        if (error) this.#files.remove(path + REPLACEMENT_SUFFIX, () => this.#files.remove(path, () => done(null)));
+        else this.#files.rename(path + REPLACEMENT_SUFFIX, path, () => done(entries));
       }),
     );
   }
 
   remove(number: number, done: () => void): void {
-    this.#open.retire(number, () => this.#files.remove(this.#pathOf(number), done));
+    this.#readers.retire(number, () => this.#files.remove(this.#pathOf(number), done));
   }
 
   /** Keeps a damaged pack under another name, so that people can find out why. */
-  putAside(number: number, done: () => void): void {
+  quarantine(number: number, done: () => void): void {
     const path = this.#pathOf(number);
-    this.#open.retire(number, () => this.#files.rename(path, path + DAMAGED, done));
+    this.#readers.retire(number, () => this.#files.rename(path, path + CORRUPT_SUFFIX, done));
   }
 
   /** Makes the bytes of a pack durable that another process has written. */
@@ -97,73 +98,79 @@ export class PackFiles {
   }
 
   /** Makes the names of the packs durable. */
-  syncNames(done: Done): void {
-    this.#files.syncFolder(this.#folder, done);
+  syncDirectory(done: Done): void {
+    this.#files.syncFolder(this.#directory, done);
   }
 
   close(done: () => void): void {
-    this.#open.close(done);
+    this.#readers.close(done);
   }
 
   /** Sees to it that there is a folder with room in it. */
   #prepare(useReserve: boolean, done: Done): void {
-    const look = () =>
-      this.#files.room(this.#folder, (error, room) => {
-        const isFull = error === null && room < RESERVE_BYTES && !useReserve;
+    const checkSpace = () =>
+      this.#files.room(this.#directory, (error, freeBytes) => {
+        const isFull = error === null && freeBytes < RESERVE_BYTES && !useReserve;
         done(isFull ? fileError('ENOSPC', 'the remaining disk space is reserved for the write-ahead log') : null);
       });
-    if (this.#hasFolder) look();
+    if (this.#isDirectoryDurable) checkSpace();
     else
-      makeDurableFolder(this.#files, this.#folder, (error) => {
-        this.#hasFolder = error === null;
+      makeDurableFolder(this.#files, this.#directory, (error) => {
+        this.#isDirectoryDurable = error === null;
         if (error) done(error);
-        else look();
+        else checkSpace();
       });
   }
 
   /** Writes a file with these chunks, and makes its bytes and its name durable. */
-  #create(path: string, options: OpenOptions, chunks: readonly Bytes[], done: Done<readonly Packed[]>): void {
-    const head = writeHead(chunks);
+  #writePackFile(
+    path: string,
+    options: OpenOptions,
+    chunks: readonly ChunkData[],
+    done: Done<readonly PackEntry[]>,
+  ): void {
+    const header = encodePackHeader(chunks);
     this.#files.open(path, options, (openError, file) => {
       if (openError) return done(openError, []);
-      let end = 0;
+      let nextOffset = 0;
       const write = (data: Buffer, next: Done) => {
-        const offset = end;
-        end += data.length;
+        const offset = nextOffset;
+        nextOffset += data.length;
         file.write(offset, data, next);
       };
-      const pieces = together([head, ...chunks.map(({ data }) => data)]);
-      const bytes = (next: Done) =>
-        someAtATime(pieces, PIECES_MAX, write, (error: FileError | null) => {
+      const buffers = coalesce([header, ...chunks.map(({ data }) => data)]);
+      const writeAndSync = (next: Done) =>
+        someAtATime(buffers, CONCURRENT_WRITES_MAX, write, (error: FileError | null) => {
           if (error) next(error);
           else file.sync(next);
         });
-      atOnce([bytes, (next) => this.syncNames(next)], (error) =>
-        file.close(() => done(error, error ? [] : (readHead(head) ?? []))),
+      atOnce([writeAndSync, (next) => this.syncDirectory(next)], (error) =>
+        file.close(() => done(error, error ? [] : (decodePackHeader(header) ?? []))),
       );
     });
   }
 
   #pathOf(number: number): string {
-    return `${this.#folder}/${number}`;
+    return `${this.#directory}/${number}`;
   }
 }
 
 /** Joins small pieces into larger ones. */
-function together(pieces: readonly Buffer[]): Buffer[] {
-  const parts: Buffer[] = [];
-  let some: Buffer[] = [];
+function coalesce(buffers: readonly Buffer[]): Buffer[] {
+  const coalesced: Buffer[] = [];
+  let pending: Buffer[] = [];
   let bytes = 0;
-  const end = () => {
-    if (some.length > 0) parts.push(some.length === 1 ? (some[0] as Buffer) : Buffer.concat(some, bytes));
-    some = [];
+  const flush = () => {
+    if (pending.length > 0)
+      coalesced.push(pending.length === 1 ? (pending[0] as Buffer) : Buffer.concat(pending, bytes));
+    pending = [];
     bytes = 0;
   };
-  for (const piece of pieces) {
-    if (bytes + piece.length > WRITE_BYTES) end();
-    some.push(piece);
-    bytes += piece.length;
+  for (const buffer of buffers) {
+    if (bytes + buffer.length > COALESCED_WRITE_BYTES) flush();
+    pending.push(buffer);
+    bytes += buffer.length;
   }
-  end();
-  return parts;
+  flush();
+  return coalesced;
 }

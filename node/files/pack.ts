@@ -13,95 +13,96 @@
 import { crc32 } from 'node:zlib';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import { hashBytes, hashText } from '../services/files/rows.js';
-import { type ChunkName, isChunk } from './chunks.js';
+import { type ChunkHash, matchesChunkHash } from './chunks.js';
 
-const WHOLE = Buffer.from('CPK1');
-const GROWN = Buffer.from('CPK2');
-const COUNT_AT = WHOLE.length;
-const ROWS_AT = COUNT_AT + 4;
-const ROW_BYTES = HASH_BYTES + 4;
-const GROWN_ROW_BYTES = ROW_BYTES + HASH_BYTES + 4 + 4;
+const MAGIC_V1 = Buffer.from('CPK1');
+const MAGIC_V2 = Buffer.from('CPK2');
+const COUNT_OFFSET = MAGIC_V1.length;
+const ENTRIES_OFFSET = COUNT_OFFSET + 4;
+const ENTRY_BYTES_V1 = HASH_BYTES + 4;
+const ENTRY_BYTES_V2 = ENTRY_BYTES_V1 + HASH_BYTES + 4 + 4;
 const CRC_BYTES = 4;
-const NOTHING: ChunkName = hashText(Buffer.alloc(HASH_BYTES));
+const NO_PARENT: ChunkHash = hashText(Buffer.alloc(HASH_BYTES));
 
 /** Bytes at the beginning of a pack that tell how long its head is. */
-export const PACK_BEGINNING = ROWS_AT;
+export const PACK_PREAMBLE_BYTES = ENTRIES_OFFSET;
 
 /** Most bytes of chunks in one pack, unless a single chunk is larger. */
 export const PACK_BYTES_MAX = 8 << 20;
 
 /** The chunk begins with the first `kept` bytes of the chunk `before`. */
-export interface Growth {
-  readonly before: ChunkName;
-  readonly kept: number;
+export interface ChunkPrefix {
+  readonly parent: ChunkHash;
+  readonly parentBytes: number;
 }
 
 /** A chunk as it goes into a pack: all its bytes, or those that it has grown by. */
-export interface Bytes {
-  readonly chunk: ChunkName;
+export interface ChunkData {
+  readonly chunk: ChunkHash;
   readonly data: Buffer;
-  readonly growth: Growth | null;
+  readonly prefix: ChunkPrefix | null;
 }
 
 /** A chunk in a pack, and where its stored bytes begin. */
-export interface Packed {
-  readonly chunk: ChunkName;
+export interface PackEntry {
+  readonly chunk: ChunkHash;
   readonly offset: number;
   readonly length: number;
-  readonly growth: (Growth & { readonly crc: number }) | null;
+  readonly prefix: (ChunkPrefix & { readonly crc: number }) | null;
 }
 
 /** Length of the head that begins with these bytes; 0 when they are not the beginning of a head. */
-export function headBytes(beginning: Buffer): number {
-  if (beginning.length < PACK_BEGINNING) return 0;
-  const magic = beginning.subarray(0, COUNT_AT);
-  const rowBytes = magic.equals(WHOLE) ? ROW_BYTES : magic.equals(GROWN) ? GROWN_ROW_BYTES : 0;
-  return rowBytes === 0 ? 0 : ROWS_AT + beginning.readUInt32BE(COUNT_AT) * rowBytes + CRC_BYTES;
+export function packHeaderLength(preamble: Buffer): number {
+  if (preamble.length < PACK_PREAMBLE_BYTES) return 0;
+  const magic = preamble.subarray(0, COUNT_OFFSET);
+  const entryBytes = magic.equals(MAGIC_V1) ? ENTRY_BYTES_V1 : magic.equals(MAGIC_V2) ? ENTRY_BYTES_V2 : 0;
+  return entryBytes === 0 ? 0 : ENTRIES_OFFSET + preamble.readUInt32BE(COUNT_OFFSET) * entryBytes + CRC_BYTES;
 }
 
 /** Writes a head in the oldest format that can hold these chunks, so that older releases can read it. */
-export function writeHead(chunks: readonly Bytes[]): Buffer {
-  const isGrown = chunks.some(({ growth }) => growth !== null);
-  const rowBytes = isGrown ? GROWN_ROW_BYTES : ROW_BYTES;
-  const head = Buffer.alloc(ROWS_AT + chunks.length * rowBytes + CRC_BYTES);
-  (isGrown ? GROWN : WHOLE).copy(head);
-  let at = head.writeUInt32BE(chunks.length, COUNT_AT);
-  for (const { chunk, data, growth } of chunks) {
-    at += hashBytes(chunk).copy(head, at);
-    at = head.writeUInt32BE(data.length, at);
-    if (!isGrown) continue;
-    at += hashBytes(growth?.before ?? NOTHING).copy(head, at);
-    at = head.writeUInt32BE(growth?.kept ?? 0, at);
-    at = head.writeUInt32BE(crc32(data), at);
+export function encodePackHeader(chunks: readonly ChunkData[]): Buffer {
+  const isV2 = chunks.some(({ prefix }) => prefix !== null);
+  const entryBytes = isV2 ? ENTRY_BYTES_V2 : ENTRY_BYTES_V1;
+  const header = Buffer.alloc(ENTRIES_OFFSET + chunks.length * entryBytes + CRC_BYTES);
+  (isV2 ? MAGIC_V2 : MAGIC_V1).copy(header);
+  let position = header.writeUInt32BE(chunks.length, COUNT_OFFSET);
+  for (const { chunk, data, prefix } of chunks) {
+    position += hashBytes(chunk).copy(header, position);
+    position = header.writeUInt32BE(data.length, position);
+    if (!isV2) continue;
+    position += hashBytes(prefix?.parent ?? NO_PARENT).copy(header, position);
+    position = header.writeUInt32BE(prefix?.parentBytes ?? 0, position);
+    position = header.writeUInt32BE(crc32(data), position);
   }
-  head.writeUInt32BE(crc32(head.subarray(0, at)), at);
-  return head;
+  header.writeUInt32BE(crc32(header.subarray(0, position)), position);
+  return header;
 }
 
 /** The chunks in the pack with that head; null when the head is damaged. */
-export function readHead(head: Buffer): Packed[] | null {
-  const end = head.length - CRC_BYTES;
-  if (headBytes(head) !== head.length || head.readUInt32BE(end) !== crc32(head.subarray(0, end))) return null;
-  const isGrown = head.subarray(0, COUNT_AT).equals(GROWN);
-  const packed: Packed[] = [];
-  let offset = head.length;
-  for (let at = ROWS_AT; at < end; at += isGrown ? GROWN_ROW_BYTES : ROW_BYTES) {
-    const length = head.readUInt32BE(at + HASH_BYTES);
-    const growth = isGrown ? growthIn(head, at + ROW_BYTES) : null;
-    packed.push({ chunk: hashText(head.subarray(at, at + HASH_BYTES)), offset, length, growth });
+export function decodePackHeader(header: Buffer): PackEntry[] | null {
+  const end = header.length - CRC_BYTES;
+  if (packHeaderLength(header) !== header.length || header.readUInt32BE(end) !== crc32(header.subarray(0, end)))
+    return null;
+  const isV2 = header.subarray(0, COUNT_OFFSET).equals(MAGIC_V2);
+  const entries: PackEntry[] = [];
+  let offset = header.length;
+  for (let position = ENTRIES_OFFSET; position < end; position += isV2 ? ENTRY_BYTES_V2 : ENTRY_BYTES_V1) {
+    const length = header.readUInt32BE(position + HASH_BYTES);
+    const prefix = isV2 ? decodePrefix(header, position + ENTRY_BYTES_V1) : null;
+    entries.push({ chunk: hashText(header.subarray(position, position + HASH_BYTES)), offset, length, prefix });
     offset += length;
   }
-  return packed;
+  return entries;
 }
 
-function growthIn(head: Buffer, at: number): Packed['growth'] {
-  const before = hashText(head.subarray(at, at + HASH_BYTES));
-  if (before === NOTHING) return null;
-  const kept = head.readUInt32BE(at + HASH_BYTES);
-  return { before, kept, crc: head.readUInt32BE(at + HASH_BYTES + 4) };
+function decodePrefix(header: Buffer, position: number): PackEntry['prefix'] {
+  const parent = hashText(header.subarray(position, position + HASH_BYTES));
+  if (parent === NO_PARENT) return null;
+  const parentBytes = header.readUInt32BE(position + HASH_BYTES);
+  return { parent, parentBytes, crc: header.readUInt32BE(position + HASH_BYTES + 4) };
 }
 
 /** True when `data` is undamaged. */
-export function isPacked({ chunk, growth }: Packed, data: Buffer): boolean {
-  return growth === null ? isChunk(chunk, data) : crc32(data) === growth.crc;
+export function isEntryIntact({ chunk, prefix }: PackEntry, data: Buffer): boolean {
+  return prefix === null ? matchesChunkHash(chunk, data) : crc32(data) === prefix.crc;
 }

@@ -14,9 +14,9 @@ export const FILE_SETTINGS: FileSettings = { keep_ms: 2 * FILE_SERVICE.limits.st
  * The saved touches of an earlier process count only if less than this part of `keep_ms` has passed, in cluster time, since the last entry that it applied:
  * touches may look older than they are by that much. More than half of it may pass without an entry while the cluster runs.
  */
-export const ABSENCE_SHARE = 1 / 5;
+export const DOWNTIME_FRACTION_MAX = 1 / 5;
 
 /** The limits that follow for the state machine of `c`. They have to be the same on all nodes. */
-export function limitsFor({ keep_ms }: FileSettings): MachineLimits {
+export function fileLimitsFor({ keep_ms }: FileSettings): MachineLimits {
   return { files: { ...FILE_LIMITS, staged_ms: keep_ms / 2 } };
 }

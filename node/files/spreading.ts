@@ -4,81 +4,87 @@ import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/servic
 import type { CopyQuorum } from '../services/files/files.js';
 import { hashBytes } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
-import type { ChunkName } from './chunks.js';
-import type { Copies } from './copies.js';
-import type { Fetching } from './fetching.js';
-import type { Others } from './others.js';
-import type { OwnChunks } from './own-chunks.js';
-import type { Bytes } from './pack.js';
+import type { ChunkHash } from './chunks.js';
+import type { ChunkHolders } from './copies.js';
+import type { ChunkFetcher } from './fetching.js';
+import type { PeerChunks } from './others.js';
+import type { LocalChunks } from './own-chunks.js';
+import type { ChunkData } from './pack.js';
 
 /** Chunks that are sent to one node at the same time. */
-const BRINGING_MAX = 4;
+const CONCURRENT_SENDS_MAX = 4;
 const HASHES_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
 /** Codes with which a node refuses the added bytes of a chunk, but would take the whole chunk. */
-const WHOLE_NEEDED: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
+const WHOLE_CHUNK_NEEDED_CODES: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
 
 /** New chunks, which no node has yet. */
-export type Made = ReadonlyMap<ChunkName, Bytes>;
-const NONE: Made = new Map();
+export type NewChunks = ReadonlyMap<ChunkHash, ChunkData>;
+const NO_NEW_CHUNKS: NewChunks = new Map();
 
-export interface SpreadingHost {
+export interface ChunkReplicatorHost {
   readonly self: string;
   /** Members that are to stay in the cluster. */
   members(): readonly string[];
   /** The copies that a new file needs among `members`. */
   quorumOf(members: readonly string[]): CopyQuorum;
-  time(): number;
+  clusterTime(): number;
 }
 
-type Over = (error: ConcordError | null) => void;
+type ErrorCallback = (error: ConcordError | null) => void;
 
 /** The nodes that have all chunks, and the cluster time since which they are sure to keep them. */
-export type Spread = (error: ConcordError | null, nodes: readonly string[], staged_at: number) => void;
+export type ReplicationCallback = (error: ConcordError | null, nodes: readonly string[], staged_at: number) => void;
 
-export class Spreading {
-  readonly #host: SpreadingHost;
-  readonly #own: OwnChunks;
-  readonly #others: Others;
-  readonly #copies: Copies;
-  readonly #fetching: Fetching;
+export class ChunkReplicator {
+  readonly #host: ChunkReplicatorHost;
+  readonly #local: LocalChunks;
+  readonly #peers: PeerChunks;
+  readonly #holders: ChunkHolders;
+  readonly #fetcher: ChunkFetcher;
   /** The other node that has stored a chunk last, or ''. */
-  last = '';
+  lastStoringPeer = '';
 
-  constructor(host: SpreadingHost, own: OwnChunks, others: Others, copies: Copies, fetching: Fetching) {
+  constructor(
+    host: ChunkReplicatorHost,
+    local: LocalChunks,
+    peers: PeerChunks,
+    holders: ChunkHolders,
+    fetcher: ChunkFetcher,
+  ) {
     this.#host = host;
-    this.#own = own;
-    this.#others = others;
-    this.#copies = copies;
-    this.#fetching = fetching;
+    this.#local = local;
+    this.#peers = peers;
+    this.#holders = holders;
+    this.#fetcher = fetcher;
   }
 
   /** Stores a chunk here and sends it to the other nodes. Calls `done` once two nodes have it, so that the client may forget the chunk. */
-  write(chunk: ChunkName, data: Buffer, done: (error: ConcordError | null) => void): void {
+  write(chunk: ChunkHash, data: Buffer, done: (error: ConcordError | null) => void): void {
     const members = this.#host.members();
     if (members.length === 0) {
       // Another node may take the chunk: this one may not learn of the members for long.
-      done(new ConcordError('TOO_FEW_COPIES', this.#unknown));
+      done(new ConcordError('TOO_FEW_COPIES', this.#membersUnknownMessage));
       return;
     }
     const needed = Math.min(2, members.length);
     const reasons: string[] = [];
-    let had = 0;
-    let isOver = false;
-    const end = (error: ConcordError | null) => {
-      isOver = true;
+    let storedCount = 0;
+    let isFinished = false;
+    const finish = (error: ConcordError | null) => {
+      isFinished = true;
       done(error);
     };
     for (const node of members)
-      this.#write(node, { chunk, data, growth: null }, (error) => {
-        if (error === null) had++;
+      this.#writeTo(node, { chunk, data, prefix: null }, (error) => {
+        if (error === null) storedCount++;
         else reasons.push(error.message);
-        if (isOver) return;
-        if (had >= needed) end(null);
-        else if (had + reasons.length === members.length)
-          end(
+        if (isFinished) return;
+        if (storedCount >= needed) finish(null);
+        else if (storedCount + reasons.length === members.length)
+          finish(
             new ConcordError(
               'TOO_FEW_COPIES',
-              `only ${had} of ${members.length} nodes stored the file chunk: ${reasons.join('; ')}`,
+              `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons.join('; ')}`,
             ),
           );
       });
@@ -88,79 +94,79 @@ export class Spreading {
    * Finds the nodes that have all of these chunks; `done` is called as soon as there are enough. Nodes that lack some chunks are sent them, and all nodes are
    * sent those in `made`.
    */
-  spread(
-    chunks: readonly ChunkName[],
+  replicate(
+    chunks: readonly ChunkHash[],
     wanted: (typeof FILE_DURABILITY_LEVELS)[number],
-    done: Spread,
-    made = NONE,
+    done: ReplicationCallback,
+    newChunks = NO_NEW_CHUNKS,
   ): void {
     const members = this.#host.members();
     if (members.length === 0) {
-      done(new ConcordError('RETRY', this.#unknown), [], 0);
+      done(new ConcordError('RETRY', this.#membersUnknownMessage), [], 0);
       return;
     }
     const quorum = this.#host.quorumOf(members);
     const needed = wanted === 'all' ? members.length : quorum.nodes;
-    const times = new Map<string, number>();
+    const confirmedAt = new Map<string, number>();
     const reasons: string[] = [];
-    let left = members.length;
-    let isOver = false;
-    const end = (error: ConcordError | null) => {
-      isOver = true;
-      done(error, [...times.keys()], Math.min(this.#host.time(), ...times.values()));
+    let remaining = members.length;
+    let isFinished = false;
+    const finish = (error: ConcordError | null) => {
+      isFinished = true;
+      done(error, [...confirmedAt.keys()], Math.min(this.#host.clusterTime(), ...confirmedAt.values()));
     };
-    const look = () => {
-      if (isOver) return;
-      if (times.size >= needed && quorum.isMetBy([...times.keys()])) end(null);
-      else if (left === 0) {
+    const checkQuorum = () => {
+      if (isFinished) return;
+      if (confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])) finish(null);
+      else if (remaining === 0) {
         const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
-        const message = `${times.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${reasons.join('; ')}`;
-        end(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...times.keys()], needed } }));
+        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${reasons.join('; ')}`;
+        finish(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...confirmedAt.keys()], needed } }));
       }
     };
-    const fresh = this.#copies.freshFrom(this.#host.time());
+    const validFrom = this.#holders.validFrom(this.#host.clusterTime());
     for (const node of members) {
-      const time = this.#since(node, chunks, fresh);
+      const time = this.#oldestConfirmation(node, chunks, validFrom);
       if (time === undefined) continue;
-      left--;
-      times.set(node, time);
+      remaining--;
+      confirmedAt.set(node, time);
     }
-    look();
+    checkQuorum();
     // The remaining nodes ask for the chunks later.
-    if (isOver) return;
+    if (isFinished) return;
     for (const node of members)
-      if (!times.has(node))
-        this.#complete(node, chunks, made, (error, time) => {
-          left--;
-          if (error === null) times.set(node, time);
+      if (!confirmedAt.has(node))
+        this.#replicateTo(node, chunks, newChunks, (error, time) => {
+          remaining--;
+          if (error === null) confirmedAt.set(node, time);
           else reasons.push(error.message);
-          look();
+          checkQuorum();
         });
   }
 
   /** Whether each chunk is on one of `nodes`. A node that does not respond is assumed to have all chunks. */
-  areThere(chunks: readonly ChunkName[], nodes: readonly string[], done: (areThere: boolean) => void): void {
+  checkAllExist(chunks: readonly ChunkHash[], nodes: readonly string[], done: (allExist: boolean) => void): void {
     const missing = new Set(chunks);
-    const questions: (readonly [node: string, some: readonly ChunkName[]])[] = [];
+    const queries: (readonly [node: string, batch: readonly ChunkHash[]])[] = [];
     for (let at = 0; at < chunks.length; at += HASHES_MAX)
-      for (const node of nodes) questions.push([node, chunks.slice(at, at + HASHES_MAX)]);
-    const ask = ([node, some]: (typeof questions)[number], over: (error: null) => void) =>
-      this.#have(node, some, (error, _, flags) => {
-        for (const [i, chunk] of some.entries()) if (error !== null || flags[i] === true) missing.delete(chunk);
-        over(null);
+      for (const node of nodes) queries.push([node, chunks.slice(at, at + HASHES_MAX)]);
+    const query = ([node, batch]: (typeof queries)[number], next: (error: null) => void) =>
+      this.#queryPresence(node, batch, (error, _, present) => {
+        for (const [i, chunk] of batch.entries()) if (error !== null || present[i] === true) missing.delete(chunk);
+        next(null);
       });
-    someAtATime(questions, nodes.length, ask, () => done(missing.size === 0));
+    someAtATime(queries, nodes.length, query, () => done(missing.size === 0));
   }
 
-  get #unknown(): string {
+  get #membersUnknownMessage(): string {
     return `${this.#host.self} has just started and has not loaded the list of members yet`;
   }
 
   /** The cluster time since which a node has all of the chunks; undefined unless it has confirmed each since `from`. */
-  #since(node: string, chunks: readonly ChunkName[], from: number): number | undefined {
-    let since = this.#host.time();
+  #oldestConfirmation(node: string, chunks: readonly ChunkHash[], from: number): number | undefined {
+    let since = this.#host.clusterTime();
     for (const chunk of chunks) {
-      const time = this.#copies.since(chunk, node, from);
+      const time = this.#holders.confirmedAt(chunk, node, from);
       if (time === undefined) return undefined;
       since = Math.min(since, time);
     }
@@ -168,104 +174,105 @@ export class Spreading {
   }
 
   /** Asks a node which of the chunks it has, and sends it the others. */
-  #complete(
+  #replicateTo(
     node: string,
-    chunks: readonly ChunkName[],
-    made: Made,
+    chunks: readonly ChunkHash[],
+    newChunks: NewChunks,
     done: (error: ConcordError | null, since: number) => void,
   ): void {
-    const now = this.#host.time();
-    const fresh = this.#copies.freshFrom(now);
-    const unsure: ChunkName[] = [];
-    const missing: ChunkName[] = [];
+    const now = this.#host.clusterTime();
+    const validFrom = this.#holders.validFrom(now);
+    const unconfirmed: ChunkHash[] = [];
+    const missing: ChunkHash[] = [];
     let since = now;
     for (const chunk of chunks) {
-      const time = this.#copies.since(chunk, node, fresh);
-      if (time === undefined) (made.has(chunk) ? missing : unsure).push(chunk);
+      const time = this.#holders.confirmedAt(chunk, node, validFrom);
+      if (time === undefined) (newChunks.has(chunk) ? missing : unconfirmed).push(chunk);
       else since = Math.min(since, time);
     }
-    const ask = (from: number) => {
-      const some = unsure.slice(from, from + HASHES_MAX);
-      if (some.length === 0) {
-        if (since < fresh)
+    const query = (from: number) => {
+      const batch = unconfirmed.slice(from, from + HASHES_MAX);
+      if (batch.length === 0) {
+        if (since < validFrom)
           done(new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`), since);
-        else this.#bring(node, missing, made, (error) => done(error, since));
+        else this.#sendChunks(node, missing, newChunks, (error) => done(error, since));
         return;
       }
-      this.#have(node, some, (error, time, flags) => {
+      this.#queryPresence(node, batch, (error, time, present) => {
         if (error !== null) return done(error, 0);
         since = Math.min(since, time);
-        for (const [i, chunk] of some.entries())
-          if (flags[i] === true) this.#copies.add(chunk, node, time);
+        for (const [i, chunk] of batch.entries())
+          if (present[i] === true) this.#holders.add(chunk, node, time);
           else missing.push(chunk);
-        ask(from + HASHES_MAX);
+        query(from + HASHES_MAX);
       });
     };
-    ask(0);
+    query(0);
   }
 
-  #bring(node: string, chunks: readonly ChunkName[], made: Made, done: Over): void {
-    const bring = (chunk: ChunkName, over: Over) => {
-      const bytes = made.get(chunk);
-      if (bytes !== undefined) this.#give(node, bytes, over);
-      else if (node === this.#host.self) this.#fetching.fetch(chunk, (error) => this.#got(chunk, error, over));
+  #sendChunks(node: string, chunks: readonly ChunkHash[], newChunks: NewChunks, done: ErrorCallback): void {
+    const sendChunk = (chunk: ChunkHash, next: ErrorCallback) => {
+      const bytes = newChunks.get(chunk);
+      if (bytes !== undefined) this.#sendNewChunk(node, bytes, next);
+      else if (node === this.#host.self)
+        this.#fetcher.fetch(chunk, (error) => this.#recordLocalCopy(chunk, error, next));
       else
-        this.#fetching.read(chunk, (error, data) => {
-          if (data === null) over(error);
-          else this.#write(node, { chunk, data, growth: null }, over);
+        this.#fetcher.read(chunk, (error, data) => {
+          if (data === null) next(error);
+          else this.#writeTo(node, { chunk, data, prefix: null }, next);
         });
     };
-    someAtATime(chunks, BRINGING_MAX, bring, done);
+    someAtATime(chunks, CONCURRENT_SENDS_MAX, sendChunk, done);
   }
 
   /** Gives a new chunk to a node: the whole chunk when the node does not have the one that it has grown out of. */
-  #give(node: string, bytes: Bytes, done: Over): void {
-    const { chunk, data, growth } = bytes;
-    this.#write(node, bytes, (error) => {
-      if (growth === null || error === null || !WHOLE_NEEDED.has(error.code)) done(error);
+  #sendNewChunk(node: string, bytes: ChunkData, done: ErrorCallback): void {
+    const { chunk, data, prefix } = bytes;
+    this.#writeTo(node, bytes, (error) => {
+      if (prefix === null || error === null || !WHOLE_CHUNK_NEEDED_CODES.has(error.code)) done(error);
       else
-        this.#fetching.read(growth.before, (failed, before) => {
-          if (before === null) done(failed);
+        this.#fetcher.read(prefix.parent, (readError, parentData) => {
+          if (parentData === null) done(readError);
           else {
-            const whole = Buffer.concat([before.subarray(0, growth.kept), data]);
-            this.#write(node, { chunk, data: whole, growth: null }, done);
+            const whole = Buffer.concat([parentData.subarray(0, prefix.parentBytes), data]);
+            this.#writeTo(node, { chunk, data: whole, prefix: null }, done);
           }
         });
     });
   }
 
-  #got(chunk: ChunkName, error: ConcordError | null, done: (error: ConcordError | null) => void): void {
-    if (error === null) this.#copies.add(chunk, this.#host.self, this.#host.time());
+  #recordLocalCopy(chunk: ChunkHash, error: ConcordError | null, done: (error: ConcordError | null) => void): void {
+    if (error === null) this.#holders.add(chunk, this.#host.self, this.#host.clusterTime());
     done(error);
   }
 
-  #write(node: string, bytes: Bytes, done: Over): void {
-    const written = (error: ConcordError | null, time: unknown) => {
+  #writeTo(node: string, bytes: ChunkData, done: ErrorCallback): void {
+    const onWritten = (error: ConcordError | null, time: unknown) => {
       if (error === null) {
-        this.#copies.add(bytes.chunk, node, Number(time));
-        this.last = node === this.#host.self ? '' : node;
+        this.#holders.add(bytes.chunk, node, Number(time));
+        this.lastStoringPeer = node === this.#host.self ? '' : node;
       }
       done(error);
     };
-    if (node === this.#host.self) this.#own.write(bytes, written);
-    else this.#others.write(node, bytes, written);
+    if (node === this.#host.self) this.#local.write(bytes, onWritten);
+    else this.#peers.write(node, bytes, onWritten);
   }
 
-  #have(
+  #queryPresence(
     node: string,
-    chunks: readonly ChunkName[],
-    done: (error: ConcordError | null, time: number, flags: readonly unknown[]) => void,
+    chunks: readonly ChunkHash[],
+    done: (error: ConcordError | null, time: number, present: readonly unknown[]) => void,
   ): void {
     if (node === this.#host.self) {
-      this.#own.have(chunks, (time, flags) => done(null, time, flags));
+      this.#local.checkPresence(chunks, (time, present) => done(null, time, present));
       return;
     }
-    const message = (correlation: number) =>
+    const createRequest = (correlation: number) =>
       ({ kind: 'chunks_have', correlation, hashes: chunks.map(hashBytes) }) as const;
-    this.#others.ask(node, message, (error, value) => {
-      const [time, flags] = Array.isArray(value) ? value : [];
-      if (error !== null || !Array.isArray(flags)) done(error ?? new ConcordError('INTERNAL'), 0, []);
-      else done(null, Number(time), flags);
+    this.#peers.request(node, createRequest, (error, value) => {
+      const [time, present] = Array.isArray(value) ? value : [];
+      if (error !== null || !Array.isArray(present)) done(error ?? new ConcordError('INTERNAL'), 0, []);
+      else done(null, Number(time), present);
     });
   }
 }

@@ -2,60 +2,64 @@
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 
 /** Longest wait for the version of the previous writer, ms: it may have ended, or be cut off. */
-const PUT_MS = 1000;
+const COMMIT_TIMEOUT_MS = 1000;
 
-interface Line {
+interface FileWriters {
   readonly waiting: (() => void)[];
   /** The version that the writer is about to replace; null while it still prepares the new one. */
   replaced: number | null;
-  readonly late: CallbackTimer;
+  readonly commitTimer: CallbackTimer;
 }
 
-export class Turns {
-  readonly #alarms: TimerHeap;
+export class AppendQueue {
+  readonly #timers: TimerHeap;
   /** The newest version of a file; 0: there is none. */
   readonly #versionOf: (path: string) => number;
   /** By path. */
-  readonly #lines = new Map<string, Line>();
+  readonly #writersByPath = new Map<string, FileWriters>();
 
-  constructor(alarms: TimerHeap, versionOf: (path: string) => number) {
-    this.#alarms = alarms;
+  constructor(timers: TimerHeap, versionOf: (path: string) => number) {
+    this.#timers = timers;
     this.#versionOf = versionOf;
   }
 
   /** Calls `begin` when this writer's turn comes. The turn lasts until `end`. */
-  take(path: string, begin: () => void): void {
-    const line = this.#lines.get(path);
-    if (line !== undefined) {
-      line.waiting.push(begin);
+  acquire(path: string, begin: () => void): void {
+    const writers = this.#writersByPath.get(path);
+    if (writers !== undefined) {
+      writers.waiting.push(begin);
       return;
     }
-    this.#lines.set(path, { waiting: [], replaced: null, late: new CallbackTimer(() => this.#next(path)) });
+    this.#writersByPath.set(path, {
+      waiting: [],
+      replaced: null,
+      commitTimer: new CallbackTimer(() => this.#startNext(path)),
+    });
     begin();
   }
 
   /** Ends a turn. The next one begins once the version `replaced` is replaced, or at once when `replaced` is null. */
-  end(path: string, replaced: number | null): void {
-    const line = this.#lines.get(path);
-    if (line === undefined) return;
-    line.replaced = replaced;
-    if (replaced === null) this.#next(path);
-    else this.#alarms.set(line.late, PUT_MS);
+  release(path: string, replaced: number | null): void {
+    const writers = this.#writersByPath.get(path);
+    if (writers === undefined) return;
+    writers.replaced = replaced;
+    if (replaced === null) this.#startNext(path);
+    else this.#timers.set(writers.commitTimer, COMMIT_TIMEOUT_MS);
   }
 
   /** Called when files may have new versions. */
-  look(): void {
-    for (const [path, { replaced }] of this.#lines)
-      if (replaced !== null && this.#versionOf(path) !== replaced) this.#next(path);
+  checkCommits(): void {
+    for (const [path, { replaced }] of this.#writersByPath)
+      if (replaced !== null && this.#versionOf(path) !== replaced) this.#startNext(path);
   }
 
-  #next(path: string): void {
-    const line = this.#lines.get(path);
-    if (line === undefined) return;
-    this.#alarms.clear(line.late);
-    line.replaced = null;
-    const begin = line.waiting.shift();
-    if (begin === undefined) this.#lines.delete(path);
+  #startNext(path: string): void {
+    const writers = this.#writersByPath.get(path);
+    if (writers === undefined) return;
+    this.#timers.clear(writers.commitTimer);
+    writers.replaced = null;
+    const begin = writers.waiting.shift();
+    if (begin === undefined) this.#writersByPath.delete(path);
     else begin();
   }
 }

@@ -9,196 +9,199 @@ import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
-import { CHUNK_BYTES, type ChunkName, chunksIn, hasIndex } from './chunks.js';
-import type { Fetching } from './fetching.js';
-import type { Others } from './others.js';
+import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
+import type { ChunkFetcher } from './fetching.js';
+import type { PeerChunks } from './others.js';
 
 /**
  * `CHUNKS_MAX`: chunks of one version that are fetched at a time. `BUSY_BYTES_MAX`: bytes of all versions that are worked on at a time, where each version
  * counts for at least `VERSION_BYTES_MIN`.
  */
-const CHUNKS_MAX = 2;
-const BUSY_BYTES_MAX = 4 << 20;
+const CONCURRENT_CHUNKS_MAX = 2;
+const IN_FLIGHT_BYTES_MAX = 4 << 20;
 const VERSION_BYTES_MIN = 64 << 10;
 /** Versions that are looked at in one turn when all their chunks are here. */
-const LOOKS_MAX = 500;
+const SCAN_BATCH_MAX = 500;
 /** Delay before what could not be fetched is tried again, ms. */
-const AGAIN_MS = 5000;
+const FETCH_RETRY_MS = 5000;
 /** Delay before the other nodes are told news, and before they are told only that this node has looked at further versions, ms. */
-const TELL_MS = 1000;
-const TELL_SAME_MS = 60_000;
+const REPORT_DELAY_MS = 1000;
+const PROGRESS_REPORT_DELAY_MS = 60_000;
 const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
 
-export interface UpkeepHost {
+export interface VersionSyncHost {
   readonly self: string;
   /** Names and versions as applied here; null while a snapshot replaces them. */
-  names(): Files | null;
+  metadata(): Files | null;
   /** Records in `c` which versions this node has. `done` hears whether that succeeded. */
-  tell(upTo: number, missing: readonly number[], done: (told: boolean) => void): void;
+  reportVersions(upTo: number, missing: readonly number[], done: (isReported: boolean) => void): void;
 }
 
-export class Upkeep {
-  readonly #host: UpkeepHost;
+export class VersionSync {
+  readonly #host: VersionSyncHost;
   readonly #store: ChunkStore;
-  readonly #others: Others;
-  readonly #fetching: Fetching;
+  readonly #peers: PeerChunks;
+  readonly #fetcher: ChunkFetcher;
   /** All versions up to this one have been looked at; null before the first look. */
-  #upTo: number | null = null;
+  #checkedUpTo: number | null = null;
   /** Versions up to `#upTo` whose bytes are not all here: true while they are being fetched. */
-  readonly #missing = new Map<number, boolean>();
+  readonly #missingVersions = new Map<number, boolean>();
   /** Missing versions that are to be tried again. */
-  #due: number[] = [];
-  #busy_bytes = 0;
-  #isGoing = false;
+  #retryQueue: number[] = [];
+  #in_flight_bytes = 0;
+  #isRunning = false;
   /** True when this node had no room for a fetched chunk. Without this, it would fetch the same chunks again and again. */
-  #isFull = false;
-  readonly #again = new CallbackTimer(() => {
-    this.#isFull = false;
-    this.retry();
+  #isDiskFull = false;
+  readonly #retryTimer = new CallbackTimer(() => {
+    this.#isDiskFull = false;
+    this.retryMissing();
   });
-  readonly #telling = new CallbackTimer(() => this.#tell());
-  #isTelling = false;
+  readonly #reportTimer = new CallbackTimer(() => this.#report());
+  #isReporting = false;
   /** True when there is news that the other nodes were not told yet. */
-  #news = false;
-  #toldUpTo = 0;
+  #hasUnreportedChanges = false;
+  #reportedUpTo = 0;
 
-  constructor(host: UpkeepHost, store: ChunkStore, others: Others, fetching: Fetching) {
+  constructor(host: VersionSyncHost, store: ChunkStore, peers: PeerChunks, fetcher: ChunkFetcher) {
     this.#host = host;
     this.#store = store;
-    this.#others = others;
-    this.#fetching = fetching;
+    this.#peers = peers;
+    this.#fetcher = fetcher;
   }
 
   /** Versions whose bytes are not all here, as far as they have been looked at. */
-  get missing(): number {
-    return this.#missing.size;
+  get missingCount(): number {
+    return this.#missingVersions.size;
   }
 
   /** Called when entries may have been applied. */
-  look(): void {
-    const names = this.#host.names();
-    if (names === null) return;
-    if (this.#upTo === null) this.#begin(names);
-    if ((this.#upTo ?? 0) < names.last) this.#go();
+  checkNewVersions(): void {
+    const metadata = this.#host.metadata();
+    if (metadata === null) return;
+    if (this.#checkedUpTo === null) this.#resume(metadata);
+    if ((this.#checkedUpTo ?? 0) < metadata.last) this.#run();
   }
 
   /** Tries the missing versions again: another node may have their chunks by now. */
-  retry(): void {
-    this.#due = [...this.#missing].flatMap(([number, isUnderWay]) => (isUnderWay ? [] : [number]));
-    this.#go();
+  retryMissing(): void {
+    this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));
+    this.#run();
   }
 
   /** A chunk of that version is no longer here. */
-  lost(number: number): void {
-    if (this.#missing.has(number) || number > (this.#upTo ?? 0)) return;
-    this.#missing.set(number, false);
-    this.#say(TELL_MS);
-    this.retry();
+  onVersionLost(number: number): void {
+    if (this.#missingVersions.has(number) || number > (this.#checkedUpTo ?? 0)) return;
+    this.#missingVersions.set(number, false);
+    this.#scheduleReport(REPORT_DELAY_MS);
+    this.retryMissing();
   }
 
   /** Goes on from what this node told the others before it was restarted. */
-  #begin(names: Files): void {
-    const { upTo = 0, missing = [] } = names.holder(this.#host.self) ?? {};
-    this.#upTo = upTo;
-    this.#toldUpTo = upTo;
-    for (const number of missing) this.#missing.set(number, false);
-    if (this.#missing.size > 0) this.#others.alarms.set(this.#again, TELL_MS);
+  #resume(metadata: Files): void {
+    const { upTo = 0, missing = [] } = metadata.holder(this.#host.self) ?? {};
+    this.#checkedUpTo = upTo;
+    this.#reportedUpTo = upTo;
+    for (const number of missing) this.#missingVersions.set(number, false);
+    if (this.#missingVersions.size > 0) this.#peers.timers.set(this.#retryTimer, REPORT_DELAY_MS);
   }
 
   /** Works on the next versions, as long as there is room. */
-  #go(): void {
+  #run(): void {
     // `#next` may end within its own call, and then calls this again.
-    if (this.#isGoing) return;
-    this.#isGoing = true;
-    let left = LOOKS_MAX;
-    while (left > 0 && this.#next()) left--;
-    this.#isGoing = false;
-    if (left === 0) this.#others.alarms.defer(() => this.#go());
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    let remaining = SCAN_BATCH_MAX;
+    while (remaining > 0 && this.#syncNext()) remaining--;
+    this.#isRunning = false;
+    if (remaining === 0) this.#peers.timers.defer(() => this.#run());
   }
 
   /** Works on one version; false when there is nothing to do now. */
-  #next(): boolean {
-    const names = this.#host.names();
-    if (names === null || this.#isFull || this.#busy_bytes >= BUSY_BYTES_MAX) return false;
-    const again = this.#due.shift();
-    if (again !== undefined) {
-      const version = names.version(again);
-      if (version === undefined) this.#found(again, true);
-      else if (this.#missing.get(again) === false) this.#complete(version);
+  #syncNext(): boolean {
+    const metadata = this.#host.metadata();
+    if (metadata === null || this.#isDiskFull || this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX) return false;
+    const retryNumber = this.#retryQueue.shift();
+    if (retryNumber !== undefined) {
+      const version = metadata.version(retryNumber);
+      if (version === undefined) this.#markComplete(retryNumber, true);
+      else if (this.#missingVersions.get(retryNumber) === false) this.#syncVersion(version);
       return true;
     }
-    if (this.#missing.size >= MISSING_MAX) return false;
-    const [version] = names.behind(this.#upTo ?? 0);
-    this.#upTo = version?.number ?? names.last;
-    if (version !== undefined) this.#complete(version);
-    else if (this.#upTo > this.#toldUpTo) this.#say(TELL_SAME_MS);
+    if (this.#missingVersions.size >= MISSING_MAX) return false;
+    const [version] = metadata.behind(this.#checkedUpTo ?? 0);
+    this.#checkedUpTo = version?.number ?? metadata.last;
+    if (version !== undefined) this.#syncVersion(version);
+    else if (this.#checkedUpTo > this.#reportedUpTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
     return version !== undefined;
   }
 
-  #complete({ number, root, size, nodes }: Version): void {
-    const isNews = this.#missing.has(number) || !nodes.split(' ').includes(this.#host.self);
-    const bytes = Math.min(Math.max(size, VERSION_BYTES_MIN), CHUNKS_MAX * CHUNK_BYTES);
-    this.#busy_bytes += bytes;
-    this.#missing.set(number, true);
-    const over = (error: ConcordError | null) => {
-      this.#busy_bytes -= bytes;
-      if (error === null) this.#found(number, isNews);
+  #syncVersion({ number, root, size, nodes }: Version): void {
+    const shouldReport = this.#missingVersions.has(number) || !nodes.split(' ').includes(this.#host.self);
+    const bytes = Math.min(Math.max(size, VERSION_BYTES_MIN), CONCURRENT_CHUNKS_MAX * CHUNK_BYTES);
+    this.#in_flight_bytes += bytes;
+    this.#missingVersions.set(number, true);
+    const finish = (error: ConcordError | null) => {
+      this.#in_flight_bytes -= bytes;
+      if (error === null) this.#markComplete(number, shouldReport);
       else {
-        this.#missing.set(number, false);
-        this.#isFull ||= error.code === 'NO_SPACE';
-        this.#say(TELL_MS);
-        if (this.#again.slot === UNSET_SLOT) this.#others.alarms.set(this.#again, AGAIN_MS);
+        this.#missingVersions.set(number, false);
+        this.#isDiskFull ||= error.code === 'NO_SPACE';
+        this.#scheduleReport(REPORT_DELAY_MS);
+        if (this.#retryTimer.slot === UNSET_SLOT) this.#peers.timers.set(this.#retryTimer, FETCH_RETRY_MS);
       }
-      this.#go();
+      this.#run();
     };
-    this.#have(size === 0 ? [] : [root], (error) => {
-      if (error !== null || !hasIndex(size)) over(error);
+    this.#fetchMissing(size === 0 ? [] : [root], (error) => {
+      if (error !== null || !hasIndex(size)) finish(error);
       else
-        this.#fetching.read(root, (failed, index) => {
-          const chunks = index === null ? null : chunksIn(index, size);
-          if (chunks === null) over(failed);
-          else this.#have(chunks, over);
+        this.#fetcher.read(root, (readError, index) => {
+          const chunks = index === null ? null : parseChunkIndex(index, size);
+          if (chunks === null) finish(readError);
+          else this.#fetchMissing(chunks, finish);
         });
     });
   }
 
-  #found(number: number, isNews: boolean): void {
-    this.#missing.delete(number);
-    if (isNews) this.#say(TELL_MS);
+  #markComplete(number: number, shouldReport: boolean): void {
+    this.#missingVersions.delete(number);
+    if (shouldReport) this.#scheduleReport(REPORT_DELAY_MS);
   }
 
   /** Fetches those of the chunks that are not here. */
-  #have(chunks: readonly ChunkName[], done: (error: ConcordError | null) => void): void {
-    const have = (chunk: ChunkName, over: (error: ConcordError | null) => void) =>
-      this.#store.has(chunk, (has) => {
-        if (has) over(null);
-        else this.#fetching.complete(chunk, over);
+  #fetchMissing(chunks: readonly ChunkHash[], done: (error: ConcordError | null) => void): void {
+    const fetchIfMissing = (chunk: ChunkHash, next: (error: ConcordError | null) => void) =>
+      this.#store.has(chunk, (isPresent) => {
+        if (isPresent) next(null);
+        else this.#fetcher.fetchIncrementally(chunk, next);
       });
-    someAtATime(chunks, CHUNKS_MAX, have, done);
+    someAtATime(chunks, CONCURRENT_CHUNKS_MAX, fetchIfMissing, done);
   }
 
-  #say(within_ms: number): void {
-    if (within_ms === TELL_MS) this.#news = true;
-    const { alarms } = this.#others;
-    if (this.#isTelling || (this.#telling.slot !== UNSET_SLOT && this.#telling.at_ms <= alarms.now() + within_ms))
+  #scheduleReport(within_ms: number): void {
+    if (within_ms === REPORT_DELAY_MS) this.#hasUnreportedChanges = true;
+    const { timers } = this.#peers;
+    if (
+      this.#isReporting ||
+      (this.#reportTimer.slot !== UNSET_SLOT && this.#reportTimer.at_ms <= timers.now() + within_ms)
+    )
       return;
-    alarms.set(this.#telling, within_ms);
+    timers.set(this.#reportTimer, within_ms);
   }
 
   /** Tells the other nodes which versions are here. */
-  #tell(): void {
-    if (this.#isTelling) return;
-    const all = [...this.#missing.keys()].sort((a, b) => a - b);
+  #report(): void {
+    if (this.#isReporting) return;
+    const all = [...this.#missingVersions.keys()].sort((a, b) => a - b);
     const missing = all.slice(0, MISSING_MAX);
     // Only `MISSING_MAX` missing versions fit: of versions from the next missing one on, nothing is said yet.
-    const upTo = (all[MISSING_MAX] ?? (this.#upTo ?? 0) + 1) - 1;
-    this.#isTelling = true;
-    this.#news = false;
-    this.#host.tell(upTo, missing, (told) => {
-      this.#isTelling = false;
-      if (told) this.#toldUpTo = upTo;
-      if (!told || this.#news) this.#say(TELL_MS);
-      else if ((this.#upTo ?? 0) > upTo) this.#say(TELL_SAME_MS);
+    const upTo = (all[MISSING_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
+    this.#isReporting = true;
+    this.#hasUnreportedChanges = false;
+    this.#host.reportVersions(upTo, missing, (isReported) => {
+      this.#isReporting = false;
+      if (isReported) this.#reportedUpTo = upTo;
+      if (!isReported || this.#hasUnreportedChanges) this.#scheduleReport(REPORT_DELAY_MS);
+      else if ((this.#checkedUpTo ?? 0) > upTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
     });
   }
 }

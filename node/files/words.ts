@@ -8,80 +8,80 @@ import { flag, text } from '../../protocol/fields.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { Files } from '../services/files/files.js';
 import type { Version } from '../services/files/rows.js';
-import { type Checking, Findings, type Look } from './checking.js';
+import { type Scrubber, ScrubFindings, type ScrubOptions } from './checking.js';
 import type { ChunkStore } from './chunk-store.js';
 
 /** Longest wait before an answer tells the progress so far, ms. */
-const TELL_MS = 1000;
+const PROGRESS_INTERVAL_MS = 1000;
 /** How long the findings of a finished check are kept for the next question, ms. */
-const KEPT_MS = 10_000;
+const RESULT_RETENTION_MS = 10_000;
 
-const WORDS = ['verify', 'repair', 'scrub', 'locate'] as const;
-const pathText = text(FILE_SERVICE.limits.path_bytes_max.value);
+const FILE_ADMIN_COMMANDS = ['verify', 'repair', 'scrub', 'locate'] as const;
+const pathField = text(FILE_SERVICE.limits.path_bytes_max.value);
 
 /** True for an admin word about the bytes of files. */
-export function isFileWord(word: string): boolean {
-  return (WORDS as readonly string[]).includes(word);
+export function isFileAdminRequest(command: string): boolean {
+  return (FILE_ADMIN_COMMANDS as readonly string[]).includes(command);
 }
 
 /** The findings so far, and whether the check is done. */
-export interface FileCheck extends Readonly<Findings> {
+export interface ScrubProgress extends Readonly<ScrubFindings> {
   readonly done: boolean;
 }
 
-type Argument = Readonly<Record<string, unknown>>;
+type AdminArgument = Readonly<Record<string, unknown>>;
 
-interface Run {
-  readonly findings: Findings;
-  done: boolean;
-  waiting: (() => void)[];
+interface ScrubJob {
+  readonly findings: ScrubFindings;
+  isDone: boolean;
+  waiters: (() => void)[];
 }
 
-export class FileWords {
-  readonly #alarms: TimerHeap;
-  readonly #checking: Checking;
-  readonly #names: () => Files | null;
+export class FileAdmin {
+  readonly #timers: TimerHeap;
+  readonly #scrubber: Scrubber;
+  readonly #metadata: () => Files | null;
   readonly #store: ChunkStore;
   /** By word and argument. */
-  readonly #runs = new Map<string, Run>();
+  readonly #jobs = new Map<string, ScrubJob>();
 
-  constructor(alarms: TimerHeap, checking: Checking, names: () => Files | null, store: ChunkStore) {
+  constructor(timers: TimerHeap, scrubber: Scrubber, metadata: () => Files | null, store: ChunkStore) {
     this.#store = store;
-    this.#alarms = alarms;
-    this.#checking = checking;
-    this.#names = names;
+    this.#timers = timers;
+    this.#scrubber = scrubber;
+    this.#metadata = metadata;
   }
 
   /** Runs the word, or tells its progress. */
-  order(word: string, argument: Argument, done: (error: Error | null, value: unknown) => void): void {
+  runAdminRequest(command: string, argument: AdminArgument, done: (error: Error | null, value: unknown) => void): void {
     try {
-      if (word === 'locate') done(null, this.#locate(pathText.check(argument['path'])));
-      else this.#order(word, argument, (check) => done(null, check));
+      if (command === 'locate') done(null, this.#locate(pathField.check(argument['path'])));
+      else this.#pollScrub(command, argument, (progress) => done(null, progress));
     } catch (error) {
       done(error as Error, null);
     }
   }
 
   /** @throws ConcordError NO_SUCH_FILE, FieldError */
-  #order(word: string, argument: Argument, answer: (check: FileCheck) => void): void {
-    const path = pathText.check(argument['path'] ?? '');
-    const isScrub = word === 'scrub';
-    const look = { deep: isScrub ? flag.check(argument['deep'] ?? false) : true, mend: word !== 'verify' };
-    const key = JSON.stringify([look, path]);
-    const run = this.#runs.get(key) ?? this.#begin(key, path, look);
-    const tell = () => {
-      this.#alarms.clear(late);
-      run.waiting = run.waiting.filter((one) => one !== tell);
-      answer({ ...run.findings, done: run.done });
+  #pollScrub(command: string, argument: AdminArgument, respond: (progress: ScrubProgress) => void): void {
+    const path = pathField.check(argument['path'] ?? '');
+    const isScrub = command === 'scrub';
+    const options = { deep: isScrub ? flag.check(argument['deep'] ?? false) : true, repair: command !== 'verify' };
+    const key = JSON.stringify([options, path]);
+    const job = this.#jobs.get(key) ?? this.#startScrub(key, path, options);
+    const sendProgress = () => {
+      this.#timers.clear(progressTimer);
+      job.waiters = job.waiters.filter((waiter) => waiter !== sendProgress);
+      respond({ ...job.findings, done: job.isDone });
     };
-    const late = new CallbackTimer(tell);
-    if (run.done) {
-      this.#runs.delete(key);
-      tell();
+    const progressTimer = new CallbackTimer(sendProgress);
+    if (job.isDone) {
+      this.#jobs.delete(key);
+      sendProgress();
       return;
     }
-    run.waiting.push(tell);
-    this.#alarms.set(late, TELL_MS);
+    job.waiters.push(sendProgress);
+    this.#timers.set(progressTimer, PROGRESS_INTERVAL_MS);
   }
 
   /**
@@ -89,41 +89,41 @@ export class FileWords {
    */
   #locate(path: string): unknown {
     const [newest] = this.#versionsOf(path);
-    const place = this.#store.locate(newest.root);
-    if (place === undefined) throw new ConcordError('NO_COPY', `this node stores no data of ${path}`);
-    return { ...place, file: `files/${place.file}` };
+    const location = this.#store.locate(newest.root);
+    if (location === undefined) throw new ConcordError('NO_COPY', `this node stores no data of ${path}`);
+    return { ...location, file: `files/${location.file}` };
   }
 
-  #begin(key: string, path: string, look: Look): Run {
-    const run: Run = { findings: new Findings(), done: false, waiting: [] };
+  #startScrub(key: string, path: string, options: ScrubOptions): ScrubJob {
+    const job: ScrubJob = { findings: new ScrubFindings(), isDone: false, waiters: [] };
     const versions = path === '' ? [] : this.#versionsOf(path);
-    const end = () => {
-      run.done = true;
-      if (run.waiting.length > 0) this.#runs.delete(key);
-      else this.#alarms.set(new CallbackTimer(() => this.#forget(key, run)), KEPT_MS);
-      for (const tell of [...run.waiting]) tell();
+    const finish = () => {
+      job.isDone = true;
+      if (job.waiters.length > 0) this.#jobs.delete(key);
+      else this.#timers.set(new CallbackTimer(() => this.#dropJob(key, job)), RESULT_RETENTION_MS);
+      for (const sendProgress of [...job.waiters]) sendProgress();
     };
-    this.#runs.set(key, run);
-    const go = (next: () => void) => next();
-    if (path === '') this.#checking.all(this.#names, look, run.findings, go, end);
-    else this.#checking.file(versions, look, run.findings, go, end);
-    return run;
+    this.#jobs.set(key, job);
+    const noThrottle = (next: () => void) => next();
+    if (path === '') this.#scrubber.scrubAll(this.#metadata, options, job.findings, noThrottle, finish);
+    else this.#scrubber.scrubFile(versions, options, job.findings, noThrottle, finish);
+    return job;
   }
 
   /** @throws ConcordError NO_SUCH_FILE; RETRY while this node cannot tell whether the file exists */
   #versionsOf(path: string): readonly [Version, ...Version[]] {
-    const names = this.#names();
-    if (names === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');
-    const [newest, ...others] = names.versionsOf(path) ?? [];
-    if (newest === undefined) throw noSuchFile(path);
-    return [newest, ...others];
+    const metadata = this.#metadata();
+    if (metadata === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');
+    const [newest, ...older] = metadata.versionsOf(path) ?? [];
+    if (newest === undefined) throw noSuchFileError(path);
+    return [newest, ...older];
   }
 
-  #forget(key: string, run: Run): void {
-    if (this.#runs.get(key) === run) this.#runs.delete(key);
+  #dropJob(key: string, job: ScrubJob): void {
+    if (this.#jobs.get(key) === job) this.#jobs.delete(key);
   }
 }
 
-function noSuchFile(path: string): ConcordError {
+function noSuchFileError(path: string): ConcordError {
   return new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`, { details: { path } });
 }

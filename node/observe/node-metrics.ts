@@ -191,8 +191,8 @@ function waitersByCache(groups: Groups): (readonly [requests: number, cache: str
 }
 
 function addFiles(metrics: Metrics, files: NodeFiles): void {
-  metrics.add('file_chunks', {}, () => files.store.size);
-  metrics.add('file_chunk_bytes', {}, () => files.store.bytes);
+  metrics.add('file_chunks', {}, () => files.store.chunkCount);
+  metrics.add('file_chunk_bytes', {}, () => files.store.totalBytes);
   metrics.add('file_versions_missing', {}, () => files.counts.missing);
   metrics.add('file_chunks_fetched_total', {}, () => files.counts.fetched);
   metrics.add('file_fetched_bytes_total', {}, () => files.counts.fetched_bytes);

@@ -1,14 +1,21 @@
 /** Reads the file chunks of a stopped node. Unlike `ChunkStore`, it never repairs or removes a pack. */
-import { type ChunkName, isChunk } from '../files/chunks.js';
-import { headBytes, isPacked, PACK_BEGINNING, PACK_BYTES_MAX, type Packed, readHead } from '../files/pack.js';
+import { type ChunkHash, matchesChunkHash } from '../files/chunks.js';
+import {
+  decodePackHeader,
+  isEntryIntact,
+  PACK_BYTES_MAX,
+  PACK_PREAMBLE_BYTES,
+  type PackEntry,
+  packHeaderLength,
+} from '../files/pack.js';
 import { PackFiles } from '../files/pack-files.js';
-import { Places } from '../files/places.js';
+import { ChunkIndex } from '../files/places.js';
 import { called } from '../startup/join.js';
 import { readOnlyFiles } from './read-only-files.js';
 
 export class ChunkReader {
   readonly #packs: PackFiles;
-  readonly #places = new Places(() => {});
+  readonly #places = new ChunkIndex(() => {});
 
   private constructor(directory: string) {
     this.#packs = new PackFiles(readOnlyFiles, directory);
@@ -21,12 +28,12 @@ export class ChunkReader {
   }
 
   /** Returns null if the chunk is missing or corrupt. */
-  async read(chunk: ChunkName): Promise<Buffer | null> {
+  async read(chunk: ChunkHash): Promise<Buffer | null> {
     const parts: Buffer[] = [];
-    for (const { place, length } of this.#places.piecesOf(chunk))
-      parts.unshift(await this.#readBytes(place.pack.number, place.offset, length));
+    for (const { location, length } of this.#places.piecesOf(chunk))
+      parts.unshift(await this.#readBytes(location.pack.number, location.offset, length));
     const data = Buffer.concat(parts);
-    return isChunk(chunk, data) ? data : null;
+    return matchesChunkHash(chunk, data) ? data : null;
   }
 
   close(): Promise<void> {
@@ -34,13 +41,14 @@ export class ChunkReader {
   }
 
   async #index(pack: number): Promise<void> {
-    const length = headBytes(await this.#readBytes(pack, 0, PACK_BEGINNING));
+    const length = packHeaderLength(await this.#readBytes(pack, 0, PACK_PREAMBLE_BYTES));
     if (length === 0 || length > PACK_BYTES_MAX) return;
-    const usable: Packed[] = [];
-    for (const packed of readHead(await this.#readBytes(pack, 0, length)) ?? []) {
+    const usable: PackEntry[] = [];
+    for (const packed of decodePackHeader(await this.#readBytes(pack, 0, length)) ?? []) {
       // A crash while packs are merged can leave a torn second copy, which must not hide the intact one.
       const isCopy = this.#places.get(packed.chunk) !== undefined;
-      if (!isCopy || isPacked(packed, await this.#readBytes(pack, packed.offset, packed.length))) usable.push(packed);
+      if (!isCopy || isEntryIntact(packed, await this.#readBytes(pack, packed.offset, packed.length)))
+        usable.push(packed);
     }
     if (usable.length > 0) this.#places.add(pack, usable);
   }

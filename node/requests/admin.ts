@@ -10,7 +10,7 @@ import { ownValue } from '../../protocol/records.js';
 import type { RequestTimings } from '../../protocol/told.js';
 import { isCacheAdminRequest } from '../cache/orders.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
-import { isFileWord } from '../files/words.js';
+import { isFileAdminRequest } from '../files/words.js';
 import { type Client, fail, Traced } from '../network/client.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
 import { CONFIGURATION, NOOP } from '../raft/types.js';
@@ -151,7 +151,7 @@ export class Admin {
     else if (word === 'certificate') host.certificate(argument, respond);
     else if (word === 'backup') host.backup(argument, deadline_ms, respond);
     else if (isCacheAdminRequest(word)) host.cache(word, argument, deadline_ms, (value) => respond(null, value));
-    else if (isFileWord(word)) host.files(word, argument, respond);
+    else if (isFileAdminRequest(word)) host.files(word, argument, respond);
     else if (isFaultCommand(word)) this.#break(word, argument, respond);
     else throw new ConcordError('UNKNOWN_COMMAND', `unknown admin request ${word}`);
   }

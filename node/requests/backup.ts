@@ -30,7 +30,7 @@ export class BackupWord {
   ): void {
     if (probe !== undefined) this.#confirm(groupText.check(probe), deadline, (error) => done(error, null));
     else if (group !== undefined) this.#begin(groupText.check(group), deadline, done);
-    else if (chunk !== undefined) this.#host.files.read(hash.check(chunk), done);
+    else if (chunk !== undefined) this.#host.files.readChunk(hash.check(chunk), done);
     else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
   }
 

@@ -15,7 +15,7 @@ import { bytes, text, tuple } from '../../protocol/fields.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { ChunkStore } from '../files/chunk-store.js';
-import { nameOf } from '../files/chunks.js';
+import { hashChunk } from '../files/chunks.js';
 import { describeRun, type FoundRun } from '../groups/group-core.js';
 import { Bootstrap } from '../network/bootstrap.js';
 import { prefixOf } from '../services/cut.js';
@@ -175,7 +175,7 @@ async function fill(
       }
       if (record.kind === RECORD_KIND.chunk) {
         const { body } = record;
-        const write = called<void>((done) => chunks.write(nameOf(body), body, done));
+        const write = called<void>((done) => chunks.write(hashChunk(body), body, done));
         // A failure surfaces when the batch is awaited; until then it must not count as an unhandled rejection.
         write.catch(() => {});
         writes.add(write);

@@ -99,7 +99,7 @@ describe('file storage', () => {
     await cluster.pass(30_000);
     expect(files.counts.fetched - before, 'of 40, in 30 s').to.be.below(80);
     faults.heal();
-    await cluster.until(() => files.store.size === 40, 10_000);
+    await cluster.until(() => files.store.chunkCount === 40, 10_000);
     expect((await client.find('39', 'n1'))?.version).to.equal(40);
   });
 
@@ -184,7 +184,9 @@ describe('file storage', () => {
     cluster.kill('n2');
     cluster.disk('n2').lose('/n2/files');
     cluster.start('n2');
-    await until(async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.size === 4);
+    await until(
+      async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.chunkCount === 4,
+    );
     for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
   });
 
@@ -260,7 +262,7 @@ describe('file storage', () => {
       const data = noise(LONG);
       await client.put('x', data, 'n1', 'all');
       await client.stage(noise(LONG, 2), 'n1', 'all');
-      const chunks = () => cluster.node('n2').files.store.size;
+      const chunks = () => cluster.node('n2').files.store.chunkCount;
       const staged = await client.stage(noise(10), 'n1', 'all');
       await restart((id) => cluster.stop(id));
       // Chunks that were sent before are still there.
@@ -329,7 +331,7 @@ describe('file storage', () => {
   describe('appends', () => {
     const LINE = 'something has happened\n';
     const program = (name = 'program') => cluster.result(cluster.client(name));
-    const bytesOn = (node: string) => cluster.node(node).files.store.bytes;
+    const bytesOn = (node: string) => cluster.node(node).files.store.totalBytes;
 
     it('stores only the appended bytes on each disk, and serves the whole file from every node', async () => {
       const { files } = await program();
@@ -351,7 +353,9 @@ describe('file storage', () => {
       }
       cluster.kill('n2');
       cluster.start('n2');
-      await until(async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.size > 50);
+      await until(
+        async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.chunkCount > 50,
+      );
       for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
     });
 

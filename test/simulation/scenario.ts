@@ -3,7 +3,7 @@
  * Liveness: the faults end for a random majority, which has to elect leaders, serve and agree. Then all faults end, nothing that clients did may be left in the
  * cluster, and the history of all clients has to be linearizable.
  */
-import { FILE_SETTINGS, limitsFor } from '../../node/files/settings.js';
+import { FILE_SETTINGS, fileLimitsFor } from '../../node/files/settings.js';
 import { proposalOf } from '../../node/replicas/replica.js';
 import { decodeEntry, tickEntry } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
@@ -180,7 +180,7 @@ class Story {
       ? new FEATURES[workload](new FeatureContext(cluster, swarm, dice), swarm)
       : new WORK[workload](cluster, swarm, dice);
     this.#workload = new Workload(cluster, swarm, dice, this.#work);
-    this.#limits = { ...limitsFor(swarm.files ?? FILE_SETTINGS), ...swarm.limits };
+    this.#limits = { ...fileLimitsFor(swarm.files ?? FILE_SETTINGS), ...swarm.limits };
     const entries = (...which: Parameters<typeof cluster.judge.entries>) => cluster.judge.entries(...which);
     const checkpoints = new CheckpointWatch(cluster.groups, entries, this.#limits);
     cluster.written = (id, head, state) => {

@@ -3,9 +3,9 @@ import { dirname } from 'node:path';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ChunkStore } from '../../node/files/chunk-store.js';
-import { isChunk } from '../../node/files/chunks.js';
-import type { Place } from '../../node/files/places.js';
-import { stretchesOf } from '../../node/files/stretches.js';
+import { matchesChunkHash } from '../../node/files/chunks.js';
+import type { ChunkLocation } from '../../node/files/places.js';
+import { groupIntoRanges } from '../../node/files/stretches.js';
 import { hashText } from '../../node/services/files/rows.js';
 import { makeDurableFolder } from '../../node/storage/folder.js';
 import { sha256 } from '../simulation/file-client.js';
@@ -103,19 +103,19 @@ describe('the chunk store', () => {
             world.write(one.write, one.length, (code) => code === '' && durable.add(name));
           } else if ('grow' in one && known.size > 0) {
             const before = [...known.values()][one.grow % known.size] ?? Buffer.alloc(0);
-            const kept = Math.ceil((before.length * one.kept) / 100);
+            const parentBytes = Math.ceil((before.length * one.kept) / 100);
             const added = Buffer.alloc(one.by, `${one.grow} more`);
-            const data = Buffer.concat([before.subarray(0, kept), added]);
+            const data = Buffer.concat([before.subarray(0, parentBytes), added]);
             const name = nameOf(data);
             known.set(name, data);
-            world.store.grow(name, { before: nameOf(before), kept }, added, (error) => {
+            world.store.writeAppended(name, { parent: nameOf(before), parentBytes }, added, (error) => {
               if (error === null) durable.add(name);
             });
           } else if ('removeAny' in one && known.size > 0) {
             const name = [...known.keys()][one.removeAny % known.size] ?? '';
             durable.delete(name);
             world.store.remove(name);
-          } else if ('tidy' in one) world.store.tidy();
+          } else if ('tidy' in one) world.store.compact();
           else if ('pass' in one) for (let i = 0; i < one.pass; i++) world.time.step();
           else if ('remove' in one) {
             const { name } = chunk(one.remove, one.length);
@@ -133,7 +133,7 @@ describe('the chunk store', () => {
           });
           world.time.settle();
           if (durable.has(name)) expect(read?.equals(data)).to.equal(true);
-          else if (read != null) expect(isChunk(name, read)).to.equal(true);
+          else if (read != null) expect(matchesChunkHash(name, read)).to.equal(true);
         }
       }),
       { numRuns: 150 },
@@ -152,8 +152,8 @@ describe('the chunk store', () => {
     for (let i = 0; i < lines; i++) {
       const line = Buffer.from(`line ${i} of a log that grows all the time\n`);
       const grown = Buffer.concat([data, line]);
-      const growth = { before: nameOf(data), kept: data.length };
-      world.store.grow(nameOf(grown), growth, line, (error) => expect(error).to.equal(null));
+      const growth = { parent: nameOf(data), parentBytes: data.length };
+      world.store.writeAppended(nameOf(grown), growth, line, (error) => expect(error).to.equal(null));
       world.time.settle();
       data = grown;
     }
@@ -185,7 +185,7 @@ describe('the chunk store', () => {
     world.time.settle();
     for (let i = 0; i < 9; i++) world.store.remove(chunk(i).name);
     expect(world.files()).to.deep.equal(['1']);
-    world.store.tidy();
+    world.store.compact();
     world.time.settle();
     expect([world.files(), world.read(9)]).to.deep.equal([['2'], chunk(9).data]);
     world.store.remove(chunk(9).name);
@@ -214,7 +214,7 @@ describe('the chunk store', () => {
     const world = mostlyRemoved();
     // Those from 0 to 9 and from 20 to 29 take a read each: all further ones fail.
     world.disk.faults.fail({ operation: 'read', path: FOLDER, code: 'EIO', skip: 2, times: 100 });
-    world.store.tidy();
+    world.store.compact();
     world.time.settle();
     world.disk.faults.heal();
     expect(world.files()).to.deep.equal(['2']);
@@ -223,15 +223,15 @@ describe('the chunk store', () => {
 
   it('limits a combined read to 256 KiB and to one pack', () => {
     const length = 100 << 10;
-    const places = [1, 1, 1, 2].map((number, i) => ({ pack: { number }, offset: i * length, length }) as Place);
-    expect(stretchesOf(places).map((stretch) => stretch.places.length)).to.deep.equal([2, 1, 1]);
+    const places = [1, 1, 1, 2].map((number, i) => ({ pack: { number }, offset: i * length, length }) as ChunkLocation);
+    expect(groupIntoRanges(places).map((stretch) => stretch.locations.length)).to.deep.equal([2, 1, 1]);
   });
 
   it('moves a chunk during compaction even if an adjacent chunk is corrupt or unreadable', () => {
     const stayed = (harm: (world: StoreWorld) => void) => {
       const world = mostlyRemoved();
       harm(world);
-      world.store.tidy();
+      world.store.compact();
       world.time.settle();
       return Array.from({ length: 100 }, (_, i) => i).filter((i) => world.store.locate(chunk(i).name)?.file === '1');
     };
@@ -280,7 +280,7 @@ describe('the chunk store', () => {
     world.time.settle();
     world.disk.faults.leave(200_000_000);
     for (let i = 1; i < 10; i++) world.store.remove(chunk(i).name);
-    world.store.tidy();
+    world.store.compact();
     world.time.settle();
     expect([world.files(), world.read(0)]).to.deep.equal([['2'], chunk(0).data]);
   });
@@ -327,7 +327,7 @@ describe('the chunk store', () => {
       for (let i = 0; i < 40; i++) world.write(i);
       world.time.settle();
       for (let i = 0; i < 39; i += i === 20 ? 2 : 1) world.store.remove(chunk(i).name);
-      world.store.tidy();
+      world.store.compact();
       for (let i = 0; i < steps; i++) world.time.step();
       let files: string[] | null = null;
       world.store.close(() => {

@@ -1,10 +1,10 @@
 /** What a node makes of a file when something is added to its end: the same as if all of it had been put anew. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Appending } from '../../node/files/appending.js';
+import { Appender } from '../../node/files/appending.js';
 import { CHUNK_BYTES } from '../../node/files/chunks.js';
-import { Growing } from '../../node/files/growing.js';
-import type { Bytes } from '../../node/files/pack.js';
+import { IncrementalHashes } from '../../node/files/growing.js';
+import type { ChunkData } from '../../node/files/pack.js';
 import { hashText, type Version } from '../../node/services/files/rows.js';
 import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
@@ -26,17 +26,17 @@ class Chunks {
     for (const chunk of cut(data).chunks) this.all.set(hashText(sha256(chunk)), chunk);
   }
 
-  make({ chunk, data, growth }: Bytes): void {
-    const before = growth === null ? Buffer.alloc(0) : (this.all.get(growth.before) ?? Buffer.alloc(0));
-    const all = Buffer.concat([before.subarray(0, growth?.kept ?? 0), data]);
+  make({ chunk, data, prefix }: ChunkData): void {
+    const before = prefix === null ? Buffer.alloc(0) : (this.all.get(prefix.parent) ?? Buffer.alloc(0));
+    const all = Buffer.concat([before.subarray(0, prefix?.parentBytes ?? 0), data]);
     expect(hashText(sha256(all))).to.equal(chunk);
     this.all.set(chunk, all);
   }
 }
 
-function appendingTo(chunks: Chunks): Appending {
-  const growing = new Growing((chunk, done) => chunks.read(chunk, (_, data) => done(data)));
-  return new Appending({ read: chunks.read } as never, growing);
+function appendingTo(chunks: Chunks): Appender {
+  const growing = new IncrementalHashes((chunk, done) => chunks.read(chunk, (_, data) => done(data)));
+  return new Appender({ read: chunks.read } as never, growing);
 }
 
 /** A file as its row has it, put in one go, or by one who appends. */
@@ -77,7 +77,7 @@ describe('server-side file append', () => {
           appending.append(before, added, (error, appended) => {
             expect(error).to.equal(null);
             expect(appended).to.include({ root, size, sha256: whole, hashState });
-            for (const bytes of appended?.made ?? []) chunks.make(bytes);
+            for (const bytes of appended?.newChunks ?? []) chunks.make(bytes);
             const names = cut(data).chunks.map((chunk) => hashText(sha256(chunk)));
             expect(new Set(appended?.chunks)).to.deep.equal(new Set(names));
             for (const name of names) expect(chunks.all.has(name)).to.equal(true);
@@ -96,7 +96,7 @@ describe('server-side file append', () => {
     for (let i = 0; i < 10; i++) {
       const line = Buffer.from(`line ${i}\n`);
       appending.append(versionOf(data, true), line, (_, appended) => {
-        const made = appended?.made ?? [];
+        const made = appended?.newChunks ?? [];
         expect(made.map(({ data }) => data.length)).to.deep.equal([line.length, 32]);
         for (const bytes of made) chunks.make(bytes);
       });

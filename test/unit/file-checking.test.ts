@@ -1,8 +1,8 @@
 /** Words that look through the files of a node, while the names of the files are being replaced. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Checking } from '../../node/files/checking.js';
-import { type FileCheck, FileWords } from '../../node/files/words.js';
+import { Scrubber } from '../../node/files/checking.js';
+import { FileAdmin, type ScrubProgress } from '../../node/files/words.js';
 import type { Files } from '../../node/services/files/files.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
@@ -21,12 +21,12 @@ function node() {
   } as unknown as Files;
   const own = { read: (_: string, done: (data: Buffer) => void) => clock.defer(() => done(Buffer.from('hello'))) };
   const it = { names: all as Files | null, all, clock };
-  const checking = new Checking(own as never, {} as never, () => {}, alarms);
-  const words = new FileWords(alarms, checking, () => it.names, {} as never);
+  const checking = new Scrubber(own as never, {} as never, () => {}, alarms);
+  const words = new FileAdmin(alarms, checking, () => it.names, {} as never);
   const ask = (word: string, path?: string) => {
-    const told: (FileCheck | string)[] = [];
-    words.order(word, path === undefined ? {} : { path }, (error, value) =>
-      told.push(error === null ? (value as FileCheck) : (error as Error & { code: string }).code),
+    const told: (ScrubProgress | string)[] = [];
+    words.runAdminRequest(word, path === undefined ? {} : { path }, (error, value) =>
+      told.push(error === null ? (value as ScrubProgress) : (error as Error & { code: string }).code),
     );
     return told;
   };

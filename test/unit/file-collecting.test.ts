@@ -1,9 +1,9 @@
 /** Chunks that no file has, and how long they are kept all the same. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Collecting } from '../../node/files/collecting.js';
-import { Rounds } from '../../node/files/rounds.js';
-import { Touched } from '../../node/files/touched.js';
+import { GarbageCollector } from '../../node/files/collecting.js';
+import { MaintenanceScheduler } from '../../node/files/rounds.js';
+import { GracePeriods } from '../../node/files/touched.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
@@ -13,18 +13,22 @@ describe('chunk garbage collection', () => {
   it('aborts a pass if cluster time jumps, because a file stored since then may reference the chunks', () => {
     const chunks = new Set(Array.from({ length: 5000 }, (_, i) => `${i}`.padStart(32, '-')));
     const store = {
-      size: chunks.size,
-      names: () => chunks.keys(),
+      chunkCount: chunks.size,
+      hashes: () => chunks.keys(),
       remove: (chunk: string) => chunks.delete(chunk),
-      tidy() {},
+      compact() {},
     };
     const names = { chunks: 0, behind: () => [] };
     const tasks: (() => void)[] = [];
     const ended: (number | null)[] = [];
     let time = KEEP_MS;
-    const host = { names: () => names as never, time: () => time, defer: (task: () => void) => tasks.push(task) };
-    const collecting = new Collecting(host, { store } as never, new Touched(KEEP_MS), KEEP_MS);
-    const run = () => collecting.run((unneeded) => ended.push(unneeded));
+    const host = {
+      metadata: () => names as never,
+      clusterTime: () => time,
+      defer: (task: () => void) => tasks.push(task),
+    };
+    const collecting = new GarbageCollector(host, { store } as never, new GracePeriods(KEEP_MS), KEEP_MS);
+    const run = () => collecting.collect((unneeded) => ended.push(unneeded));
     run();
     const left = chunks.size;
     time += KEEP_MS;
@@ -41,14 +45,14 @@ describe('chunk garbage collection', () => {
     let time = 0;
     const runs: number[] = [];
     const collecting = {
-      run(done: (unneeded: number) => void) {
+      collect(done: (unneeded: number) => void) {
         runs.push(clock.now());
         done(0);
       },
     };
-    const host = { names: () => ({ fileAfter: () => undefined }) as never, time: () => time };
-    const rounds = new Rounds(host, alarms, collecting as never, { all() {} } as never, KEEP_MS);
-    rounds.begin();
+    const host = { metadata: () => ({ fileAfter: () => undefined }) as never, clusterTime: () => time };
+    const rounds = new MaintenanceScheduler(host, alarms, collecting as never, { scrubAll() {} } as never, KEEP_MS);
+    rounds.start();
     clock.after(KEEP_MS / 100, () => {
       time = 100 * KEEP_MS;
     });

@@ -1,8 +1,8 @@
 /** Chunks on their way from the node that was given them. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Copies } from '../../node/files/copies.js';
-import { Spreading } from '../../node/files/spreading.js';
+import { ChunkHolders } from '../../node/files/copies.js';
+import { ChunkReplicator } from '../../node/files/spreading.js';
 
 describe('chunk replication', () => {
   it('fails with TOO_FEW_COPIES on a node that has just started and knows no members', () => {
@@ -10,19 +10,21 @@ describe('chunk replication', () => {
       self: 'n1',
       members: () => [],
       quorumOf: () => ({ nodes: 0, zones: 1, isMetBy: () => true }),
-      time: () => 0,
+      clusterTime: () => 0,
     };
     const nobody = {} as never;
     const told: (string | undefined)[] = [];
-    new Spreading(host, nobody, nobody, nobody, nobody).write('a', Buffer.alloc(1), (error) => told.push(error?.code));
+    new ChunkReplicator(host, nobody, nobody, nobody, nobody).write('a', Buffer.alloc(1), (error) =>
+      told.push(error?.code),
+    );
     expect(told).to.deep.equal(['TOO_FEW_COPIES']);
   });
 
   it("trusts a peer's report of a chunk for only a fraction of the grace period, even if that period is short", () => {
     const keep_ms = 3000;
-    const copies = new Copies(keep_ms);
+    const copies = new ChunkHolders(keep_ms);
     copies.add('a', 'n1', 0);
-    const since = (now: number) => copies.since('a', 'n1', copies.freshFrom(now));
+    const since = (now: number) => copies.confirmedAt('a', 'n1', copies.validFrom(now));
     expect([since(keep_ms * 0.1), since(keep_ms * 0.4)]).to.deep.equal([0, undefined]);
   });
 });

@@ -1,7 +1,7 @@
 /** What a node tells the others of the files on its disk. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import { Upkeep } from '../../node/files/upkeep.js';
+import { VersionSync } from '../../node/files/upkeep.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
@@ -19,19 +19,20 @@ describe('file version reports of a node', () => {
     const told: [number, readonly number[]][] = [];
     const host = {
       self: 'n1',
-      names: () => names as never,
-      tell: (upTo: number, missing: readonly number[], done: (told: boolean) => void) => {
+      metadata: () => names as never,
+      reportVersions: (upTo: number, missing: readonly number[], done: (told: boolean) => void) => {
         told.push([upTo, missing]);
         done(missing.length <= MISSING_MAX);
       },
     };
     const store = { has: (_: string, done: (has: boolean) => void) => done(false) };
     const fetching = {
-      complete: (_: string, done: (error: Error) => void) => time.defer(() => done(new ConcordError('NO_SPACE'))),
+      fetchIncrementally: (_: string, done: (error: Error) => void) =>
+        time.defer(() => done(new ConcordError('NO_SPACE'))),
     };
-    const upkeep = new Upkeep(host, store as never, { alarms } as never, fetching as never);
-    upkeep.look();
-    for (let number = 2; number <= last; number += 2) upkeep.lost(number);
+    const upkeep = new VersionSync(host, store as never, { timers: alarms } as never, fetching as never);
+    upkeep.checkNewVersions();
+    for (let number = 2; number <= last; number += 2) upkeep.onVersionLost(number);
     time.pass(2000);
     const [upTo, missing] = told.at(-1) ?? [0, []];
     expect([upTo, missing.length, missing[0], missing.at(-1)]).to.deep.equal([

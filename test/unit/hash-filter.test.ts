@@ -1,7 +1,7 @@
 /** What says which chunks of files have to stay: it may keep too many, never too few. */
 import { expect } from 'chai';
-import { HashFilter } from '../../node/files/hash-filter.js';
-import { Touched } from '../../node/files/touched.js';
+import { BloomFilter } from '../../node/files/hash-filter.js';
+import { GracePeriods } from '../../node/files/touched.js';
 import { hashText } from '../../node/services/files/rows.js';
 import { hashOfText } from './file-words.js';
 
@@ -11,7 +11,7 @@ const chunks = (from: number, to: number) =>
 describe('Bloom filters of chunk hashes', () => {
   it('contains every added chunk and has few false positives, which differ between differently seeded filters', () => {
     const others = [0, 3].map((from) => {
-      const filter = new HashFilter(1 << 13, from);
+      const filter = new BloomFilter(1 << 13, from);
       for (const chunk of chunks(0, 1000)) filter.add(chunk);
       expect(chunks(0, 1000).every((chunk) => filter.has(chunk))).to.equal(true);
       return chunks(1000, 11_000).filter((chunk) => filter.has(chunk));
@@ -22,16 +22,16 @@ describe('Bloom filters of chunk hashes', () => {
   });
 
   it('retains each chunk for the grace period after its last use', () => {
-    const touched = new Touched(3000);
+    const touched = new GracePeriods(3000);
     const [a = '', b = ''] = chunks(0, 2);
     for (let time = 500; time < 20_000; time += 100) {
-      if (time === 500 || time === 2900) touched.add(a, time);
-      if (time === 1500) touched.add(b, time);
-      touched.add('f'.repeat(32), time);
-      if (time < 5900) expect(touched.has(a, time), `a at ${time}`).to.equal(true);
-      if (time >= 1500 && time < 4500) expect(touched.has(b, time), `b at ${time}`).to.equal(true);
+      if (time === 500 || time === 2900) touched.touch(a, time);
+      if (time === 1500) touched.touch(b, time);
+      touched.touch('f'.repeat(32), time);
+      if (time < 5900) expect(touched.isInGracePeriod(a, time), `a at ${time}`).to.equal(true);
+      if (time >= 1500 && time < 4500) expect(touched.isInGracePeriod(b, time), `b at ${time}`).to.equal(true);
     }
-    expect([touched.has(a, 20_000), touched.has(b, 20_000)]).to.deep.equal([false, false]);
-    expect(touched.has('f'.repeat(32), 30_000), 'expires even if no chunk was used later').to.equal(false);
+    expect([touched.isInGracePeriod(a, 20_000), touched.isInGracePeriod(b, 20_000)]).to.deep.equal([false, false]);
+    expect(touched.isInGracePeriod('f'.repeat(32), 30_000), 'expires even if no chunk was used later').to.equal(false);
   });
 });
