@@ -6,7 +6,7 @@ import type { NodeState } from '../protocol/node-state.js';
 import { isCachePeerMessage } from './cache/keeping.js';
 import type { NodeCache } from './cache/node-cache.js';
 import type { NodeFiles } from './files/node-files.js';
-import type { Found } from './groups/group-core.js';
+import type { RecoveredStorage } from './groups/group-core.js';
 import type { Groups } from './groups/groups.js';
 import type { Integrity } from './integrity/integrity.js';
 import type { ClientConnection } from './network/clients.js';
@@ -50,7 +50,7 @@ export class Node {
   /** When a client last sent a cache write, monotonic ms. */
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
-  constructor(env: World, options: NodeOptions, recovered: Found, handlers: NodeHandlers) {
+  constructor(env: World, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
     const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
       endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),
@@ -105,7 +105,8 @@ export class Node {
       if (this.#subsystems.isHalted) return;
       const hasRecentWrites = now < Math.min(this.#lastCacheWriteAt + WRITE_IDLE_MS, startedAt + WRITE_DRAIN_MS_MAX);
       const mustWait =
-        (this.groups.handOver(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) || hasRecentWrites;
+        (this.groups.transferLeaderships(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) ||
+        hasRecentWrites;
       this.#subsystems.loop.wake();
       if (mustWait) this.#subsystems.env.scheduler.after(5, poll);
       else this.#close(done);
@@ -142,12 +143,12 @@ export class Node {
 
   #notifyConnected(peer: string, now: number): void {
     this.integrity.connected(peer);
-    this.groups.multi.connected(peer, now, this.#subsystems.network.members.features.electionOf(peer));
+    this.groups.multiRaft.connected(peer, now, this.#subsystems.network.members.features.electionOf(peer));
   }
 
   #onPeerDown(peer: string, reason: CloseReason): void {
     this.#subsystems.handlers.event('peer down', { peer, reason: reason.message });
-    if (this.#isBootstrapped) this.groups.multi.disconnected(peer, this.#subsystems.now());
+    if (this.#isBootstrapped) this.groups.multiRaft.disconnected(peer, this.#subsystems.now());
     this.#onPeersChanged();
   }
 
@@ -160,7 +161,7 @@ export class Node {
   #onPeerMessage(peer: string, message: Message): void {
     const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member introduces itself first, and that bootstraps this node.
-    if (isHalted || !this.#isBootstrapped || diskGuard.ignores(message.kind)) return;
+    if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
     if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
     else if (message.kind === 'room' || message.kind === 'behind') layout.touch();
     else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());
@@ -176,7 +177,7 @@ export class Node {
     if (message.kind === 'append_reply') status.touch();
     try {
       if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
-        this.groups.multi.receive(peer, message as PeerMessage, now());
+        this.groups.multiRaft.receive(peer, message as PeerMessage, now());
     } catch (error) {
       if (error instanceof ForgottenError) fatal(new OlderCopyError(error.message));
       else if (error instanceof RunError)
@@ -228,7 +229,7 @@ export class Node {
 
   #tick(now: number): void {
     // On a full disk it could not record a vote for itself, so it does not become a candidate.
-    if (this.#isBootstrapped && !this.#subsystems.diskGuard.full) this.groups.multi.tick(now);
+    if (this.#isBootstrapped && !this.#subsystems.diskGuard.isFull) this.groups.multiRaft.tick(now);
   }
 
   // Applying entries reads rows of the state store. A damaged row stops the node, and its next start repairs the data (startup/restarts.ts).
@@ -247,13 +248,13 @@ export class Node {
     this.#isEndingIteration = true;
     if (this.cache.serveReads(now)) status.touch();
     if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
-      diskGuard.turn(now);
+      diskGuard.poll(now);
       this.#deadline = this.#advance(now);
     }
     status.turn(now);
     this.#isEndingIteration = false;
     this.#flush();
-    return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.notBefore(now));
+    return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.earliestWakeTime(now));
   }
 
   // Sends messages and writes entries first, so that other nodes and the disk work while this node applies committed entries.
@@ -264,13 +265,13 @@ export class Node {
     const haveMembersChanged = layout.turn(now);
     const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
     this.groups.propose(now);
-    const output = this.groups.take();
-    const { messages, changes, moved } = output;
+    const output = this.groups.takeOutput();
+    const { messages, changes, hasProgress } = output;
     layout.take(output);
     for (const { to, message } of messages) network.peers.send(to, message);
     stateStorage.handleOutput(output);
     this.#flush();
-    this.#subsystems.groupCommit.pump(this.groups.busy());
+    this.#subsystems.groupCommit.writePending(this.groups.busyGroups());
     for (const change of changes) {
       this.#subsystems.handlers.event('role', { ...change });
       this.integrity.comparisons.leaderChanged(change.group);
@@ -286,7 +287,7 @@ export class Node {
     commands.retry();
     admin.turn(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
-    if (moved) this.#subsystems.status.touch();
+    if (hasProgress) this.#subsystems.status.touch();
     const storageDeadline = Math.min(this.integrity.turn(now), stateStorage.poll());
     const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
     return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());

@@ -8,9 +8,9 @@ import { RenewalGate } from './cache/renewal-gate.js';
 import { StateStorage } from './checkpoints/state-keeper.js';
 import { NodeFiles } from './files/node-files.js';
 import { FILE_SETTINGS, fileLimitsFor } from './files/settings.js';
-import { FullDisk } from './groups/full-disk.js';
-import { Disk } from './groups/group-commit.js';
-import type { Found } from './groups/group-core.js';
+import { DiskSpaceGuard } from './groups/full-disk.js';
+import { GroupCommit } from './groups/group-commit.js';
+import type { RecoveredStorage } from './groups/group-core.js';
 import { Groups, type GroupsOptions } from './groups/groups.js';
 import type { IntegrityHost } from './integrity/host.js';
 import { Integrity } from './integrity/integrity.js';
@@ -73,8 +73,8 @@ export class Subsystems {
   readonly groups: Groups;
   readonly stateStorage: StateStorage;
   readonly integrity: Integrity;
-  readonly diskGuard: FullDisk;
-  readonly groupCommit: Disk;
+  readonly diskGuard: DiskSpaceGuard;
+  readonly groupCommit: GroupCommit;
   readonly audit: Audit;
   readonly sessionAddresses: SessionAddresses;
   readonly commands: Commands;
@@ -96,7 +96,7 @@ export class Subsystems {
   constructor(
     env: World,
     options: NodeOptions,
-    recovered: Found,
+    recovered: RecoveredStorage,
     handlers: NodeHandlers,
     loopHandlers: MainLoopHandlers,
     input: NetworkInput,
@@ -116,14 +116,14 @@ export class Subsystems {
     this.groups = this.#createGroups(recovered, skipped);
     this.stateStorage = this.#createStateStorage(recovered);
     this.integrity = this.#createIntegrity(skipped);
-    this.diskGuard = new FullDisk(
+    this.diskGuard = new DiskSpaceGuard(
       log,
       this.groups,
       options.raft.election_ms,
       this.#isLowOnSpace,
       () => this.#members.gossip,
     );
-    this.groupCommit = new Disk(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
+    this.groupCommit = new GroupCommit(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
     this.audit = new Audit(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
@@ -171,17 +171,17 @@ export class Subsystems {
     return this.network.members;
   }
 
-  #createGroups({ store, heads, recovered }: Found, skipped: SkippedEntries): Groups {
+  #createGroups({ store, checkpointMetadata, recoveredLog }: RecoveredStorage, skipped: SkippedEntries): Groups {
     const { options, env } = this;
     const spaceOf = (group: string) => this.stateStorage.checkpoints.latestOf(group)?.space ?? 0;
     const groupsOptions: GroupsOptions = {
       self: options.id,
-      firstMembers: options.firstMembers,
+      initialMembers: options.firstMembers,
       shards: options.shards,
       settings: options.raft,
       random: env.random,
-      recovered,
-      heads,
+      recoveredLog,
+      checkpointMetadata,
       repairing: options.identity.repairing,
       memory_budget: options.budgets.memory_budget,
       hasLogins: env.certificate !== undefined,
@@ -194,11 +194,11 @@ export class Subsystems {
       spread: ({ configuration }) => this.#members.clocks.spread(configuration),
       outdated: (raft, version) => this.#members.features.outdated(version, (id) => raft.hasVoter(id)),
       read: (location, done) => this.#readEntryBatch(location, done),
-      forgotten: (version) => this.files.onVersionRemoved(version),
-      row: (group, key) => store.get(spaceOf(group), key),
-      rowsBehind: (group, key) => rowsBehind(store, spaceOf(group), key),
-      usersChanged: (users) => recheck(this, users),
-      scheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
+      onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
+      readRow: (group, key) => store.get(spaceOf(group), key),
+      rowsAfter: (group, key) => rowsBehind(store, spaceOf(group), key),
+      onUsersChanged: (users) => recheck(this, users),
+      onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         failed: this.reportException,
         stopped: (replica, error) => this.integrity.stops.stopped(replica, error),
@@ -209,7 +209,7 @@ export class Subsystems {
     });
   }
 
-  #createStateStorage(recovered: Found): StateStorage {
+  #createStateStorage(recovered: RecoveredStorage): StateStorage {
     const { budgets, identity } = this.options;
     const storageOptions = { ...recovered, groups: this.groups, budgets, needsRepair: identity.repairing.length > 0 };
     return new StateStorage(this.env, storageOptions, {
@@ -249,7 +249,7 @@ export class Subsystems {
     const host: CommandHost = {
       now,
       notLeader: notLeaderError,
-      lacksSpace: ({ raft }) => this.diskGuard.refuses(raft, now()),
+      lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
       whyForbidden: (user, envelope) =>
         whyForbidden(accessStateOf(groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
       verify: (command, done) => this.files.verifyChunksExist(command, done),
@@ -277,7 +277,7 @@ export class Subsystems {
       status: () => nodeState(this),
       sessions: (after) => sessionRows(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
-      ring: (name) => ringAnswer(groups.map, name),
+      ring: (name) => ringAnswer(groups.clusterMap, name),
       cache: (command, argument, deadline_ms, done) => this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
       files: (command, argument, done) =>
@@ -311,8 +311,8 @@ export class Subsystems {
         isUp: (id) => this.network.peers.isUp(id),
         messagesReceivedFrom: (id) => this.#members.receivedFrom(id),
         supportsShutdownQuery: (id) => this.#members.features.understands(id, CACHE_SHUTDOWN_VERSION),
-        zoneOf: (id) => groups.map.zoneOf(id),
-        isQuorum: (ids) => groups.suffice(ids),
+        zoneOf: (id) => groups.clusterMap.zoneOf(id),
+        isQuorum: (ids) => groups.isQuorum(ids),
         send: (to, message) => this.network.peers.send(to, message),
       },
     });
@@ -339,9 +339,9 @@ export class Subsystems {
       isLowOnSpace: this.#isLowOnSpace,
       nodes: () => [this.network.own],
       isPartitioned: (node) => this.#members.cutOff(node) !== null,
-      members: () => [...groups.map.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
+      members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),
-      allMembers: () => [...groups.map.members()].map(({ id }) => id),
+      allMembers: () => [...groups.clusterMap.members()].map(({ id }) => id),
       metadata: () => (groups.coordination.suspended ? null : groups.files),
       clusterTime: () => groups.coordination.machine.time,
       hasLeader: () => groups.coordination.raft.leader !== '',
@@ -367,7 +367,7 @@ export class Subsystems {
       refused: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
       unreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
       clocksMoved: () => {
-        groups.lookAtAll();
+        groups.markAllDue();
         this.notifyChanged();
       },
       clientUp: (client) => client.push(this.redirects.leaders()),
@@ -375,7 +375,7 @@ export class Subsystems {
         logIn(groups, this.now(), secret, done);
         this.wake();
       },
-      wasRemoved: (id) => groups.map.member(id)?.state === 'removed',
+      wasRemoved: (id) => groups.clusterMap.member(id)?.state === 'removed',
     });
   }
 

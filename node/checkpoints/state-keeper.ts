@@ -4,7 +4,7 @@
  */
 import type { Message } from '../../protocol/messages.js';
 import type { Damage, Installed, RepairState } from '../../protocol/node-state.js';
-import type { Found } from '../groups/group-core.js';
+import type { RecoveredStorage } from '../groups/group-core.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
@@ -59,7 +59,8 @@ export interface StateStorageHost {
 }
 
 /** What was found on disk, and the groups that it belongs to. */
-export interface StateStorageOptions extends Pick<Found, 'store' | 'heads' | 'log' | 'damaged'> {
+export interface StateStorageOptions
+  extends Pick<RecoveredStorage, 'store' | 'checkpointMetadata' | 'log' | 'corruptions'> {
   readonly groups: Groups;
   readonly budgets: StorageBudgets;
   /** True when data of this node was damaged. */
@@ -94,13 +95,13 @@ export class StateStorage {
 
   constructor(
     env: World,
-    { store, heads, log, groups, budgets, needsRepair, damaged }: StateStorageOptions,
+    { store, checkpointMetadata, log, groups, budgets, needsRepair, corruptions }: StateStorageOptions,
     host: StateStorageHost,
   ) {
     this.#env = env;
     this.store = store;
     this.budgets = budgets;
-    this.corruptions = damaged;
+    this.corruptions = corruptions;
     this.#groups = groups;
     this.#host = host;
     this.#loader = new StateLoader(groups.coordination);
@@ -108,7 +109,7 @@ export class StateStorage {
     const raftOf = (group: GroupId) => groups.replica(group)?.raft;
     const { wake, onStatusChanged, send, event } = host;
     const fatal = (error: Error) => this.#fatal(error);
-    this.checkpoints = new Checkpoints(store, heads, log, budgets, {
+    this.checkpoints = new Checkpoints(store, checkpointMetadata, log, budgets, {
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
       neededAfter: (group) =>
@@ -158,7 +159,7 @@ export class StateStorage {
       fatal,
     });
     if (!needsRepair) return;
-    const unrepaired = [...groups.multi.groups.values()].filter(({ repairing }) => repairing);
+    const unrepaired = [...groups.multiRaft.groups.values()].filter(({ repairing }) => repairing);
     this.#repair = new NodeRepair(unrepaired, host.peers, {
       now,
       send,
@@ -166,7 +167,7 @@ export class StateStorage {
       persistRepaired: host.persistRepaired,
       isMemberOf: (group) => {
         const replica = groups.replica(group);
-        return replica !== undefined && groups.takesPart(replica);
+        return replica !== undefined && groups.isMemberOf(replica);
       },
       onComplete: () => {
         event('repaired', {});
@@ -226,14 +227,14 @@ export class StateStorage {
   /** Discards the state of an idle, stopped replica and loads its checkpoint. The replica then replays its log. */
   reload(replica: Replica): void {
     const metadata = this.checkpoints.latestOf(replica.raft.id);
-    this.#groups.empty(replica);
+    this.#groups.discardState(replica);
     if (metadata === undefined) replica.resume(0);
     else this.#restore(replica, metadata, () => {});
   }
 
   /** Takes from the cores' output what concerns snapshots and repair. */
-  handleOutput({ snapshots, repaired, changes, moved }: GroupsOutput): void {
-    if (moved) this.#hasChanges = true;
+  handleOutput({ snapshots, repaired, changes, hasProgress }: GroupsOutput): void {
+    if (hasProgress) this.#hasChanges = true;
     if (snapshots.length > 0) this.#host.onStatusChanged();
     for (const { group, role, term } of changes) {
       if (role !== 'leader') this.snapshotSender.stopped(group);
@@ -311,7 +312,7 @@ export class StateStorage {
 
   // Reads bodies into memory that will be wanted soon, and frees others, so that all shards together keep to the budget.
   #balanceBodyMemory(): void {
-    const stores = [...this.#groups.messages()];
+    const stores = [...this.#groups.messageStores()];
     this.#isPrefetching = stores.reduce((sum, store) => sum + store.prefetch(PREFETCH_BYTES), 0) > 0;
     const usedBytes = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
     if (usedBytes <= this.budgets.memory_budget * BODY_MEMORY_FRACTION) return;
@@ -334,12 +335,12 @@ export class StateStorage {
   }
 
   #listTerms(): [GroupId, number][] {
-    return [...this.#groups.multi.groups.values()].map(({ id, term }) => [id, term]);
+    return [...this.#groups.multiRaft.groups.values()].map(({ id, term }) => [id, term]);
   }
 
   #listRemovedMembers(): NodeId[] {
-    const { map, coordination } = this.#groups;
-    return coordination.suspended ? [] : map.removed();
+    const { clusterMap, coordination } = this.#groups;
+    return coordination.suspended ? [] : clusterMap.removed();
   }
 
   // A stopped replica may stay suspended indefinitely, and a snapshot is what ends that.
@@ -374,7 +375,7 @@ export class StateStorage {
     if (leaderTerm === REBUILD_TERM) replica.raft.applied(index);
     else if (!replica.raft.install({ index, term, time, configuration, leaderTerm }, now))
       throw new Error(`a snapshot of ${group} at index ${index} was written to the state store, but Raft rejected it`);
-    this.#groups.empty(replica);
+    this.#groups.discardState(replica);
     this.checkpoints.onSnapshotInstalled(group, metadata);
     const { stopped } = replica;
     this.#restore(replica, metadata, (isLoaded) => {
@@ -400,7 +401,7 @@ export class StateStorage {
         replica.resume(metadata.index);
         // A row with a valid checksum that does not decode may be the same on every replica, so the store is kept.
         if (error !== null) replica.fail('rows', error);
-        this.#groups.replaced();
+        this.#groups.onStateReplaced();
         done(error === null);
       },
     );

@@ -2,14 +2,14 @@
 import type { Replica } from '../replicas/replica.js';
 
 /** The share of the memory budget for dirty rows. */
-const DIRTY_SHARE_MAX = 1 / 2;
+const DIRTY_FRACTION_MAX = 1 / 2;
 /** Minimum limit for all Raft groups together, bytes: each checkpoint writes one group, and small ones are slow. */
 const TOTAL_BYTES_MIN = 16 << 20;
 /**
  * Counting takes longer than applying a small entry. A replica's rows are therefore recounted only after entries of
  * this share of the limit, or after RECOUNT_ENTRIES entries, since a small entry can change many rows.
  */
-const RECOUNT_SHARE = 1 / 1024;
+const RECOUNT_FRACTION = 1 / 1024;
 const RECOUNT_ENTRIES = 16;
 
 class DirtyCount {
@@ -27,7 +27,7 @@ export class DirtyLimit {
 
   constructor(replicas: Iterable<Replica>, memory_budget: number) {
     this.#counts = new Map([...replicas].map((replica) => [replica, new DirtyCount()]));
-    this.#bytes_max = memory_budget * DIRTY_SHARE_MAX;
+    this.#bytes_max = memory_budget * DIRTY_FRACTION_MAX;
   }
 
   isExceededBy(replica: Replica): boolean {
@@ -38,18 +38,19 @@ export class DirtyLimit {
     if (dirty > this.#bytes_max) return true;
     const total_max = Math.max(this.#bytes_max, TOTAL_BYTES_MIN);
     // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
-    const isLarge = dirty > total_max / this.#counts.size;
+    const isAboveEqualShare = dirty > total_max / this.#counts.size;
     count.bytes = dirty;
     count.index = applied;
     // A cached count is too high if that group has written a checkpoint since.
-    if (isLarge && this.#total(false) > total_max && this.#total(true) > total_max) return true;
+    if (isAboveEqualShare && this.#totalDirtyBytes(false) > total_max && this.#totalDirtyBytes(true) > total_max)
+      return true;
     count.recountIndex = applied + RECOUNT_ENTRIES;
-    count.recountBytes = appliedBytes + this.#bytes_max * RECOUNT_SHARE;
+    count.recountBytes = appliedBytes + this.#bytes_max * RECOUNT_FRACTION;
     return false;
   }
 
   /** Counting is slow, so a replica that has applied nothing keeps its cached count, unless `isExact`. */
-  #total(isExact: boolean): number {
+  #totalDirtyBytes(isExact: boolean): number {
     let total = 0;
     for (const [{ applied, machine }, count] of this.#counts) {
       if (isExact || count.index !== applied) count.bytes = machine.dirty;

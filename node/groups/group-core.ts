@@ -11,55 +11,55 @@ import type { Log, Recovered, RunHead } from '../storage/log.js';
 import type { StateStore } from '../world/state-store.js';
 
 /** What recovery returns of a run besides its head. */
-export interface FoundRun extends RunHead {
+export interface RecoveredEntryBatch extends RunHead {
   readonly time: number;
   readonly size: number;
   readonly configuration: Configuration | null;
 }
 
 /** Reads the head of a run for recovery. @throws RunError */
-export function describeRun(bytes: Buffer): FoundRun {
-  const run = decodeRun(bytes);
-  const { group, first, count, term, time, size } = run;
-  return { group, first, count, term, time, size, configuration: configurationIn(run) };
+export function describeEntryBatch(bytes: Buffer): RecoveredEntryBatch {
+  const batch = decodeRun(bytes);
+  const { group, first, count, term, time, size } = batch;
+  return { group, first, count, term, time, size, configuration: configurationIn(batch) };
 }
 
 /** What was found on the disk of a node. */
-export interface Found {
+export interface RecoveredStorage {
   readonly store: StateStore;
   /** The heads of the checkpoints in `store`. */
-  readonly heads: ReadonlyMap<GroupId, CheckpointHead>;
+  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointHead>;
   readonly log: Log;
-  readonly recovered: Recovered<FoundRun>;
+  readonly recoveredLog: Recovered<RecoveredEntryBatch>;
   /** What was damaged, and was begun anew. */
-  readonly damaged: readonly Damage[];
+  readonly corruptions: readonly Damage[];
 }
 
 /** What all cores of a node start with. */
-export interface CoreOptions {
+export interface SharedRaftOptions {
   readonly self: NodeId;
   /** The first members of the cluster: the configuration of every group before its first entry. */
-  readonly firstMembers: readonly NodeId[];
+  readonly initialMembers: readonly NodeId[];
   readonly settings: RaftSettings;
   readonly random: Random;
-  readonly recovered: Recovered<FoundRun>;
+  readonly recoveredLog: Recovered<RecoveredEntryBatch>;
   /** The heads of the checkpoints that replace the rest of the log. The state machines still have to load their rows. */
-  readonly heads: ReadonlyMap<GroupId, CheckpointHead>;
+  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointHead>;
   /** Groups of which this node has lost data: its replicas of them have no vote yet. */
   readonly repairing: readonly GroupId[];
 }
 
 /** The core of the group `id`. `order`: its number among all groups. `now`: monotonic ms. */
-export function coreOf(
+export function createRaftGroup(
   id: GroupId,
   order: number,
-  options: CoreOptions,
+  options: SharedRaftOptions,
   host: Pick<GroupOptions, 'underWay' | 'stir'>,
   now: number,
 ): RaftGroup {
-  const { self, firstMembers, settings, random, recovered, heads, repairing } = options;
-  const { term = 0, vote = '', runs = [] } = recovered.get(id) ?? {};
-  const voters = [...firstMembers].sort();
+  const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, repairing } = options;
+  const { term = 0, vote = '', runs = [] } = recoveredLog.get(id) ?? {};
+  const voters = [...initialMembers].sort();
   return new RaftGroup({
     group: id,
     self,
@@ -69,11 +69,11 @@ export function coreOf(
     settings,
     random,
     hardState: { term, vote },
-    runs: runs.map(({ configuration: _, ...run }) => ({ ...run, bytes: null })),
+    runs: runs.map(({ configuration: _, ...batch }) => ({ ...batch, bytes: null })),
     configurations: runs.flatMap(({ first, configuration }) =>
       configuration === null ? [] : [{ index: first, configuration }],
     ),
-    start: heads.get(id) ?? null,
+    start: checkpointMetadata.get(id) ?? null,
     repairing: repairing.includes(id),
     ...host,
     now,

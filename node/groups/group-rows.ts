@@ -5,32 +5,32 @@ import type { RowsBelow } from '../services/rows-below.js';
 import type { StoredRow } from '../world/state-store.js';
 
 /** Reads rows of groups by their whole keys. */
-export interface RowReads {
-  row(group: GroupId, key: Buffer): Buffer | undefined;
-  rowsBehind(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
+export interface GroupRowSource {
+  readRow(group: GroupId, key: Buffer): Buffer | undefined;
+  rowsAfter(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
 }
 
 export class GroupRows implements RowsBelow {
   readonly budget: ReadBudget | undefined;
-  readonly #reads: RowReads;
+  readonly #source: GroupRowSource;
   readonly #group: GroupId;
   readonly #prefix: Buffer;
 
   /** `prefix`: the beginning of all keys of the table. */
-  constructor(reads: RowReads, group: GroupId, prefix: Buffer, budget?: ReadBudget) {
+  constructor(source: GroupRowSource, group: GroupId, prefix: Buffer, budget?: ReadBudget) {
     this.budget = budget;
-    this.#reads = reads;
+    this.#source = source;
     this.#group = group;
     this.#prefix = prefix;
   }
 
   get(key: Buffer): Buffer | undefined {
-    return this.#reads.row(this.#group, Buffer.concat([this.#prefix, key]));
+    return this.#source.readRow(this.#group, Buffer.concat([this.#prefix, key]));
   }
 
   *behind(after: Buffer): IterableIterator<readonly [Buffer, Buffer]> {
     const { length } = this.#prefix;
-    for (const { key, value } of this.#reads.rowsBehind(this.#group, Buffer.concat([this.#prefix, after]))) {
+    for (const { key, value } of this.#source.rowsAfter(this.#group, Buffer.concat([this.#prefix, after]))) {
       if (key.length < length || this.#prefix.compare(key, 0, length) !== 0) return;
       yield [key.subarray(length), value];
     }

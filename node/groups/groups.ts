@@ -24,18 +24,18 @@ import type { Sessions } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
 import { DirtyLimit } from './dirty-limit.js';
-import { type CoreOptions, coreOf } from './group-core.js';
+import { createRaftGroup, type SharedRaftOptions } from './group-core.js';
 import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
 import { LogCache } from './log-cache.js';
-import { type MachinesHost, StateMachines } from './state-machines.js';
+import { StateMachines, type StateMachinesHost } from './state-machines.js';
 
 /** Longest time for which a turn applies entries, ms: whoever asks, votes or sends heartbeats must not wait for a long replay. */
-const APPLY_MS = 10;
+const APPLY_BUDGET_MS = 10;
 /** Groups that have no more entries than this to apply come first. */
-const BRIEF_ENTRIES = 100;
+const SHORT_BACKLOG_ENTRIES = 100;
 
 /** What a node's groups are made from. */
-export interface GroupsOptions extends CoreOptions {
+export interface GroupsOptions extends SharedRaftOptions {
   /** Number of shards. */
   readonly shards: number;
   /** Bytes of messages in memory. */
@@ -49,7 +49,7 @@ export interface GroupsOptions extends CoreOptions {
 /** What groups need from their node. */
 export interface GroupsHost
   extends Pick<ReplicaHost, 'now' | 'wake' | 'read' | 'wall' | 'spread' | 'outdated' | 'integrity'>,
-    MachinesHost,
+    StateMachinesHost,
     LeaderTasksHost {}
 
 /** A replica has a new role, term or leader. */
@@ -62,7 +62,7 @@ export interface RoleChange {
   readonly reason: string;
 }
 
-interface Hosted {
+interface HostedReplica {
   readonly replica: Replica;
   /** When the replica next has work unless an event comes first, monotonic ms. */
   dueAt: number;
@@ -77,16 +77,16 @@ export interface GroupsOutput {
   /** Groups whose replica holds everything again that it can have acknowledged. */
   readonly repaired: GroupId[];
   /** True when a commit or applied index, a role or the sessions have changed. */
-  readonly moved: boolean;
+  readonly hasProgress: boolean;
 }
 
 export class Groups {
-  readonly multi: MultiRaft;
+  readonly multiRaft: MultiRaft;
   readonly hasLogins: boolean;
   readonly counts = new ServiceCounts();
   /** Counts of commands and reads of all groups by outcome. */
-  readonly commands = new RequestCounts();
-  readonly reads = new RequestCounts();
+  readonly commandCounts = new RequestCounts();
+  readonly readCounts = new RequestCounts();
   readonly #slowest = new SlowestItems<SlowCommand>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
@@ -96,31 +96,31 @@ export class Groups {
   readonly coordination: Replica;
   readonly #tasks: LeaderTasks;
   /** The term in which each group was transferred because this node stops. */
-  readonly #parted = new Map<GroupId, number>();
-  readonly #hosted: Hosted[] = [];
+  readonly #transferredInTerm = new Map<GroupId, number>();
+  readonly #hosted: HostedReplica[] = [];
   /** Groups with something to do. A turn looks only at these, because of many groups only a few are busy at a time. */
-  readonly #busy = new Set<Hosted>();
+  readonly #busyReplicas = new Set<HostedReplica>();
   /** When there is something to do next in any group unless an event comes first, monotonic ms. May be too early, because deadlines move. */
   #dueAt = 0;
   /** True when this turn has sent a round of heartbeats. */
-  #hasBeaten = false;
+  #hasSentHeartbeats = false;
   /** True when the next turn has to look at every group. */
   #isAllDue = false;
   /** When each replica took its present role, monotonic ms. */
-  readonly #since = new Map<GroupId, { role: Role; at: number }>();
-  #context = 0;
-  #moved = true;
+  readonly #roleSince = new Map<GroupId, { role: Role; at: number }>();
+  #lastReadContext = 0;
+  #hasProgress = true;
 
   constructor(options: GroupsOptions, host: GroupsHost) {
     this.#host = host;
     this.hasLogins = options.hasLogins ?? false;
-    this.multi = new MultiRaft(options.self, options.settings);
+    this.multiRaft = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
-    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.userChanged(change));
-    this.coordination = this.#add(COORDINATION_GROUP, this.#machines.services.machine, options);
+    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.onUserChanged(change));
+    this.coordination = this.#addReplica(COORDINATION_GROUP, this.#machines.services.machine, options);
     this.#tasks = new LeaderTasks(this, options.settings.election_ms, host);
     for (const id of shardGroupNames(options.shards))
-      this.#tasks.addShard(this.#add(id, this.#machines.reset(id), options));
+      this.#tasks.addShard(this.#addReplica(id, this.#machines.reset(id), options));
     this.#dirtyLimit = new DirtyLimit(this.replicas(), options.memory_budget);
   }
 
@@ -133,7 +133,7 @@ export class Groups {
   }
 
   /** The map of the cluster, as this node has applied it. */
-  get map(): ClusterMap {
+  get clusterMap(): ClusterMap {
     return this.#machines.services.cluster;
   }
 
@@ -148,17 +148,17 @@ export class Groups {
   }
 
   /** The messages of all shards. */
-  messages(): Messages[] {
-    return [...this.#machines.messages.values()].flat();
+  messageStores(): Messages[] {
+    return [...this.#machines.messageStores.values()].flat();
   }
 
   /** The messages of one shard; empty for a group that has none. */
-  messagesOf(group: GroupId): readonly Messages[] {
-    return this.#machines.messages.get(group) ?? [];
+  messageStoresOf(group: GroupId): readonly Messages[] {
+    return this.#machines.messageStores.get(group) ?? [];
   }
 
-  get watch(): SessionWatch {
-    return this.#tasks.watch;
+  get sessionWatch(): SessionWatch {
+    return this.#tasks.sessionWatch;
   }
 
   replica(group: GroupId): Replica | undefined {
@@ -170,17 +170,21 @@ export class Groups {
   }
 
   /** True when this node has a part in the group. A replica that lost its log cannot tell from it whether it still has: then the map decides. */
-  takesPart({ raft }: Replica): boolean {
+  isMemberOf({ raft }: Replica): boolean {
     if (!raft.takesPart || !raft.repairing) return raft.takesPart;
-    return this.map.placement(raft.id)?.replicas.includes(this.multi.self) ?? true;
+    return this.clusterMap.placement(raft.id)?.replicas.includes(this.multiRaft.self) ?? true;
   }
 
   /** True when these nodes are a majority in every group, as far as this node knows. */
-  suffice(nodes: ReadonlySet<NodeId>): boolean {
-    const isThere = (id: NodeId) => nodes.has(id);
+  isQuorum(nodes: ReadonlySet<NodeId>): boolean {
+    const isIncluded = (id: NodeId) => nodes.has(id);
     for (const { raft } of this.#replicas.values()) {
-      const voters = raft.takesPart ? undefined : this.map.placement(raft.id)?.replicas;
-      if (voters === undefined ? !raft.canDecide(isThere) : voters.filter(isThere).length < majorityOf(voters.length))
+      const voters = raft.takesPart ? undefined : this.clusterMap.placement(raft.id)?.replicas;
+      if (
+        voters === undefined
+          ? !raft.canDecide(isIncluded)
+          : voters.filter(isIncluded).length < majorityOf(voters.length)
+      )
         return false;
     }
     return true;
@@ -198,18 +202,18 @@ export class Groups {
   }
 
   /** How long a replica has had its role, ms. */
-  since(group: GroupId): number {
-    return this.#host.now() - (this.#since.get(group)?.at ?? this.#host.now());
+  roleDuration_ms(group: GroupId): number {
+    return this.#host.now() - (this.#roleSince.get(group)?.at ?? this.#host.now());
   }
 
   /** Why a group does not serve the queue or the key that a request names; undefined when it does, or when the request names none. */
-  elsewhere(asked: Pick<Envelope, 'group' | 'operation' | 'name' | 'body'>) {
+  checkRouting(request: Pick<Envelope, 'group' | 'operation' | 'name' | 'body'>) {
     // As long as the group is not loaded, it may hold messages of any queue.
-    const held = (queue: string) => {
-      const [messages] = this.messagesOf(asked.group);
-      return this.replica(asked.group)?.suspended ? 1 : (messages?.find(queue)?.size ?? 0);
+    const messageCount = (queue: string) => {
+      const [messages] = this.messageStoresOf(request.group);
+      return this.replica(request.group)?.suspended ? 1 : (messages?.find(queue)?.size ?? 0);
     };
-    return whyElsewhere(asked, this.#machines.messages.size, held);
+    return whyElsewhere(request, this.#machines.messageStores.size, messageCount);
   }
 
   /**
@@ -217,179 +221,180 @@ export class Groups {
    * group waits for an election timeout. True while there is a leadership to transfer and a member to take it. A leadership that comes back stays here, because
    * the other member stops as well.
    */
-  handOver(now: number, stays?: (id: NodeId) => boolean): boolean {
-    let waiting = false;
+  transferLeaderships(now: number, isStaying?: (id: NodeId) => boolean): boolean {
+    let isTransferring = false;
     for (const { raft } of this.#replicas.values()) {
-      const transferTarget = raft.leads ? raft.transferTarget(now, stays) || raft.transferTarget(now) : '';
-      if (transferTarget === '' || (this.#parted.get(raft.id) ?? raft.term) !== raft.term) continue;
-      this.#parted.set(raft.id, raft.term);
+      const transferTarget = raft.leads ? raft.transferTarget(now, isStaying) || raft.transferTarget(now) : '';
+      if (transferTarget === '' || (this.#transferredInTerm.get(raft.id) ?? raft.term) !== raft.term) continue;
+      this.#transferredInTerm.set(raft.id, raft.term);
       raft.transfer(transferTarget, now);
-      waiting = true;
+      isTransferring = true;
     }
-    return waiting;
+    return isTransferring;
   }
 
   /** Applies committed entries. Returns true when more are left. */
   apply(): boolean {
-    const until = this.#host.now() + APPLY_MS;
+    const deadline = this.#host.now() + APPLY_BUDGET_MS;
     // A replay takes seconds. Whoever asks for what another group has must not wait for its turn; and all need sessions and the map of the cluster.
-    const first: Hosted[] = [];
-    const later: Hosted[] = [];
-    for (const one of this.#busy) {
-      const { replica } = one;
-      const isFirst = replica === this.coordination || replica.raft.commit - replica.applied <= BRIEF_ENTRIES;
-      (isFirst ? first : later).push(one);
+    const urgent: HostedReplica[] = [];
+    const backlogged: HostedReplica[] = [];
+    for (const hosted of this.#busyReplicas) {
+      const { replica } = hosted;
+      const isUrgent = replica === this.coordination || replica.raft.commit - replica.applied <= SHORT_BACKLOG_ENTRIES;
+      (isUrgent ? urgent : backlogged).push(hosted);
     }
-    const advanced: Hosted[] = [];
-    let more = false;
-    for (const one of later.length === 0 ? first : [...first, ...later]) {
-      const { replica } = one;
-      const { applied: before, suspended: wasSuspended } = replica;
+    const advanced: HostedReplica[] = [];
+    let hasMore = false;
+    for (const hosted of backlogged.length === 0 ? urgent : [...urgent, ...backlogged]) {
+      const { replica } = hosted;
+      const { applied: appliedBefore, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
-      if (before < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica)) replica.hold();
-      else if (replica.apply(until)) {
-        more = true;
-        if (replica.applied !== before || wasSuspended) advanced.push(one);
+      if (appliedBefore < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica))
+        replica.hold();
+      else if (replica.apply(deadline)) {
+        hasMore = true;
+        if (replica.applied !== appliedBefore || wasSuspended) advanced.push(hosted);
       }
-      if (replica.applied !== before) this.#moved = true;
-      if (wasSuspended && !replica.suspended) this.replaced();
-      this.#logCache.look(replica.raft);
+      if (replica.applied !== appliedBefore) this.#hasProgress = true;
+      if (wasSuspended && !replica.suspended) this.onStateReplaced();
+      this.#logCache.update(replica.raft);
     }
     // Whoever had time in this turn, and needs more, comes last in the next one.
-    for (const one of advanced) if (this.#busy.delete(one)) this.#busy.add(one);
-    this.#logCache.trim(() => this.#idleFirst());
-    return more;
+    for (const hosted of advanced) if (this.#busyReplicas.delete(hosted)) this.#busyReplicas.add(hosted);
+    this.#logCache.trim(() => this.#groupsIdleFirst());
+    return hasMore;
   }
 
   /** Proposes what was queued, and what the watchers find due. */
   propose(now: number): void {
-    this.#tasks.turn(now);
+    this.#tasks.runNodeTasks(now);
     if (this.#isAllDue || now >= this.#dueAt)
-      for (const one of this.#hosted) if (this.#isAllDue || now >= one.dueAt) this.#busy.add(one);
+      for (const hosted of this.#hosted) if (this.#isAllDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
     this.#isAllDue = false;
-    for (const { replica } of this.#busy) {
+    for (const { replica } of this.#busyReplicas) {
       this.#tasks.run(replica, now);
       replica.reads.expire(now);
       replica.flush();
     }
-    const { nextRound } = this.multi;
-    this.multi.beat(now, this.busy());
-    this.#hasBeaten = this.multi.nextRound !== nextRound;
+    const { nextRound } = this.multiRaft;
+    this.multiRaft.beat(now, this.busyGroups());
+    this.#hasSentHeartbeats = this.multiRaft.nextRound !== nextRound;
   }
 
   /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
-  take(): GroupsOutput {
+  takeOutput(): GroupsOutput {
     const messages: Outgoing[] = [];
     const changes: RoleChange[] = [];
     const snapshots: GroupsOutput['snapshots'] = [];
     const repaired: GroupId[] = [];
-    for (const { replica } of this.#busy) {
+    for (const { replica } of this.#busyReplicas) {
       const { raft } = replica;
-      const out = raft.take();
-      messages.push(...out.messages);
-      for (const to of out.snapshots) snapshots.push({ group: raft.id, to });
-      if (out.repaired) repaired.push(raft.id);
-      for (const run of out.loads) this.#load(replica, run);
-      if (out.reads.length > 0) replica.reads.onResults(out.reads);
-      if (!out.changed) continue;
+      const output = raft.take();
+      messages.push(...output.messages);
+      for (const to of output.snapshots) snapshots.push({ group: raft.id, to });
+      if (output.repaired) repaired.push(raft.id);
+      for (const batch of output.loads) this.#loadEntryBatch(replica, batch);
+      if (output.reads.length > 0) replica.reads.onResults(output.reads);
+      if (!output.changed) continue;
       replica.onChange();
       replica.counts.elections.observe(raft);
-      changes.push(this.#changed(raft, out.reason));
+      changes.push(this.#recordRoleChange(raft, output.reason));
     }
-    messages.push(...this.multi.take());
-    const moved = this.#moved || changes.length > 0;
-    this.#moved = false;
-    return { messages, changes, snapshots, repaired, moved };
+    messages.push(...this.multiRaft.take());
+    const hasProgress = this.#hasProgress || changes.length > 0;
+    this.#hasProgress = false;
+    return { messages, changes, snapshots, repaired, hasProgress };
   }
 
   /** True when there is something to do in this turn. */
   get isBusy(): boolean {
-    return this.#busy.size > 0;
+    return this.#busyReplicas.size > 0;
   }
 
   /** The cores that have something to do in this turn. */
-  *busy(): IterableIterator<RaftGroup> {
-    for (const { replica } of this.#busy) yield replica.raft;
+  *busyGroups(): IterableIterator<RaftGroup> {
+    for (const { replica } of this.#busyReplicas) yield replica.raft;
   }
 
   /** Monotonic time at which something is due. Called at the end of each turn: the next one does not look at groups with nothing left to do. */
   deadline(): number {
     const now = this.#host.now();
-    for (const one of this.#busy) {
-      const { replica } = one;
-      one.dueAt = Math.min(replica.deadline(), this.#tasks.deadline(replica));
-      this.#dueAt = Math.min(this.#dueAt, one.dueAt, replica.raft.deadline());
-      if (!replica.stirs) this.#busy.delete(one);
+    for (const hosted of this.#busyReplicas) {
+      const { replica } = hosted;
+      hosted.dueAt = Math.min(replica.deadline(), this.#tasks.deadline(replica));
+      this.#dueAt = Math.min(this.#dueAt, hosted.dueAt, replica.raft.deadline());
+      if (!replica.stirs) this.#busyReplicas.delete(hosted);
     }
     // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
-    if (now >= this.#dueAt || (this.#hasBeaten && this.#dueAt <= this.multi.beatAt))
-      this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multi.tickAt);
-    return this.#isAllDue ? now : Math.min(this.#dueAt, this.multi.beatAt, now + this.watch.dueIn());
+    if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.beatAt))
+      this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.tickAt);
+    return this.#isAllDue ? now : Math.min(this.#dueAt, this.multiRaft.beatAt, now + this.sessionWatch.dueIn());
   }
 
-  #add(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
-    const stir = () => this.#busy.add(hosted);
-    const raft: RaftGroup = coreOf(
+  #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
+    const markBusy = () => this.#busyReplicas.add(hosted);
+    const raft: RaftGroup = createRaftGroup(
       id,
       this.#replicas.size,
       options,
-      { stir, underWay: (to) => this.multi.underWay(to, raft) },
+      { stir: markBusy, underWay: (to) => this.multiRaft.underWay(to, raft) },
       this.#host.now(),
     );
-    this.multi.add(raft);
-    const counts = new ReplicaCounts(this.commands, new ElectionCounts(options.self, raft.term));
-    const replica = new Replica(raft, machine, options.heads.get(id)?.index ?? 0, counts, {
+    this.multiRaft.add(raft);
+    const counts = new ReplicaCounts(this.commandCounts, new ElectionCounts(options.self, raft.term));
+    const replica = new Replica(raft, machine, options.checkpointMetadata.get(id)?.index ?? 0, counts, {
       ...this.#host,
       wake: () => {
-        stir();
+        markBusy();
         this.#host.wake();
       },
-      nextContext: () => ++this.#context,
-      nextRound: () => this.multi.nextRound,
+      nextContext: () => ++this.#lastReadContext,
+      nextRound: () => this.multiRaft.nextRound,
       self: options.self,
-      trip: (member) => this.multi.trip(member),
+      trip: (member) => this.multiRaft.trip(member),
       slowest: this.#slowest,
-      applied: (one, { ended }) => this.#tasks.applied(one, ended),
+      applied: (source, { ended }) => this.#tasks.onApplied(source, ended),
     });
     this.#replicas.set(id, replica);
-    const hosted: Hosted = { replica, dueAt: 0 };
+    const hosted: HostedReplica = { replica, dueAt: 0 };
     this.#hosted.push(hosted);
-    stir();
+    markBusy();
     return replica;
   }
 
-  #idleFirst(): RaftGroup[] {
-    const isBusy = (one: Hosted) => Number(this.#busy.has(one));
+  #groupsIdleFirst(): RaftGroup[] {
+    const isBusy = (hosted: HostedReplica) => Number(this.#busyReplicas.has(hosted));
     return [...this.#hosted].sort((a, b) => isBusy(a) - isBusy(b)).map(({ replica }) => replica.raft);
   }
 
   /** Empties the state of a group that is about to get another one. Meanwhile its replica applies and answers nothing. */
-  empty(replica: Replica): void {
+  discardState(replica: Replica): void {
     if (replica === this.coordination) this.#tasks.resetRevokers();
     replica.suspend(this.#machines.reset(replica.raft.id));
   }
 
   /** The state of a group was replaced: everything that is derived from it has to be told anew. */
-  replaced(): void {
-    this.#moved = true;
-    this.#tasks.stateReplaced();
+  onStateReplaced(): void {
+    this.#hasProgress = true;
+    this.#tasks.onStateReplaced();
   }
 
   /** Something may be due in any group. */
-  lookAtAll(): void {
+  markAllDue(): void {
     this.#isAllDue = true;
   }
 
-  #load(replica: Replica, run: Run): void {
-    this.#host.read(run.place, (bytes) => {
-      replica.raft.loaded(run, bytes, this.#host.now());
+  #loadEntryBatch(replica: Replica, batch: Run): void {
+    this.#host.read(batch.place, (bytes) => {
+      replica.raft.loaded(batch, bytes, this.#host.now());
       this.#host.wake();
     });
   }
 
-  #changed(raft: RaftGroup, reason: string): RoleChange {
+  #recordRoleChange(raft: RaftGroup, reason: string): RoleChange {
     const { group, role, term, leader } = raft.view();
-    if (this.#since.get(group)?.role !== role) this.#since.set(group, { role, at: this.#host.now() });
+    if (this.#roleSince.get(group)?.role !== role) this.#roleSince.set(group, { role, at: this.#host.now() });
     return { group, role, term, leader, reason };
   }
 }

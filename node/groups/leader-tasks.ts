@@ -10,12 +10,12 @@ import type { Directory } from '../services/sessions.js';
 import type { UserChange, Users } from '../services/users/users.js';
 
 /** Delay before the tasks of a Raft group run again after one of them has thrown, ms. */
-const RETRY_MS = 1000;
+const TASK_RETRY_MS = 1000;
 
 export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
   /** These users were changed or removed. Null: any user may have been. */
-  usersChanged?(users: ReadonlySet<string> | null): void;
-  readonly scheduleProblem?: ProblemReporter;
+  onUsersChanged?(users: ReadonlySet<string> | null): void;
+  readonly onScheduleProblem?: ProblemReporter;
 }
 
 interface HostedGroups extends Directory {
@@ -23,7 +23,7 @@ interface HostedGroups extends Directory {
   readonly hasLogins: boolean;
   readonly coordination: Replica;
   shards(): Iterable<Replica>;
-  lookAtAll(): void;
+  markAllDue(): void;
 }
 
 interface ReplicaTasks {
@@ -33,10 +33,10 @@ interface ReplicaTasks {
 }
 
 export class LeaderTasks {
-  readonly watch: SessionWatch;
+  readonly sessionWatch: SessionWatch;
   readonly #groups: HostedGroups;
   readonly #host: LeaderTasksHost;
-  readonly #outOfTouch: OutOfTouch;
+  readonly #isolationGuard: OutOfTouch;
   readonly #byReplica = new Map<Replica, ReplicaTasks>();
   readonly #sweepers: Sweeper[] = [];
   readonly #revokers: Revoker[] = [];
@@ -48,23 +48,23 @@ export class LeaderTasks {
     this.#groups = groups;
     this.#host = host;
     this.#byReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
-    this.watch = new SessionWatch(coordination, groups);
-    this.#outOfTouch = new OutOfTouch(coordination, () => groups.shards(), election_ms);
+    this.sessionWatch = new SessionWatch(coordination, groups);
+    this.#isolationGuard = new OutOfTouch(coordination, () => groups.shards(), election_ms);
   }
 
   addShard(shard: Replica): void {
     const revoker = this.#addRevoker(shard);
     const sweeper = new Sweeper(shard, this.#groups.coordination, this.#groups);
     this.#sweepers.push(sweeper);
-    const floor = new FenceFloor(shard, () => this.#lowestFence());
-    const planner = new Planner(shard, this.#host.scheduleProblem);
-    this.#byReplica.set(shard, { tasks: [revoker, sweeper, floor, planner], notBefore: 0 });
+    const fenceFloor = new FenceFloor(shard, () => this.#lowestFence());
+    const planner = new Planner(shard, this.#host.onScheduleProblem);
+    this.#byReplica.set(shard, { tasks: [revoker, sweeper, fenceFloor, planner], notBefore: 0 });
   }
 
   /** Runs the tasks that exist once per node. */
-  turn(now: number): void {
-    this.watch.turn();
-    this.#outOfTouch.turn(now);
+  runNodeTasks(now: number): void {
+    this.sessionWatch.turn();
+    this.#isolationGuard.turn(now);
   }
 
   /** Runs the tasks of one replica. Tasks only read the state, so an exception does not stop the replica. */
@@ -77,7 +77,7 @@ export class LeaderTasks {
       } catch (error) {
         if (this.#host.integrity === undefined) throw error;
         this.#host.integrity.failed(`a leader task of ${replica.raft.id}`, error);
-        entry.notBefore = now + RETRY_MS;
+        entry.notBefore = now + TASK_RETRY_MS;
       }
     }
   }
@@ -90,15 +90,15 @@ export class LeaderTasks {
     return Math.max(notBefore, deadline);
   }
 
-  userChanged(change: UserChange): void {
+  onUserChanged(change: UserChange): void {
     // After a replay, leaders and connections are checked against all users.
     if (!this.#groups.coordination.suspended) this.#userChanges.push(change);
   }
 
   /** Called after each applied entry, with the sessions that the entry has ended. */
-  applied(replica: Replica, ended: readonly number[]): void {
-    if (ended.length > 0 || replica === this.#groups.coordination) this.watch.changed(ended);
-    if (ended.length > 0) this.#sweep();
+  onApplied(replica: Replica, endedSessions: readonly number[]): void {
+    if (endedSessions.length > 0 || replica === this.#groups.coordination) this.sessionWatch.changed(endedSessions);
+    if (endedSessions.length > 0) this.#scheduleSweep();
     if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
   }
 
@@ -107,10 +107,10 @@ export class LeaderTasks {
     for (const revoker of this.#revokers) revoker.reset();
   }
 
-  stateReplaced(): void {
-    this.watch.changed([]);
-    this.#sweep();
-    this.#host.usersChanged?.(null);
+  onStateReplaced(): void {
+    this.sessionWatch.changed([]);
+    this.#scheduleSweep();
+    this.#host.onUsersChanged?.(null);
   }
 
   #addRevoker(replica: Replica): Revoker {
@@ -123,9 +123,9 @@ export class LeaderTasks {
     const revocations = changes.flatMap(({ revocation }) => (revocation?.sessions.length ? [revocation] : []));
     if (revocations.length > 0) {
       for (const revoker of this.#revokers) revoker.revoke(revocations);
-      this.#groups.lookAtAll();
+      this.#groups.markAllDue();
     }
-    this.#host.usersChanged?.(new Set(changes.map(({ user }) => user)));
+    this.#host.onUsersChanged?.(new Set(changes.map(({ user }) => user)));
   }
 
   /** The lowest fencing token that any client can have, as far as this node knows. */
@@ -135,8 +135,8 @@ export class LeaderTasks {
   }
 
   /** Makes every shard look for lanes of ended sessions in the next loop iteration. */
-  #sweep(): void {
+  #scheduleSweep(): void {
     for (const sweeper of this.#sweepers) sweeper.changed();
-    this.#groups.lookAtAll();
+    this.#groups.markAllDue();
   }
 }

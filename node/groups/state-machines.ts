@@ -16,38 +16,39 @@ import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
 import type { UserChange } from '../services/users/users.js';
-import { GroupRows, type RowReads } from './group-rows.js';
+import { type GroupRowSource, GroupRows } from './group-rows.js';
 
 /** The share of the memory budget for rows that paged tables have read from the state store. */
-const READ_SHARE = 1 / 16;
+const READ_CACHE_FRACTION = 1 / 16;
 
-export interface MachinesHost extends RowReads {
+export interface StateMachinesHost extends GroupRowSource {
   /** Called when a version of a file was removed. */
-  forgotten(version: Version): void;
+  onFileVersionRemoved(version: Version): void;
 }
 
 export class StateMachines {
   /** The services of `c`. `reset` replaces them. */
   services: Coordination;
   /** For each shard, the messages of its queues and the values of its keys. */
-  readonly messages = new Map<GroupId, readonly Messages[]>();
+  readonly messageStores = new Map<GroupId, readonly Messages[]>();
   readonly #limits: MachineLimits;
   readonly #counts: ServiceCounts;
-  readonly #host: MachinesHost;
+  readonly #host: StateMachinesHost;
   readonly #readBudget: ReadBudget;
   readonly #createServices: () => Coordination;
 
   constructor(
     { limits = {}, memory_budget }: { readonly limits?: MachineLimits; readonly memory_budget: number },
     counts: ServiceCounts,
-    host: MachinesHost,
-    userChanged: (change: UserChange) => void,
+    host: StateMachinesHost,
+    onUserChanged: (change: UserChange) => void,
   ) {
     this.#limits = limits;
     this.#counts = counts;
     this.#host = host;
-    this.#readBudget = new ReadBudget(memory_budget * READ_SHARE);
-    this.#createServices = () => coordinationMachine(new Tables(), limits, counts, host.forgotten, userChanged);
+    this.#readBudget = new ReadBudget(memory_budget * READ_CACHE_FRACTION);
+    this.#createServices = () =>
+      coordinationMachine(new Tables(), limits, counts, host.onFileVersionRemoved, onUserChanged);
     this.services = this.#createServices();
   }
 
@@ -63,7 +64,7 @@ export class StateMachines {
     const readerOf = (rows: GroupRows) => (key: Buffer) => rows.get(key);
     const messages = new Messages(readerOf(rowsOf(MESSAGES_TABLE)));
     const values = new Values(readerOf(rowsOf(VALUES_TABLE)));
-    this.messages.set(id, [messages, values]);
+    this.messageStores.set(id, [messages, values]);
     return shardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
   }
 }

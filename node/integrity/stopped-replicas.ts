@@ -78,7 +78,7 @@ export class StoppedReplicas {
     const { ms = 0, at = Number.NEGATIVE_INFINITY } = this.#backoffs.get(raft.id) ?? {};
     if (now > at + ms + BACKOFF_MS_MAX) this.#backoffs.delete(raft.id);
     // Status and metrics still read the machine, and a half-changed one could throw.
-    if (replica.suspended) this.#host.groups.empty(replica);
+    if (replica.suspended) this.#host.groups.discardState(replica);
     this.#recoveries.set(raft.id, {
       replica,
       stop,
@@ -210,7 +210,7 @@ export class StoppedReplicas {
     }
     if (now < recovery.pollAt) return;
     recovery.pollAt = now + POLL_MS;
-    if (!groups.takesPart(replica)) return;
+    if (!groups.isMemberOf(replica)) return;
     for (const peer of otherMembers(replica, self)) this.#host.send(peer, { kind: 'replica_stopped', group });
     this.#transferLeadership(recovery);
     if (now >= recovery.rebuildAt) this.#rebuild(recovery, now);

@@ -19,11 +19,11 @@ interface OwnSession {
 export class AddressReporter {
   readonly #settings: Settings;
   readonly #network: Network;
-  readonly #groups: { readonly map: ClusterMap };
+  readonly #groups: { readonly clusterMap: ClusterMap };
   readonly #session: OwnSession;
   #checkAt = Number.NEGATIVE_INFINITY;
 
-  constructor(settings: Settings, network: Network, groups: { readonly map: ClusterMap }, session: OwnSession) {
+  constructor(settings: Settings, network: Network, groups: { readonly clusterMap: ClusterMap }, session: OwnSession) {
     this.#settings = settings;
     this.#network = network;
     this.#groups = groups;
@@ -35,11 +35,11 @@ export class AddressReporter {
     if (now < this.#checkAt) return;
     this.#checkAt = now + CHECK_MS;
     const { members } = this.#network;
-    const { map } = this.#groups;
-    const own = map.member(this.#settings.id);
+    const { clusterMap } = this.#groups;
+    const own = clusterMap.member(this.#settings.id);
     const address = this.#address();
     // A map that is still being replayed can have any former address.
-    if (own === undefined || own.state === 'removed' || map.changed < members.identity.asOf) return;
+    if (own === undefined || own.state === 'removed' || clusterMap.changed < members.identity.asOf) return;
     if (own.address === address || members.features.outdated(MOVE.since) !== '') return;
     this.#checkAt = Number.POSITIVE_INFINITY;
     this.#session.runCommand(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {

@@ -8,7 +8,7 @@ import { describeWait } from '../../protocol/waits.js';
 import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js';
 import { BODY_MEMORY_FRACTION } from '../checkpoints/state-keeper.js';
 import type { NodeFiles } from '../files/node-files.js';
-import type { Disk } from '../groups/group-commit.js';
+import type { GroupCommit } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
 import { HELD_KINDS } from '../raft/durability.js';
@@ -33,7 +33,7 @@ export interface Parts extends StateSources {
   readonly commands: Commands;
   readonly reads: Reads;
   readonly loop: { readonly durations: Histogram };
-  readonly groupCommit: Disk;
+  readonly groupCommit: GroupCommit;
   readonly files: NodeFiles;
 }
 
@@ -56,7 +56,7 @@ export function nodeMetrics(parts: Parts): Metrics {
   }
   addKept(metrics, parts);
   addIntegrity(metrics, parts);
-  metrics.add('sessions_expired_total', {}, () => parts.groups.watch.expired);
+  metrics.add('sessions_expired_total', {}, () => parts.groups.sessionWatch.expired);
   addLocks(metrics, parts.groups);
   addQueues(metrics, parts.groups);
   addEachQueue(metrics, parts.groups, parts.options, parts.now);
@@ -88,8 +88,8 @@ export function addProcess(metrics: Metrics, process: ProcessProbe, data = '.'):
 }
 
 function addRequests(metrics: Metrics, { groups, commands, reads, network }: Parts): void {
-  metrics.tally('commands_total', groups.commands);
-  metrics.tally('reads_total', groups.reads);
+  metrics.tally('commands_total', groups.commandCounts);
+  metrics.tally('reads_total', groups.readCounts);
   // Summed up once for each look, which begins with the names.
   let causes = new Map<string, number>();
   const names = () => {
@@ -152,7 +152,7 @@ function toSpare({ raft }: Replica, { groups, network, options, now }: Parts): n
   // A node that stands still, or is cut off, keeps its connections. Its leader notices that it does not answer.
   const isThere = (id: string) =>
     raft.leads ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
-  const there = voters.filter((id) => id === groups.multi.self || isThere(id)).length;
+  const there = voters.filter((id) => id === groups.multiRaft.self || isThere(id)).length;
   return there - majorityOf(voters.length);
 }
 
@@ -213,7 +213,7 @@ function addCache(metrics: Metrics, { counts, linesByState, transitions }: Cache
 }
 
 function addDisk(metrics: Metrics, { groupCommit, log, stateStorage }: Parts): void {
-  metrics.histogram('disk_append_seconds', {}, groupCommit.appends);
+  metrics.histogram('disk_append_seconds', {}, groupCommit.appendLatency);
   metrics.histogram('disk_sync_seconds', {}, log.syncs);
   metrics.histogram('disk_batch_bytes', {}, groupCommit.batchBytes);
   metrics.add('disk_runs_read_total', {}, () => log.reads);
@@ -226,7 +226,7 @@ function addDisk(metrics: Metrics, { groupCommit, log, stateStorage }: Parts): v
 function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
   const { store, budgets, checkpoints, snapshotSender, snapshotReceiver, corruptions } = stateStorage;
   const messageBytes = (id: string, part: 'resident' | 'indexed') =>
-    groups.messagesOf(id).reduce((bytes, messages) => bytes + messages[part], 0);
+    groups.messageStoresOf(id).reduce((bytes, messages) => bytes + messages[part], 0);
   const lastBackup = () => groups.coordination.machine.service(LastBackup)?.time ?? 0;
   metrics.add('last_backup_time_seconds', {}, () => Math.floor(lastBackup() / 1000));
   metrics.histogram('checkpoint_seconds', {}, checkpoints.durations);
@@ -236,11 +236,11 @@ function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
     const labels = { group: id };
     metrics.add('checkpoint_index', labels, () => checkpoints.indexOf(id));
     metrics.limited('dirty_bytes', labels, dirtyBytesMax(budgets), () => replica.machine.dirty);
-    if (groups.messagesOf(id).length === 0) continue;
+    if (groups.messageStoresOf(id).length === 0) continue;
     metrics.add('message_bodies_bytes', labels, () => messageBytes(id, 'resident'));
     metrics.add('message_index_bytes', labels, () => messageBytes(id, 'indexed'));
   }
-  const memory = () => groups.messages().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
+  const memory = () => groups.messageStores().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
   metrics.limited('message_memory_bytes', {}, budgets.memory_budget * BODY_MEMORY_FRACTION, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
   metrics.add('base_full', {}, () => Number(store.full));
@@ -249,7 +249,7 @@ function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
   metrics.add('snapshots_sent_total', {}, () => snapshotSender.sent);
   metrics.add('snapshots_unsent_total', {}, () => snapshotSender.failed);
   metrics.add('snapshot_sent_bytes_total', {}, () => snapshotSender.sentBytes);
-  metrics.limited('snapshots_receiving', {}, groups.multi.groups.size, () => snapshotReceiver.receiving);
+  metrics.limited('snapshots_receiving', {}, groups.multiRaft.groups.size, () => snapshotReceiver.receiving);
   metrics.add('snapshots_installed_total', {}, () => snapshotReceiver.installed);
   metrics.add('snapshots_declined_total', {}, () => snapshotReceiver.failed);
   metrics.add('snapshot_received_bytes_total', {}, () => snapshotReceiver.receivedBytes);
@@ -260,7 +260,7 @@ function addKept(metrics: Metrics, { groups, stateStorage }: Parts): void {
 function addIntegrity(metrics: Metrics, { groups, integrity }: Parts): void {
   for (const replica of groups.replicas()) {
     const labels = { group: replica.raft.id };
-    const status = () => (groups.takesPart(replica) ? integrity.statusOf(replica) : {});
+    const status = () => (groups.isMemberOf(replica) ? integrity.statusOf(replica) : {});
     metrics.add('replica_stopped', labels, () => Number(status().stopped !== undefined));
     metrics.add('replicas_differ', labels, () => Number(status().differs !== undefined));
   }

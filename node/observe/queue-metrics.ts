@@ -76,7 +76,7 @@ export function addEachQueue(metrics: Metrics, groups: Groups, options: NodeOpti
 /** The messages of shards that this node leads, with their cluster time. */
 function* led(groups: Groups): IterableIterator<readonly [Messages, number]> {
   for (const { raft, suspended, time } of groups.shards()) {
-    const [messages] = groups.messagesOf(raft.id);
+    const [messages] = groups.messageStoresOf(raft.id);
     if (raft.leads && !suspended && messages !== undefined) yield [messages, time];
   }
 }

@@ -21,11 +21,11 @@ export function addQuorum(metrics: Metrics, groups: Groups, isUp: (id: string) =
 
 /** Returns null if this node cannot know. */
 function hasLeader({ raft }: Replica, groups: Groups, isUp: (id: string) => boolean): boolean | null {
-  const { self } = groups.multi;
+  const { self } = groups.multiRaft;
   const { voters } = raft.view().configuration;
   if (raft.leads || (voters.includes(self) && raft.leader !== '')) return true;
   // A former replica's own configuration can be stale, so the cluster map decides.
-  const replicas = groups.map.placement(raft.id)?.replicas ?? voters;
+  const replicas = groups.clusterMap.placement(raft.id)?.replicas ?? voters;
   if (voters.includes(self) && replicas.includes(self)) return false;
   // If all replicas of a shard are down, only the other nodes can report it.
   const reachable = replicas.filter((id) => id === self || isUp(id)).length;

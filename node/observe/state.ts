@@ -80,7 +80,7 @@ export function nodeState(sources: StateSources): NodeState {
   const led: GroupMachine[] = [];
   let leads = 0;
   for (const replica of groups.replicas()) {
-    if (!groups.takesPart(replica)) continue;
+    if (!groups.isMemberOf(replica)) continue;
     const { group, role, term, leader, commit, first, last, configuration, aim, repairing } = replica.raft.view();
     if (role === 'leader') leads++;
     if (role === 'leader' && !replica.suspended) led.push(replica.machine);
@@ -98,7 +98,7 @@ export function nodeState(sources: StateSources): NodeState {
       installed: stateStorage.lastInstalledSnapshot(group),
       sending: stateStorage.snapshotSender.members(group),
       match: replica.raft.matches(),
-      since_ms: Math.round(groups.since(group)),
+      since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,
       learners: configuration.learners,
       aim: aim?.voters ?? null,
@@ -120,13 +120,13 @@ export function nodeState(sources: StateSources): NodeState {
       id,
       address,
       connected: id === options.id || network.peers.isUp(id),
-      leaving: groups.map.member(id)?.state === 'leaving',
+      leaving: groups.clusterMap.member(id)?.state === 'leaving',
       ...unreachable(network, id),
-      ...(groups.map.zoneOf(id) !== '' && { zone: groups.map.zoneOf(id) }),
+      ...(groups.clusterMap.zoneOf(id) !== '' && { zone: groups.clusterMap.zoneOf(id) }),
     })),
     responsive: leadsC ? members.map(([id]) => id).filter(isResponsive) : [],
     shards: network.members.identity.shards,
-    ...(groups.map.facts && { replicas: groups.map.replicas }),
+    ...(groups.clusterMap.facts && { replicas: groups.clusterMap.replicas }),
     groups: states,
     sessions: groups.sessions.size,
     clients: network.clients.programs,
@@ -137,7 +137,7 @@ export function nodeState(sources: StateSources): NodeState {
     queues: busiestQueues(led, groups.sessions),
     locks: leadsC ? recentLocks(groups) : [],
     files: leadsC ? groups.files.recent() : [],
-    served: groups.commands.applicationTotal + groups.reads.applicationTotal + cache.servedCount,
+    served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.wrong(network.members.all()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
     slowest: slowestCommands(groups),
@@ -199,7 +199,7 @@ export function sessionRows(groups: Groups, node: string, after = 0, addresses?:
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
     if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
-    const silence = groups.watch.silence(id);
+    const silence = groups.sessionWatch.silence(id);
     const age = Math.max(0, now - opened);
     const listening = groups.locks.isListening(id) ? 1 : 0;
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pending(id), -listening);
@@ -233,12 +233,12 @@ export function behind(isRepairing: boolean, replicas: readonly Reached[]): stri
 export function catchUpStatus({ options, groups, stateStorage }: StateSources): string | null {
   // A replica that was removed while it was down never learns of it if that part of the log is compacted.
   const hasLeft = ({ raft }: Replica) => {
-    const placement = groups.map.placement(raft.id);
+    const placement = groups.clusterMap.placement(raft.id);
     return placement?.settled === true && !placement.replicas.includes(options.id);
   };
   // Stopped replicas are ignored: an unready node would receive no clients, although its other Raft groups work.
   const replicas = [...groups.replicas()].filter(
-    (one) => groups.takesPart(one) && !hasLeft(one) && one.stopped === null,
+    (one) => groups.isMemberOf(one) && !hasLeft(one) && one.stopped === null,
   );
   const progress = replicas.map(({ raft: { id, told }, applied, suspended }) => ({
     group: id,

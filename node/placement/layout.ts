@@ -46,7 +46,7 @@ export class Layout {
     this.#self = self;
     this.#groups = groups;
     this.#network = network;
-    const map = () => groups.map;
+    const map = () => groups.clusterMap;
     const files = new LastCopies(() => groups.files);
     this.#keeper = new MapKeeper(groups.coordination, plan, {
       now,
@@ -68,14 +68,14 @@ export class Layout {
           !integrity.stops.hasStoppedReplica(id) &&
           !groups.coordination.raft.isCutOff(id, now())),
       shards: () => groups.shards(),
-      since: (group) => groups.since(group),
+      since: (group) => groups.roleDuration_ms(group),
       refresh: (done) => groups.coordination.confirm(now() + REFRESH_MS, (refused) => done(refused === null)),
       settled: (shards) => this.#tell(shards),
     });
     this.#zone = new ZoneReporter(self, zone, {
       map() {
         const { suspended, machine, raft } = groups.coordination;
-        return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.map;
+        return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.clusterMap;
       },
       report: (done) => cache.host.runCommand(SET_ZONE, encode([self, zone]), done),
     });
@@ -111,14 +111,14 @@ export class Layout {
   }
 
   #look(): boolean {
-    const { map, coordination } = this.#groups;
-    if (coordination.suspended || map.changed === this.#seen) return false;
-    this.#seen = map.changed;
+    const { clusterMap, coordination } = this.#groups;
+    if (coordination.suspended || clusterMap.changed === this.#seen) return false;
+    this.#seen = clusterMap.changed;
     this.#zone.touch();
     this.touch();
-    const others = [...map.members()].filter(({ id }) => id !== this.#self);
-    const own = map.member(this.#self)?.address;
-    return this.#network.members.learn(new Map(others.map((one) => [one.id, one])), map.changed, own);
+    const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
+    const own = clusterMap.member(this.#self)?.address;
+    return this.#network.members.learn(new Map(others.map((one) => [one.id, one])), clusterMap.changed, own);
   }
 
   #tell(shards: readonly (readonly [GroupId, number])[]): void {

@@ -2,7 +2,7 @@
 import { decode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
-import { GroupRows, type RowReads } from '../groups/group-rows.js';
+import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
 import { prefixOf } from '../services/cut.js';
 import type { GroupMachine } from '../services/group-machine.js';
@@ -34,9 +34,9 @@ export class OfflineMachine {
       this.machine = coordinationMachine(this.#tables).machine;
       return;
     }
-    const reads: RowReads = {
-      row: (_, key) => store.get(space, key),
-      rowsBehind: (_, key) => rowsBehind(store, space, key),
+    const reads: GroupRowSource = {
+      readRow: (_, key) => store.get(space, key),
+      rowsAfter: (_, key) => rowsBehind(store, space, key),
     };
     const budget = new ReadBudget(CACHE_BYTES);
     const rowsOf = (table: string) => new GroupRows(reads, group, prefixOf(table), budget);

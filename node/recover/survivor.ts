@@ -5,7 +5,7 @@
 import { constants } from 'node:fs';
 import { chmod, copyFile, mkdir, readdir, rm } from 'node:fs/promises';
 import { allGroupNames } from '../../protocol/groups.js';
-import { describeRun, type FoundRun } from '../groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
 import { called, required } from '../startup/join.js';
@@ -33,7 +33,7 @@ export interface SurvivingReplica {
   /** Has index 0 if the replica has no checkpoint. */
   readonly checkpoint: CheckpointHead;
   /** The log after the checkpoint, committed or not. */
-  readonly runs: readonly RecoveredRun<FoundRun>[];
+  readonly runs: readonly RecoveredRun<RecoveredEntryBatch>[];
   readonly lastTerm: number;
   readonly lastIndex: number;
   /** The newest configuration in the log. */
@@ -149,14 +149,14 @@ export class Survivor {
   }
 
   /** Returns null if the log is missing or corrupt. A torn last batch was never acknowledged, and is dropped. */
-  async #readLog(checkpoints: ReadonlyMap<string, CheckpointHead>): Promise<Recovered<FoundRun> | null> {
+  async #readLog(checkpoints: ReadonlyMap<string, CheckpointHead>): Promise<Recovered<RecoveredEntryBatch> | null> {
     const folder = `${this.directory}/log`;
     const { scheduler } = this.#world;
     try {
       if (!(await readdir(folder)).some((name) => parseSegmentName(name)?.finished))
         throw new StorageError('ROT', folder, 0, 'the log is empty');
-      const options = { files: readOnlyFiles, scheduler, folder, checkpoints, describe: describeRun };
-      const log = await required<Recovery<FoundRun>>((done) => recover(options, done));
+      const options = { files: readOnlyFiles, scheduler, folder, checkpoints, describe: describeEntryBatch };
+      const log = await required<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
       for (const segment of [log.current, log.spare])
         if (segment !== null) await called<void>((done) => segment.file.close(done));
       return log.recovered;

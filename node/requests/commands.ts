@@ -128,7 +128,7 @@ export class Commands {
       fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
-    const elsewhere = this.#groups.elsewhere(envelope);
+    const elsewhere = this.#groups.checkRouting(envelope);
     if (elsewhere !== undefined) {
       this.misdirected++;
       fail(client, correlation, elsewhere);

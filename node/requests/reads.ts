@@ -56,7 +56,7 @@ export class Reads {
       return;
     }
     const refuse = (error: ConcordError) => {
-      this.#groups.reads.increment(operation, REQUEST_OUTCOMES.failed);
+      this.#groups.readCounts.increment(operation, REQUEST_OUTCOMES.failed);
       fail(client, correlation, error);
     };
     const refused = this.#whyNot(replica, message);
@@ -68,7 +68,7 @@ export class Reads {
     replica.confirm(since + message.deadline_ms, (error) => {
       const traced = client.traced(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
-      if (traced !== undefined) traced.by = replica.raft.leads ? this.#groups.multi.heard : replica.raft.leader;
+      if (traced !== undefined) traced.by = replica.raft.leads ? this.#groups.multiRaft.heard : replica.raft.leader;
       const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
       if (failure !== undefined) refuse(failure);
       replica.counts.readLatency.recordMs(this.#host.now() - since);
@@ -83,7 +83,7 @@ export class Reads {
       return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
     const answer = () => replica.answer(client, message);
     try {
-      this.#groups.reads.increment(
+      this.#groups.readCounts.increment(
         operation,
         (budget?.spend(answer) ?? answer()) ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused,
       );
@@ -97,8 +97,8 @@ export class Reads {
   /** A client's session lives. */
   keepalive(client: Client, { correlation, session }: MessageOf<'keepalive'>): void {
     this.keepalives++;
-    const { coordination, watch } = this.#groups;
-    watch.keepalive(session, this.#host.now() + KEEPALIVE_MS_MAX, (error) => {
+    const { coordination, sessionWatch } = this.#groups;
+    sessionWatch.keepalive(session, this.#host.now() + KEEPALIVE_MS_MAX, (error) => {
       if (error === null) client.answer({ kind: 'answer', correlation, value: true });
       else
         fail(
@@ -110,8 +110,8 @@ export class Reads {
   }
 
   #whyNot(replica: Replica, message: MessageOf<'read'>): ConcordError | undefined {
-    if (!this.#groups.takesPart(replica)) return this.#host.notLeaderError(replica);
-    const elsewhere = this.#groups.elsewhere(message);
+    if (!this.#groups.isMemberOf(replica)) return this.#host.notLeaderError(replica);
+    const elsewhere = this.#groups.checkRouting(message);
     if (elsewhere !== undefined) return elsewhere;
     // Only the leader tells a cache what comes later.
     if (message.operation === WATCH && !replica.raft.leads) return this.#host.notLeaderError(replica);

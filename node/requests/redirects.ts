@@ -19,8 +19,9 @@ export class Redirects {
 
   /** Id and address of every member, as the map says; before there is one, as far as this node knows them. */
   members(): [id: string, address: string][] {
-    const { map } = this.#groups;
-    const members = this.#asOf > 0 ? map.members() : this.#network.members.all().map((id) => ({ id, address: '' }));
+    const { clusterMap } = this.#groups;
+    const members =
+      this.#asOf > 0 ? clusterMap.members() : this.#network.members.all().map((id) => ({ id, address: '' }));
     return [...members].map(({ id, address }) => [id, this.#network.members.addressOf(id) || address]);
   }
 
@@ -29,14 +30,16 @@ export class Redirects {
    * node has applied again what it knew of the members, because before that it would name members that are removed.
    */
   get #asOf(): number {
-    const { map, coordination } = this.#groups;
-    return coordination.suspended || coordination.applied < this.#network.members.identity.asOf ? 0 : map.changed;
+    const { clusterMap, coordination } = this.#groups;
+    return coordination.suspended || coordination.applied < this.#network.members.identity.asOf
+      ? 0
+      : clusterMap.changed;
   }
 
   /** For clients: pushed to each that comes, and whenever it changes. */
   leaders(): Message {
     const groups = [...this.#groups.replicas()]
-      .filter((replica) => this.#groups.takesPart(replica))
+      .filter((replica) => this.#groups.isMemberOf(replica))
       .map(({ raft: { id, term, leader } }): [string, number, string] => [id, term, leader]);
     const { shards } = this.#network;
     return { kind: 'leaders', members: this.members(), groups, shards, map: this.#asOf };
@@ -44,7 +47,7 @@ export class Redirects {
 
   /** This node has no part in the group: the map says who has. */
   moved(group: string): ConcordError {
-    const { replicas = [], leader: preferred } = this.#groups.map.placement(group) ?? {};
+    const { replicas = [], leader: preferred } = this.#groups.clusterMap.placement(group) ?? {};
     const leader = preferred || replicas.find((id) => this.#network.peers.isUp(id)) || '';
     const details = { leader, address: leader === '' ? '' : this.#network.members.addressOf(leader) };
     return new ConcordError(
@@ -59,7 +62,7 @@ export class Redirects {
   /** Why this node does not run a command of that group. */
   notLeader(replica: Replica): ConcordError {
     const group = replica.raft.id;
-    if (!this.#groups.takesPart(replica)) return this.moved(group);
+    if (!this.#groups.isMemberOf(replica)) return this.moved(group);
     const { leader } = replica.raft;
     if (leader === '' || leader === this.#self)
       return new ConcordError('NO_LEADER', `${this.#self} knows of no leader for Raft group ${group}`);

@@ -77,12 +77,12 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
         opening = null;
         if (error !== null) fatal(error);
       });
-    const damaged = [...(options.damaged ?? []), ...opened.damaged];
+    const corruptions = [...(options.damaged ?? []), ...opened.corruptions];
     try {
       const firstMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
       const told = { ...options, identity, firstMembers, shards };
-      node = new Node(world, told, { ...opened, damaged }, { event, fatal, saveIdentity, onStateLoaded: loaded });
+      node = new Node(world, told, { ...opened, corruptions }, { event, fatal, saveIdentity, onStateLoaded: loaded });
     } catch (error) {
       // The data on the disk contradicts itself, so the core refuses to begin with it.
       fatal(error as Error);

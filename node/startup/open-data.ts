@@ -5,7 +5,7 @@
 import { basename } from 'node:path';
 import { allGroupNames } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
-import { describeRun, type Found, type FoundRun } from '../groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/group-core.js';
 import { headsOf } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';
 import { setAside } from '../storage/folder.js';
@@ -28,7 +28,7 @@ export interface OpenOptions {
 }
 
 /** The opened data, and the identity of the node after a possible repair. */
-export interface Opened extends Found {
+export interface Opened extends RecoveredStorage {
   readonly identity: Identity;
   /** Has to be ended once the rows of the state store have been read. */
   readonly opening: Opening;
@@ -59,7 +59,7 @@ class Opener {
   #keepError: FileError | null | undefined;
   #whenKept: (() => void) | null = null;
   /** The log of a new folder. */
-  #begun: OpenedLog<FoundRun> | null = null;
+  #begun: OpenedLog<RecoveredEntryBatch> | null = null;
 
   constructor(world: World, own: Own, options: OpenOptions, done: Done<Opened | null>) {
     this.#world = world;
@@ -117,13 +117,13 @@ class Opener {
     });
   }
 
-  #logOf(checkpoints: Opened['heads'], done: Done<OpenedLog<FoundRun> | null>): void {
+  #logOf(checkpoints: Opened['checkpointMetadata'], done: Done<OpenedLog<RecoveredEntryBatch> | null>): void {
     const { files, scheduler } = this.#world;
     const { data, segment_bytes, event, fatal } = this.#options;
     const folder = `${data}/log`;
     const onWaitForSpace = () => event('disk full', { waiting: 'log recovery' });
     openLog(
-      { files, scheduler, folder, segment_bytes, checkpoints, describe: describeRun, fatal, onWaitForSpace },
+      { files, scheduler, folder, segment_bytes, checkpoints, describe: describeEntryBatch, fatal, onWaitForSpace },
       done,
     );
   }
@@ -141,15 +141,22 @@ class Opener {
       // A log that was set aside is missing too.
       if (missing && bootstrapped && repairing.length < allGroupNames(shards).length)
         return giveUp(new StorageError('ROT', folder, 0, 'the log is missing or empty'));
-      let heads: Opened['heads'];
+      let heads: Opened['checkpointMetadata'];
       try {
         heads = headsOf(store);
       } catch (error) {
         return giveUp(error as FileError);
       }
-      const opened: Done<OpenedLog<FoundRun> | null> = (error, found) => {
+      const opened: Done<OpenedLog<RecoveredEntryBatch> | null> = (error, found) => {
         if (error !== null || found === null) return giveUp(error);
-        this.#done(null, { store, heads, ...found, damaged: this.#damaged, identity: this.#identity, opening });
+        this.#done(null, {
+          store,
+          checkpointMetadata: heads,
+          ...found,
+          corruptions: this.#damaged,
+          identity: this.#identity,
+          opening,
+        });
       };
       if (this.#begun === null) this.#logOf(heads, opened);
       else opened(null, this.#begun);

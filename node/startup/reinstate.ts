@@ -12,7 +12,7 @@
  * - If a log was quarantined, the node has stored no entry and no snapshot since.
  * Otherwise nothing is changed, and the node waits to be refilled.
  */
-import { describeRun, type FoundRun } from '../groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
 import { type Recovery, recover } from '../storage/recover.js';
 import { versionOfStart } from '../storage/starts.js';
@@ -107,10 +107,10 @@ class Reinstatement {
   }
 
   /** @throws StorageError ROT if the log is corrupt, or if entries after the checkpoints are missing */
-  async #readLog(name: string, checkpoints: Heads): Promise<Recovery<FoundRun>> {
+  async #readLog(name: string, checkpoints: Heads): Promise<Recovery<RecoveredEntryBatch>> {
     const { files, scheduler } = this.#world;
-    const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeRun };
-    const recovery = await required<Recovery<FoundRun>>((done) => recover(options, done));
+    const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeEntryBatch };
+    const recovery = await required<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
     for (const segment of [recovery.current, recovery.spare])
       if (segment !== null) await called<void>((done) => segment.file.close(done));
     return recovery;

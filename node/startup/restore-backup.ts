@@ -16,7 +16,7 @@ import { allGroupNames, COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { ChunkStore } from '../files/chunk-store.js';
 import { hashChunk } from '../files/chunks.js';
-import { describeRun, type FoundRun } from '../groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import { Bootstrap } from '../network/bootstrap.js';
 import { prefixOf } from '../services/cut.js';
 import { stringKey } from '../services/keys.js';
@@ -258,8 +258,8 @@ async function beginLog(
   const failed = new Promise<never>((_, reject) => {
     fail = reject;
   });
-  const options = { files, scheduler, folder: `${data}/log`, checkpoints: new Map(), describe: describeRun };
-  const { log } = await required<OpenedLog<FoundRun>>((done) =>
+  const options = { files, scheduler, folder: `${data}/log`, checkpoints: new Map(), describe: describeEntryBatch };
+  const { log } = await required<OpenedLog<RecoveredEntryBatch>>((done) =>
     openLog({ ...options, fatal: (error) => fail(error) }, done),
   );
   const all = [...heads];

@@ -75,7 +75,7 @@ export type Space = 'ok' | 'low' | 'full';
 /** The result of `openLog`. */
 export interface OpenedLog<Head extends RunHead> {
   readonly log: Log;
-  readonly recovered: Recovered<Head>;
+  readonly recoveredLog: Recovered<Head>;
 }
 
 /** Opens the log in a folder, or begins one. Fails with StorageError when the log is damaged or has an unknown format. */
@@ -84,7 +84,7 @@ export function openLog<Head extends RunHead>(options: LogOptions<Head>, done: D
     if (error || recovery === null) return done(error, null);
     const opened = (current: Segment, position: number) => {
       const log = new Log(options, recovery, current, position);
-      done(null, { log, recovered: recovery.recovered });
+      done(null, { log, recoveredLog: recovery.recovered });
     };
     if (recovery.current !== null) return opened(recovery.current, recovery.position);
     const size = Math.min(FIRST_SEGMENT_BYTES, wholeSectors(options.segment_bytes ?? SEGMENT_BYTES));

@@ -93,7 +93,7 @@ export class Replica {
   digest(): TableHashes {
     this.checkpoint();
     const digest = this.machine.newDigest();
-    for (const { key, value } of this.#store.rowsBehind(this.#group, Buffer.alloc(0))) digest.add(key, value);
+    for (const { key, value } of this.#store.rowsAfter(this.#group, Buffer.alloc(0))) digest.add(key, value);
     return digest.finish();
   }
 
@@ -121,7 +121,7 @@ export class Replica {
 
   #load(): State {
     const [group, store] = [this.#group, this.#store];
-    const reader = (table: string) => (key: Buffer) => store.row(group, Buffer.concat([prefixOf(table), key]));
+    const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([prefixOf(table), key]));
     const messages = new Messages(reader(MESSAGES_TABLE));
     const values = new Values(reader(VALUES_TABLE));
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, prefixOf(table)));
@@ -130,7 +130,7 @@ export class Replica {
         ? coordinationMachine(tables, this.#limits, this.#counts).machine
         : shardMachine(group, tables, this.#limits, messages, values, this.#counts);
     for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {
-      const rows = store.rowsBehind(group, after);
+      const rows = store.rowsAfter(group, after);
       after = undefined;
       for (const { key, value } of rows) {
         after = machine.feed(key, value);

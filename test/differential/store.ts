@@ -1,4 +1,4 @@
-import type { RowReads } from '../../node/groups/group-rows.js';
+import type { GroupRowSource } from '../../node/groups/group-rows.js';
 import type { GroupId } from '../../node/raft/types.js';
 import { makeIndex } from '../../node/services/table.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
@@ -7,7 +7,7 @@ import type { StoredRow } from '../../node/world/state-store.js';
 export type Row = readonly [key: Buffer, value: Buffer];
 
 /** The state store of one group, in memory. Like the real store, it returns copies and shows only committed rows. */
-export class RowStore implements RowReads {
+export class RowStore implements GroupRowSource {
   readonly #rows = makeIndex<Buffer, Buffer>(Buffer.compare);
 
   constructor(rows: Iterable<Row> = []) {
@@ -23,12 +23,12 @@ export class RowStore implements RowReads {
       });
   }
 
-  row(_group: GroupId, key: Buffer): Buffer | undefined {
+  readRow(_group: GroupId, key: Buffer): Buffer | undefined {
     const value = this.#rows.get(key);
     return value && Buffer.from(value);
   }
 
-  *rowsBehind(_group: GroupId, after: Buffer): IterableIterator<StoredRow> {
+  *rowsAfter(_group: GroupId, after: Buffer): IterableIterator<StoredRow> {
     for (const [key, value] of this.#rows.scan(after)) if (!key.equals(after)) yield { key, value: Buffer.from(value) };
   }
 }

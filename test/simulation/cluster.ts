@@ -68,7 +68,7 @@ export class SimulatedCluster extends SimulatedNodes {
 
   /** The newest map of the cluster that any running node has applied; undefined before there is one. */
   get map(): ClusterMap | undefined {
-    const maps = this.#nodes().map(({ node }) => node.groups.map);
+    const maps = this.#nodes().map(({ node }) => node.groups.clusterMap);
     return maps.filter(({ changed }) => changed > 0).sort((a, b) => b.changed - a.changed)[0];
   }
 

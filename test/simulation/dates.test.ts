@@ -38,7 +38,7 @@ describe('replicated wall-clock time', () => {
 
   it('releases delayed jobs that became due during downtime without a client request, and logs nothing until one is due', async () => {
     await begin();
-    const jobs = (id: string) => cluster.machine(id).node?.groups.messagesOf('s0')[0]?.find('jobs');
+    const jobs = (id: string) => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
     await cluster.result(client.queue('jobs').produce('soon', { delay_ms: HOUR }));
     await cluster.result(client.queue('jobs').produce('later', { delay_ms: 8 * HOUR + 60_000 }));
     const last = () => cluster.replica(cluster.leaders('s0')[0] ?? 'n1', 's0')?.raft.log.last;

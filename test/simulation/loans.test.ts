@@ -21,7 +21,7 @@ describe('unconfirmed deliveries', () => {
     await cluster.result(worker.queue('warm').enqueue(0));
   });
 
-  const backlog = () => cluster.machine('n1').node?.groups.messagesOf('s0')[0]?.find('jobs');
+  const backlog = () => cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
   const lent = () => (backlog()?.size ?? 0) - (backlog()?.ready ?? 0);
 
   it('never loses a message if its dequeue is aborted, whatever the timing', async () => {

@@ -119,7 +119,7 @@ export class QueueWork implements Work {
     let lent = 0;
     for (const group of this.#cluster.groups.slice(1))
       for (const id of this.#cluster.leaders(group)) {
-        const [messages] = this.#cluster.node(id).groups.messagesOf(group);
+        const [messages] = this.#cluster.node(id).groups.messageStoresOf(group);
         for (const queue of this.#swarm.queues) {
           const backlog = messages?.find(queue);
           lent += (backlog?.size ?? 0) - (backlog?.ready ?? 0);

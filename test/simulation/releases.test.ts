@@ -20,7 +20,7 @@ describe('a cluster with one member on the first release', () => {
   });
 
   const lent = () => {
-    const jobs = cluster.machine('n1').node?.groups.messagesOf('s0')[0]?.find('jobs');
+    const jobs = cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
     return (jobs?.size ?? 0) - (jobs?.ready ?? 0);
   };
   const write = () => client.cache().set('city', 'Bern', { durability: 'quorum' });
@@ -77,7 +77,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
   });
 
   const isDated = () => cluster.replica('n1', 's0')?.machine.dates.dated;
-  const jobs = (id = 'n1') => cluster.machine(id).node?.groups.messagesOf('s0')[0]?.find('jobs');
+  const jobs = (id = 'n1') => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
   const wait = (delay_ms: number) => cluster.result(client.queue('jobs').produce('job', { delay_ms }));
   const update = async () => {
     cluster.kill('n3');

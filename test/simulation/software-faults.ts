@@ -20,7 +20,7 @@ export class SoftwareFaults {
     this.client = client;
     // A replica gets a new machine when it reloads its state, so the fault is installed again after every event.
     cluster.looked = (node) => {
-      for (const replica of node.groups.replicas()) this.#install(node.groups.multi.self, replica);
+      for (const replica of node.groups.replicas()) this.#install(node.groups.multiRaft.self, replica);
     };
   }
 

@@ -86,7 +86,7 @@ describe('timestamp entries proposed by a leader', () => {
     const since = world.now;
     const { last } = s0().raft.log;
     set = 24 * HOUR;
-    world.node('n1').lookAtAll();
+    world.node('n1').markAllDue();
     world.pass(20);
     expect(s0().raft.log.last).to.equal(last + 1);
     propose();

@@ -1,6 +1,6 @@
 /** The groups of a few nodes with messages and saves that arrive at once, unless a test holds them back: for tests of a node's parts. */
 
-import type { FoundRun } from '../../node/groups/group-core.js';
+import type { RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
 import { type Client, fail } from '../../node/network/client.js';
 import type { Run } from '../../node/raft/run.js';
@@ -96,18 +96,18 @@ export class GroupsWorld {
   ) {
     const random = seededRandom(1);
     for (const self of ids) {
-      const recovered: Recovered<FoundRun> = new Map();
+      const recoveredLog: Recovered<RecoveredEntryBatch> = new Map();
       this.nodes.set(
         self,
         new Groups(
           {
             self,
-            firstMembers: ids,
+            initialMembers: ids,
             shards,
             settings: { ...DEFAULT_RAFT_SETTINGS, ...settings },
             random,
-            recovered,
-            heads: new Map(),
+            recoveredLog,
+            checkpointMetadata: new Map(),
             repairing: [],
             memory_budget,
           },
@@ -117,15 +117,15 @@ export class GroupsWorld {
             wall: () => this.wall(),
             outdated: (_, version) => (version > this.understood ? 'n3' : ''),
             read: (place, done) => void this.#tasks.push(() => done(place as Buffer)),
-            row: () => undefined,
-            rowsBehind: () => [].values(),
-            forgotten: () => {},
+            readRow: () => undefined,
+            rowsAfter: () => [].values(),
+            onFileVersionRemoved: () => {},
           },
         ),
       );
     }
     for (const [self, groups] of this.nodes)
-      for (const id of ids) if (id !== self) groups.multi.connected(id, this.now);
+      for (const id of ids) if (id !== self) groups.multiRaft.connected(id, this.now);
   }
 
   node(id: string): Groups {
@@ -166,7 +166,7 @@ export class GroupsWorld {
   pass(ms: number): void {
     for (const end = this.now + ms; this.now < end; ) {
       this.now += STEP_MS;
-      for (const groups of this.nodes.values()) groups.multi.tick(this.now);
+      for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
       this.turn();
     }
   }
@@ -174,7 +174,7 @@ export class GroupsWorld {
   /** Time passes in which no node runs: they stood still. */
   standStill(ms: number): void {
     this.now += ms;
-    for (const groups of this.nodes.values()) groups.multi.tick(this.now);
+    for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
     this.turn();
   }
 
@@ -235,10 +235,10 @@ export class GroupsWorld {
 
   #turnOf(id: string, groups: Groups): boolean {
     groups.propose(this.now);
-    const { messages, changes } = groups.take();
+    const { messages, changes } = groups.takeOutput();
     for (const { to, message } of messages) this.#tasks.push(() => this.#deliver(id, to, message));
     let moved = groups.apply() || changes.length > 0;
-    for (const group of groups.multi.groups.values()) {
+    for (const group of groups.multiRaft.groups.values()) {
       if (this.stalled.has(`${id}/${group.id}`)) continue;
       const save = group.takeSave(this.now);
       if (save === null) continue;
@@ -260,6 +260,6 @@ export class GroupsWorld {
     else if (message.kind === 'heartbeat')
       heard = { ...message, groups: message.groups.filter(([group]) => hears(group)) };
     else if (!hears(message.group)) return;
-    this.node(to).multi.receive(from, heard, this.now);
+    this.node(to).multiRaft.receive(from, heard, this.now);
   }
 }

@@ -9,7 +9,7 @@ function successor(...stopping: readonly string[]): string | undefined {
   const world = new GroupsWorld(IDS);
   world.lead('n1', 'c');
   world.pass(300);
-  world.node('n1').handOver(world.now, (id) => !stopping.includes(id));
+  world.node('n1').transferLeaderships(world.now, (id) => !stopping.includes(id));
   world.turn();
   return IDS.find((id) => world.replica(id, 'c').raft.leads);
 }

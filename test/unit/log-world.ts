@@ -87,7 +87,7 @@ export class LogWorld {
       { files, scheduler: time, folder: FOLDER, segment_bytes, checkpoints, describe: describeRun, fatal },
       (error, opened) => {
         outcome.error = error;
-        if (opened !== null) ({ log: this.#opened, recovered: this.recovered } = opened);
+        if (opened !== null) ({ log: this.#opened, recoveredLog: this.recovered } = opened);
       },
     );
     return outcome;

@@ -235,7 +235,7 @@ describe('write-ahead log', () => {
       );
     await new Promise<void>((done) => first?.log.close(done));
     const second = await open();
-    expect(second?.recovered.get('c')?.runs.map((one) => one.place)).to.deep.equal(places);
+    expect(second?.recoveredLog.get('c')?.runs.map((one) => one.place)).to.deep.equal(places);
     const read = (place: LogPlace) => call<Buffer>((done) => second?.log.read(place, done));
     const bytes = await Promise.all(places.map(read));
     expect(bytes.every((one, i) => runs[i]?.bytes.equals(one))).to.equal(true);

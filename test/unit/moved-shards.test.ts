@@ -23,14 +23,14 @@ describe('moving the replicas of a shard', () => {
       return new GroupMover({
         self,
         now: () => world.now,
-        map: () => groups.map,
+        map: () => groups.clusterMap,
         shards: () => groups.shards(),
-        since: (group) => groups.since(group),
+        since: (group) => groups.roleDuration_ms(group),
         mayLead: () => true,
         refresh: (done) => groups.coordination.confirm(world.now + 1000, (refused) => done(refused === null)),
         settled: (shards) => {
           const news = shards.filter(([group, epoch]) => {
-            const placement = world.node(leaderOf('c')).map.placement(group);
+            const placement = world.node(leaderOf('c')).clusterMap.placement(group);
             return placement?.epoch === epoch && !placement.settled;
           });
           if (news.length > 0) enter(settledEntry(news));
@@ -45,12 +45,12 @@ describe('moving the replicas of a shard', () => {
     };
     world.until(() => ['c', 's0'].every((group) => leaderOf(group) !== ''));
     enter(foundEntry('test#1', 1, 3, IDS.map(newcomer)));
-    world.until(() => IDS.every((id) => world.node(id).map.facts !== undefined));
+    world.until(() => IDS.every((id) => world.node(id).clusterMap.facts !== undefined));
   });
 
   /** It is wanted on these nodes, and gets there. */
   function moved(...replicas: string[]): void {
-    const placement = () => world.node(leaderOf('c')).map.placement('s0');
+    const placement = () => world.node(leaderOf('c')).clusterMap.placement('s0');
     const { epoch = 0 } = placement() ?? {};
     enter(placeEntry([['s0', epoch, replicas, '']]));
     world.until(() => placement()?.epoch === epoch + 1 && placement()?.settled === true);
@@ -65,7 +65,7 @@ describe('moving the replicas of a shard', () => {
   it('does not report a move as complete while a membership change for an earlier placement is in progress', () => {
     moved('n1', 'n2', 'n3');
     world.lead('n1', 's0');
-    const onMap = () => world.node(leaderOf('c')).map.placement('s0');
+    const onMap = () => world.node(leaderOf('c')).clusterMap.placement('s0');
     const { epoch = 0 } = onMap() ?? {};
     const now = () => world.replica('n1', 's0').raft.view().configuration;
     for (const id of ['n2', 'n3', 'n4']) world.unreached.add(`${id}/s0`);
@@ -86,13 +86,14 @@ describe('moving the replicas of a shard', () => {
     // It cannot get there before n2 hears no more.
     world.unreached.add('n1/s0');
     enter(placeEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
-    world.until(() => world.node('n2').map.placement('s0')?.epoch === 2);
+    world.until(() => world.node('n2').clusterMap.placement('s0')?.epoch === 2);
     world.unreached.add('n2/c');
     world.unreached.delete('n1/s0');
-    world.until(() => world.node('n1').map.placement('s0')?.settled === true);
-    expect(world.node('n2').map.placement('s0')?.settled, 'the stale map on n2 shows the move as in progress').to.equal(
-      false,
-    );
+    world.until(() => world.node('n1').clusterMap.placement('s0')?.settled === true);
+    expect(
+      world.node('n2').clusterMap.placement('s0')?.settled,
+      'the stale map on n2 shows the move as in progress',
+    ).to.equal(false);
     moved('n1', 'n2', 'n4');
     world.lead('n2', 's0');
     world.pass(5000);

@@ -25,15 +25,15 @@ class Disk extends RowStore {
   reads = 0;
   bytesRead = 0;
 
-  override row(group: string, key: Buffer): Buffer | undefined {
-    const value = super.row(group, key);
+  override readRow(group: string, key: Buffer): Buffer | undefined {
+    const value = super.readRow(group, key);
     this.reads++;
     this.bytesRead += value?.length ?? 0;
     return value;
   }
 
-  override *rowsBehind(group: string, after: Buffer) {
-    for (const row of super.rowsBehind(group, after)) {
+  override *rowsAfter(group: string, after: Buffer) {
+    for (const row of super.rowsAfter(group, after)) {
       this.reads++;
       this.bytesRead += row.value.length;
       yield row;
@@ -56,7 +56,7 @@ class Disk extends RowStore {
   }
 
   load(tables: Tables, after: Buffer = NO_KEY): void {
-    for (const { key, value } of this.rowsBehind('s0', after)) {
+    for (const { key, value } of this.rowsAfter('s0', after)) {
       const behind = tables.feed(key, value);
       if (behind === undefined) continue;
       this.load(tables, behind);
@@ -160,7 +160,7 @@ describe('queue data in the state store', () => {
     expect(shard.view()).to.deep.equal(before);
     expect(shard.tables.version).to.equal(4);
     const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
-    const stored = [...shard.disk.rowsBehind('s0', NO_KEY)].map(({ key }) => key);
+    const stored = [...shard.disk.rowsAfter('s0', NO_KEY)].map(({ key }) => key);
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 

@@ -82,10 +82,10 @@ describe('client reads on a node', () => {
   });
 
   it('confirms reads from the same loop iteration with one read index request', () => {
-    const { multi } = world.node('n1');
+    const { multiRaft } = world.node('n1');
     const heard: string[] = [];
-    const receive = multi.receive.bind(multi);
-    multi.receive = (from, message, now) => {
+    const receive = multiRaft.receive.bind(multiRaft);
+    multiRaft.receive = (from, message, now) => {
       heard.push(message.kind);
       receive(from, message, now);
     };

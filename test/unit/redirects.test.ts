@@ -8,8 +8,9 @@ describe('member list that a node reports to clients', () => {
   /** Its log has a map as of entry 20, with n1; n1 was removed by entry 30, and it has written down who is left. */
   function toldAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
-    const map = applied < 30 ? { changed: 20, members: () => old } : { changed: 30, members: () => old.slice(1) };
-    const groups = { map, coordination: { suspended: false, applied }, replicas: () => [] };
+    const clusterMap =
+      applied < 30 ? { changed: 20, members: () => old } : { changed: 30, members: () => old.slice(1) };
+    const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
     const members = { identity: { asOf: 30 }, all: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
     const redirects = new Redirects('n2', groups as unknown as Groups, { members, shards: 1 } as unknown as Network);
     return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leaders()).map };

@@ -1,6 +1,6 @@
 /** A restart: what was committed is applied again from disk, a bounded part of it read at a time. */
 import { expect } from 'chai';
-import { describeRun, type FoundRun } from '../../node/groups/group-core.js';
+import { describeEntryBatch, type RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -12,15 +12,15 @@ const SESSIONS = 300;
 const FEW = 60;
 
 /** The log of a node that opened sessions one by one: a run for each. */
-function recordedRuns(): { place: Buffer; run: FoundRun }[] {
+function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
   const world = new GroupsWorld(['n1']);
   world.lead('n1', 'c');
   for (let i = 0; i < SESSIONS; i++) world.open('n1', 100_000);
   const { log } = world.replica('n1', 'c').raft;
-  const runs: { place: Buffer; run: FoundRun }[] = [];
+  const runs: { place: Buffer; run: RecoveredEntryBatch }[] = [];
   for (let at = 1; at <= log.last; ) {
     const place = log.runAt(at)?.place as Buffer;
-    const run = describeRun(place);
+    const run = describeEntryBatch(place);
     runs.push({ place, run });
     at = run.first + run.count;
   }
@@ -43,19 +43,19 @@ describe('log replay after a restart', () => {
     groups = new Groups(
       {
         self: 'n1',
-        firstMembers: ['n1'],
+        initialMembers: ['n1'],
         shards: 2,
         settings: DEFAULT_RAFT_SETTINGS,
         random: seededRandom(1),
         // To a shard these entries are commands that it does not know, and has to apply all the same.
-        recovered: new Map(
+        recoveredLog: new Map(
           [
             { id: 's0', runs: found },
             { id: 's1', runs: found.slice(0, FEW) },
             { id: 'c', runs: found },
           ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', runs: runs as never }]),
         ),
-        heads: new Map(),
+        checkpointMetadata: new Map(),
         repairing: [],
         memory_budget: Number.POSITIVE_INFINITY,
       },
@@ -65,9 +65,9 @@ describe('log replay after a restart', () => {
         wall: () => 0,
         outdated: () => 'n2',
         read: (place, done) => void reads.push({ place: place as Buffer, done }),
-        row: () => undefined,
-        rowsBehind: () => [].values(),
-        forgotten: () => {},
+        readRow: () => undefined,
+        rowsAfter: () => [].values(),
+        onFileVersionRemoved: () => {},
       },
     );
   });
@@ -75,7 +75,7 @@ describe('log replay after a restart', () => {
   /** Becomes leader of `c`, or of a shard, whose log is committed with that. */
   function lead({ raft } = groups.coordination): void {
     for (; !raft.settled; now += 10) {
-      groups.multi.tick(now);
+      groups.multiRaft.tick(now);
       const save = raft.takeSave(now);
       if (save === null) continue;
       for (const run of save.runs) run.place = run.bytes;
@@ -113,7 +113,7 @@ describe('log replay after a restart', () => {
     });
     const turn = () => {
       groups.propose(now);
-      groups.take();
+      groups.takeOutput();
       groups.apply();
     };
     turn();

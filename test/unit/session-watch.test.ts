@@ -55,18 +55,18 @@ describe('session expiry on the leader', () => {
       keepAlive(kept);
     }
     expect([alive(kept), alive(silent)]).to.deep.equal([true, false]);
-    expect(world.node('n1').watch.silence(kept)).to.be.at.most(SLACK_MS);
+    expect(world.node('n1').sessionWatch.silence(kept)).to.be.at.most(SLACK_MS);
     world.pass(TTL_MS + SLACK_MS);
     expect(alive(kept)).to.equal(false);
   });
 
   it('starts an immediate heartbeat round only for a first keepalive or after a long idle period', () => {
     const session = world.open('n1', TTL_MS);
-    const { multi } = world.node('n1');
+    const { multiRaft } = world.node('n1');
     const roundsFor = () => {
-      const before = multi.nextRound;
+      const before = multiRaft.nextRound;
       const asked = ask(session);
-      const rounds = multi.nextRound - before;
+      const rounds = multiRaft.nextRound - before;
       world.until(() => client.said[asked] !== undefined);
       return rounds;
     };
@@ -207,10 +207,10 @@ describe('session expiry on the leader', () => {
   it('discards its keepalive times when it loses the leadership', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(100);
-    expect(world.node('n1').watch.silence(session)).to.be.a('number');
+    expect(world.node('n1').sessionWatch.silence(session)).to.be.a('number');
     world.lead('n2', 'c');
-    expect(world.node('n1').watch.silence(session)).to.equal(undefined);
-    expect(world.node('n1').watch.dueIn()).to.equal(Number.POSITIVE_INFINITY);
+    expect(world.node('n1').sessionWatch.silence(session)).to.equal(undefined);
+    expect(world.node('n1').sessionWatch.dueIn()).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('retries an expiry proposal that was rejected', () => {

@@ -43,7 +43,7 @@ describe('a node that has just started', () => {
     const operation = OPERATIONS['queue.dequeue'].number;
     const refusals = () =>
       ['a', 'b', 'c', 'd'].filter((name) =>
-        world.node('n1').elsewhere({ group: 's0', operation, name, body: Buffer.alloc(0) }),
+        world.node('n1').checkRouting({ group: 's0', operation, name, body: Buffer.alloc(0) }),
       );
     const others = refusals();
     expect(others, 'some queues belong to s1').to.not.deep.equal([]);
