@@ -8,7 +8,7 @@ import type { NodeCache } from './cache/node-cache.js';
 import type { NodeFiles } from './files/node-files.js';
 import type { RecoveredStorage } from './groups/group-core.js';
 import type { Groups } from './groups/groups.js';
-import type { Integrity } from './integrity/integrity.js';
+import type { IntegrityManager } from './integrity/integrity.js';
 import type { ClientConnection } from './network/clients.js';
 import type { NodeHandlers, NodeOptions } from './node-options.js';
 import type { Metrics } from './observe/metrics.js';
@@ -34,7 +34,7 @@ const WRITE_DRAIN_MS_MAX = 500;
 export class Node {
   /** Public for tests and the simulator, like `integrity`, `cache` and `files`. */
   readonly groups: Groups;
-  readonly integrity: Integrity;
+  readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   readonly files: NodeFiles;
   readonly metrics: Metrics;
@@ -142,7 +142,7 @@ export class Node {
   }
 
   #notifyConnected(peer: string, now: number): void {
-    this.integrity.connected(peer);
+    this.integrity.sendSkippedEntries(peer);
     this.groups.multiRaft.connected(peer, now, this.#subsystems.network.members.features.electionOf(peer));
   }
 
@@ -274,7 +274,7 @@ export class Node {
     this.#subsystems.groupCommit.writePending(this.groups.busyGroups());
     for (const change of changes) {
       this.#subsystems.handlers.event('role', { ...change });
-      this.integrity.comparisons.leaderChanged(change.group);
+      this.integrity.comparer.onLeaderChanged(change.group);
     }
     if (this.groups.apply()) this.#subsystems.loop.wake();
     if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
@@ -288,7 +288,7 @@ export class Node {
     admin.turn(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
     if (hasProgress) this.#subsystems.status.touch();
-    const storageDeadline = Math.min(this.integrity.turn(now), stateStorage.poll());
+    const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
     const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
     return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
   }
@@ -319,7 +319,7 @@ export class Node {
 
   /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */
   reportException(source: string, error: unknown): void {
-    this.integrity.failed(source, error);
+    this.integrity.reportException(source, error);
   }
 
   /** Why programs should not use this node yet, and no other node be stopped; null when it is ready. A missing leader is no reason: the remaining nodes stay ready. */
@@ -341,7 +341,7 @@ export class Node {
   #closeResources(done: () => void): void {
     const { audit, network, log, stateStorage } = this.#subsystems;
     audit.close();
-    this.integrity.comparisons.close();
+    this.integrity.comparer.close();
     this.files.close(() => network.close(() => log.close(() => stateStorage.close(done))));
   }
 }

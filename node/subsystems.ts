@@ -13,9 +13,9 @@ import { GroupCommit } from './groups/group-commit.js';
 import type { RecoveredStorage } from './groups/group-core.js';
 import { Groups, type GroupsOptions } from './groups/groups.js';
 import type { IntegrityHost } from './integrity/host.js';
-import { Integrity } from './integrity/integrity.js';
+import { IntegrityManager } from './integrity/integrity.js';
 import { SkippedEntries } from './integrity/skipped-entries.js';
-import { stateCopier } from './integrity/state-copy.js';
+import { createStateCopier } from './integrity/state-copy.js';
 import { AddressReporter } from './network/address-reporter.js';
 import type { Members } from './network/members.js';
 import { Network, type NetworkHandlers } from './network/network.js';
@@ -72,7 +72,7 @@ export class Subsystems {
   readonly loop: MainLoop;
   readonly groups: Groups;
   readonly stateStorage: StateStorage;
-  readonly integrity: Integrity;
+  readonly integrity: IntegrityManager;
   readonly diskGuard: DiskSpaceGuard;
   readonly groupCommit: GroupCommit;
   readonly audit: Audit;
@@ -147,7 +147,8 @@ export class Subsystems {
   readonly wake = (): void => this.loop.wake();
   readonly replica = (group: string): Replica | undefined => this.groups.replica(group);
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
-  readonly reportException = (source: string, error: unknown): ConcordError => this.integrity.failed(source, error);
+  readonly reportException = (source: string, error: unknown): ConcordError =>
+    this.integrity.reportException(source, error);
   readonly #isLowOnSpace = (): boolean => this.log.space() !== 'ok' || this.#store.full;
 
   /** Most heartbeat responses and completed disk writes commit nothing, and need no loop iteration. */
@@ -201,9 +202,9 @@ export class Subsystems {
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         failed: this.reportException,
-        stopped: (replica, error) => this.integrity.stops.stopped(replica, error),
+        stopped: (replica, error) => this.integrity.recovery.onReplicaStopped(replica, error),
         isSkipped: (group, { index, term }) => skipped.has(group, index, term),
-        digest: (replica, at) => this.integrity.comparisons.applied(replica, at),
+        digest: (replica, at) => this.integrity.comparer.onDigestEntryApplied(replica, at),
         afterOperation: options.faults?.afterOperation,
       },
     });
@@ -220,28 +221,28 @@ export class Subsystems {
       send: (to, message) => this.network.peers.send(to, message),
       ensureConnected: (to) => this.network.peers.reach(to),
       peers: () => this.#members.others(),
-      isRebuildSource: (group, member) => this.integrity.stops.isRebuildSource(group, member),
-      onRebuilt: (replica) => this.integrity.stops.rebuilt(replica),
+      isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
+      onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
       persistRepaired: (group, done) => this.#members.repaired(group, done),
     });
   }
 
-  #createIntegrity(skipped: SkippedEntries): Integrity {
+  #createIntegrity(skipped: SkippedEntries): IntegrityManager {
     const { id, data, compare_ms = 0 } = this.options;
     const isCurrent = (peer: string) => this.#members.features.understands(peer, RULES_V4);
     const host: IntegrityHost = {
       self: id,
       groups: this.groups,
-      keeper: this.stateStorage,
+      storage: this.stateStorage,
       now: this.now,
-      changed: this.notifyChanged,
-      event: this.handlers.event,
+      notifyChanged: this.notifyChanged,
+      logEvent: this.handlers.event,
       peers: () => this.network.peers.connected().filter(isCurrent),
       isOutdated: (peer) => this.network.peers.isUp(peer) && !isCurrent(peer),
       send: (to, message) => isCurrent(to) && this.network.peers.send(to, message),
       fatal: (error) => this.isHalted || this.fatal(error),
     };
-    return new Integrity(host, skipped, stateCopier(this.env.files, this.#store, data), compare_ms);
+    return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.#store, data), compare_ms);
   }
 
   #createCommands(): Commands {
@@ -272,7 +273,7 @@ export class Subsystems {
       failed: reportException,
       load: (batch, done) => this.#readEntryBatch(batch.place, done, () => done(null)),
       checkpoint: (group) => stateStorage.checkpoints.indexOf(group),
-      compare: (target, deadline, done) => integrity.comparisons.request(target, deadline, done),
+      compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => nodeState(this),
       sessions: (after) => sessionRows(groups, options.id, after, this.sessionAddresses),

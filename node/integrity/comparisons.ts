@@ -12,75 +12,84 @@ import { DIGEST_VERSION, type TableHashes } from '../services/digest.js';
 import { digestEntry } from '../services/entry.js';
 import type { LogPosition } from '../services/machine.js';
 import { RULES_V4 } from '../services/rules.js';
-import { Digests } from './digests.js';
+import { ReplicaDigester } from './digests.js';
 import { type IntegrityHost, otherMembers } from './host.js';
-import { compareDigests, differenceAfter, replicaToRebuild } from './verdict.js';
+import { compareDigests, replicaToRebuild, updateDifference } from './verdict.js';
 
 /** A replica that applies a digest entry later than this is catching up, and computes no digest; cluster ms. */
-const STALE_MS = 30_000;
+const DIGEST_ENTRY_AGE_MS_MAX = 30_000;
 /** After its own digest, a replica waits for the others this long, plus twice the time that its own one took; ms. */
-const WAIT_MS = 5000;
+const PEER_DIGEST_WAIT_MS = 5000;
 /** Delay before a proposal is retried, and first delay before a difference is checked again, ms. */
 const RETRY_MS = 1000;
 /** A difference is checked again with exponential backoff up to this interval, ms. */
-const RECHECK_MS_MAX = 900_000;
+const RECHECK_BACKOFF_MS_MAX = 900_000;
 /** The interval of a group is at least this many times the duration of its digest. */
-const IDLE_FACTOR = 50;
+const INTERVAL_FACTOR_MIN = 50;
 /** The digest version by which a replica reports that it has no digest. */
-const NO_DIGEST = 0;
+const VERSION_NO_DIGEST = 0;
 
-type Respond = (error: ConcordError | null, result: ComparisonResult | null) => void;
+type ComparisonCallback = (error: ConcordError | null, result: ComparisonResult | null) => void;
 
 /** The digests as of one entry. */
-interface Round {
+interface DigestRound {
   readonly index: number;
   /** null: that member has no digest, or one of another version. */
   readonly digests: Map<NodeId, TableHashes | null>;
   /** When this replica applied the entry, and until when it waits for other digests; monotonic ms. */
-  began: number | undefined;
+  startedAt: number | undefined;
   closesAt: number;
   /** How long this replica's digest took, ms. */
-  took_ms: number;
+  computing_ms: number;
 }
 
-interface GroupComparisons {
+interface ComparisonState {
   readonly replica: Replica;
-  round: Round | undefined;
+  round: DigestRound | undefined;
   /** Index of the last round that was closed. */
-  closed: number;
+  lastClosedIndex: number;
   difference: ReplicaDifference | undefined;
   /** On the leader: the previous result in its current term. */
   previous: { readonly term: number; readonly result: ComparisonResult } | undefined;
   /** When the next comparison is due, monotonic ms. */
-  dueAt: number;
+  nextComparisonAt: number;
   recheck_ms: number;
   /** Requests that wait for a comparison after entry `after`. */
-  requests: { readonly after: number; readonly deadline: number; readonly respond: Respond }[];
+  requests: { readonly afterIndex: number; readonly deadline: number; readonly respond: ComparisonCallback }[];
 }
 
-export class Comparisons {
+export class ReplicaComparer {
   /** Comparisons of two or more replicas since the node was started. */
-  completed = 0;
+  completedCount = 0;
   readonly #host: IntegrityHost;
   readonly #interval_ms: number;
   readonly #stoppedPeers: (group: GroupId) => readonly NodeId[];
-  readonly #digests: Digests;
-  readonly #groups = new Map<GroupId, GroupComparisons>();
+  readonly #digester: ReplicaDigester;
+  readonly #groups = new Map<GroupId, ComparisonState>();
   /** Nothing is due before this monotonic time, ms. */
-  #lookAt = 0;
+  #nextCheckAt = 0;
 
   /** `interval_ms`: 0 disables periodic comparisons. */
   constructor(host: IntegrityHost, interval_ms: number, stoppedPeers: (group: GroupId) => readonly NodeId[]) {
     this.#host = host;
     this.#interval_ms = interval_ms || Number.POSITIVE_INFINITY;
     this.#stoppedPeers = stoppedPeers;
-    this.#digests = new Digests(host, (replica, index, tables) => this.#computed(replica, index, tables));
+    this.#digester = new ReplicaDigester(host, (replica, index, tables) =>
+      this.#onDigestComputed(replica, index, tables),
+    );
     const replicas = [...host.groups.replicas()];
     for (const [i, replica] of replicas.entries()) {
       // The first comparisons are spread over the second half of the interval.
-      const dueAt = host.now() + this.#interval_ms * (0.5 + (0.5 * i) / replicas.length);
-      const none = { round: undefined, difference: undefined, previous: undefined };
-      this.#groups.set(replica.raft.id, { replica, ...none, closed: 0, dueAt, recheck_ms: RETRY_MS, requests: [] });
+      const nextComparisonAt = host.now() + this.#interval_ms * (0.5 + (0.5 * i) / replicas.length);
+      const initial = { round: undefined, difference: undefined, previous: undefined };
+      this.#groups.set(replica.raft.id, {
+        replica,
+        ...initial,
+        lastClosedIndex: 0,
+        nextComparisonAt,
+        recheck_ms: RETRY_MS,
+        requests: [],
+      });
     }
   }
 
@@ -89,7 +98,7 @@ export class Comparisons {
   }
 
   /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
-  request(replica: Replica, deadline: number, respond: Respond): void {
+  requestComparison(replica: Replica, deadline: number, respond: ComparisonCallback): void {
     const { id, log, configuration } = replica.raft;
     const outdated = replica.outdated(RULES_V4);
     if (outdated !== '')
@@ -98,54 +107,56 @@ export class Comparisons {
       respond(null, compareDigests(replica.applied, new Map(), configuration));
       return;
     }
-    this.#groups.get(id)?.requests.push({ after: log.last, deadline, respond });
+    this.#groups.get(id)?.requests.push({ afterIndex: log.last, deadline, respond });
     this.#schedule(id, 0);
   }
 
   /** The replica has just applied a digest entry. */
-  applied(replica: Replica, { index, time }: LogPosition): void {
+  onDigestEntryApplied(replica: Replica, { index, time }: LogPosition): void {
     const group = this.#groups.get(replica.raft.id);
-    const round = group && replica.time - time < STALE_MS ? roundAt(group, index) : undefined;
+    const round = group && replica.time - time < DIGEST_ENTRY_AGE_MS_MAX ? getOrStartRound(group, index) : undefined;
     if (round === undefined) return;
-    round.began = this.#host.now();
-    this.#digests.begin(replica, index);
+    round.startedAt = this.#host.now();
+    this.#digester.start(replica, index);
   }
 
   onDigest(from: NodeId, { group: id, index, version, tables }: MessageOf<'digest'>): void {
     const group = this.#groups.get(id);
-    if (group !== undefined) roundAt(group, index)?.digests.set(from, version === DIGEST_VERSION ? tables : null);
-    this.#lookAt = 0;
+    if (group !== undefined)
+      getOrStartRound(group, index)?.digests.set(from, version === DIGEST_VERSION ? tables : null);
+    this.#nextCheckAt = 0;
   }
 
   /** The group has a new leader, which may be able to repair a difference that the previous one could not. */
-  leaderChanged(id: GroupId): void {
+  onLeaderChanged(id: GroupId): void {
     const group = this.#groups.get(id);
-    this.#lookAt = 0;
+    this.#nextCheckAt = 0;
     if (group?.difference === undefined) return;
     group.recheck_ms = RETRY_MS;
     this.#schedule(id, RETRY_MS);
   }
 
   /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
-  turn(now: number): number {
-    const digestsAt = this.#digests.isIdle ? Number.POSITIVE_INFINITY : this.#digests.turn(now);
-    if (now >= this.#lookAt) {
-      this.#lookAt = Number.POSITIVE_INFINITY;
-      for (const group of this.#groups.values()) this.#lookAt = Math.min(this.#advance(group, now), this.#lookAt);
+  onIterationEnd(now: number): number {
+    const digestsAt = this.#digester.isIdle ? Number.POSITIVE_INFINITY : this.#digester.onIterationEnd(now);
+    if (now >= this.#nextCheckAt) {
+      this.#nextCheckAt = Number.POSITIVE_INFINITY;
+      for (const group of this.#groups.values())
+        this.#nextCheckAt = Math.min(this.#advanceGroup(group, now), this.#nextCheckAt);
     }
-    return Math.min(digestsAt, this.#lookAt);
+    return Math.min(digestsAt, this.#nextCheckAt);
   }
 
   close(): void {
-    this.#digests.close();
+    this.#digester.close();
   }
 
-  #computed(replica: Replica, index: number, tables: TableHashes | null): void {
+  #onDigestComputed(replica: Replica, index: number, tables: TableHashes | null): void {
     const { id } = replica.raft;
     const digest = {
       group: id,
       index,
-      version: tables === null ? NO_DIGEST : DIGEST_VERSION,
+      version: tables === null ? VERSION_NO_DIGEST : DIGEST_VERSION,
       tables: [...(tables ?? [])],
     };
     for (const peer of otherMembers(replica, this.#host.self)) this.#host.send(peer, { kind: 'digest', ...digest });
@@ -153,47 +164,47 @@ export class Comparisons {
     if (round?.index !== index) return;
     const now = this.#host.now();
     round.digests.set(this.#host.self, tables);
-    round.took_ms = now - (round.began ?? now);
-    round.closesAt = now + WAIT_MS + 2 * round.took_ms;
-    this.#lookAt = 0;
-    this.#host.changed();
+    round.computing_ms = now - (round.startedAt ?? now);
+    round.closesAt = now + PEER_DIGEST_WAIT_MS + 2 * round.computing_ms;
+    this.#nextCheckAt = 0;
+    this.#host.notifyChanged();
   }
 
   /** Returns when the group needs attention again, monotonic ms. */
-  #advance(group: GroupComparisons, now: number): number {
+  #advanceGroup(group: ComparisonState, now: number): number {
     const { replica } = group;
-    if (group.round !== undefined && (now >= group.round.closesAt || this.#isComplete(replica, group.round)))
-      this.#close(group, group.round, now);
+    if (group.round !== undefined && (now >= group.round.closesAt || this.#hasAllDigests(replica, group.round)))
+      this.#closeRound(group, group.round, now);
     this.#failRequests(group, now);
-    const isRunning = group.round?.began !== undefined;
-    if (replica.raft.leads && !isRunning && now >= group.dueAt) {
-      group.dueAt = now + RETRY_MS;
+    const isRunning = group.round?.startedAt !== undefined;
+    if (replica.raft.leads && !isRunning && now >= group.nextComparisonAt) {
+      group.nextComparisonAt = now + RETRY_MS;
       // Periodic comparisons take turns, to limit their load.
       const isUrgent = group.requests.length > 0 || group.difference !== undefined;
       const canCompare = replica.raft.settled && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
-      if (!isUrgent && !hasPeers) group.dueAt = now + this.#interval_ms;
-      else if (canCompare && (isUrgent || this.#digests.isIdle) && replica.outdated(RULES_V4) === '') {
+      if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
+      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.outdated(RULES_V4) === '') {
         replica.propose(proposalOf(digestEntry(), RULES_V4), null);
-        group.dueAt = now + WAIT_MS;
+        group.nextComparisonAt = now + PEER_DIGEST_WAIT_MS;
       }
     }
     return Math.min(
-      replica.raft.leads && !isRunning ? group.dueAt : Number.POSITIVE_INFINITY,
+      replica.raft.leads && !isRunning ? group.nextComparisonAt : Number.POSITIVE_INFINITY,
       group.round?.closesAt ?? Number.POSITIVE_INFINITY,
       ...group.requests.map(({ deadline }) => deadline),
     );
   }
 
-  #isComplete(replica: Replica, { digests }: Round): boolean {
+  #hasAllDigests(replica: Replica, { digests }: DigestRound): boolean {
     const connected = this.#host.peers().filter((id) => replica.raft.includes(id));
     return [this.#host.self, ...connected].every((id) => digests.has(id));
   }
 
-  #failRequests(group: GroupComparisons, now: number): void {
+  #failRequests(group: ComparisonState, now: number): void {
     const { id, leads } = group.replica.raft;
     const failed = group.requests.filter(({ deadline }) => !leads || now >= deadline);
-    group.requests = group.requests.filter((one) => !failed.includes(one));
+    group.requests = group.requests.filter((request) => !failed.includes(request));
     for (const { respond } of failed)
       respond(
         leads
@@ -203,40 +214,40 @@ export class Comparisons {
       );
   }
 
-  #close(group: GroupComparisons, { index, digests, took_ms }: Round, now: number): void {
+  #closeRound(group: ComparisonState, { index, digests, computing_ms }: DigestRound, now: number): void {
     const { raft } = group.replica;
     const usable = new Map([...digests].flatMap(([id, tables]) => (tables === null ? [] : [[id, tables] as const])));
     const result = compareDigests(index, usable, raft.configuration);
     const wasDifferent = group.difference !== undefined;
     group.round = undefined;
-    group.closed = index;
-    group.difference = differenceAfter(group.difference, result);
-    if (result.compared.length > 1) this.completed++;
-    if (result.nodes.length > 0) this.#host.event('replicas differ', { group: raft.id, ...result });
+    group.lastClosedIndex = index;
+    group.difference = updateDifference(group.difference, result);
+    if (result.compared.length > 1) this.completedCount++;
+    if (result.nodes.length > 0) this.#host.logEvent('replicas differ', { group: raft.id, ...result });
     else if (wasDifferent && group.difference === undefined)
-      this.#host.event('replicas agree', { group: raft.id, index });
+      this.#host.logEvent('replicas agree', { group: raft.id, index });
     if (raft.leads) this.#repair(group, result);
     // A replica that was busy is compared again soon, or a busy group might never be checked.
-    const isUnsettled = group.difference !== undefined || digests.size > usable.size;
-    const delay_ms = isUnsettled ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
-    const idle_ms = group.difference === undefined ? IDLE_FACTOR * took_ms : 0;
-    group.recheck_ms = isUnsettled ? Math.min(2 * group.recheck_ms, RECHECK_MS_MAX) : RETRY_MS;
-    const answered = group.requests.filter(({ after }) => after < index);
-    group.requests = group.requests.filter(({ after }) => after >= index);
-    group.dueAt = group.requests.length > 0 ? now : now + Math.max(delay_ms, idle_ms);
-    for (const { respond } of answered) respond(null, result);
-    this.#host.changed();
+    const needsRecheck = group.difference !== undefined || digests.size > usable.size;
+    const delay_ms = needsRecheck ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
+    const idle_ms = group.difference === undefined ? INTERVAL_FACTOR_MIN * computing_ms : 0;
+    group.recheck_ms = needsRecheck ? Math.min(2 * group.recheck_ms, RECHECK_BACKOFF_MS_MAX) : RETRY_MS;
+    const satisfied = group.requests.filter(({ afterIndex }) => afterIndex < index);
+    group.requests = group.requests.filter(({ afterIndex }) => afterIndex >= index);
+    group.nextComparisonAt = group.requests.length > 0 ? now : now + Math.max(delay_ms, idle_ms);
+    for (const { respond } of satisfied) respond(null, result);
+    this.#host.notifyChanged();
   }
 
-  #repair(group: GroupComparisons, result: ComparisonResult): void {
+  #repair(group: ComparisonState, result: ComparisonResult): void {
     const { id, term } = group.replica.raft;
     const { previous } = group;
     group.previous = { term, result };
     if (previous?.term !== term || this.#stoppedPeers(id).length > 0) return;
     const node = replicaToRebuild(this.#host.self, previous.result, result);
     if (node === undefined) return;
-    const sources = result.majority.filter((one) => previous.result.majority.includes(one));
-    this.#host.event('rebuild requested', { group: id, node, sources });
+    const sources = result.majority.filter((member) => previous.result.majority.includes(member));
+    this.#host.logEvent('rebuild requested', { group: id, node, sources });
     this.#host.send(node, { kind: 'rebuild', group: id, term, sources });
     // The next replica needs two new comparisons, by which time this one has reported that it is stopped.
     group.previous = undefined;
@@ -245,16 +256,22 @@ export class Comparisons {
 
   #schedule(id: GroupId, delay_ms: number): void {
     const group = this.#groups.get(id);
-    if (group !== undefined) group.dueAt = Math.min(group.dueAt, this.#host.now() + delay_ms);
-    this.#lookAt = 0;
-    this.#host.changed();
+    if (group !== undefined) group.nextComparisonAt = Math.min(group.nextComparisonAt, this.#host.now() + delay_ms);
+    this.#nextCheckAt = 0;
+    this.#host.notifyChanged();
   }
 }
 
 /** The round for that entry, which supersedes any earlier round; undefined if it is superseded or closed itself. */
-function roundAt(group: GroupComparisons, index: number): Round | undefined {
-  if (index <= group.closed || index < (group.round?.index ?? 0)) return undefined;
+function getOrStartRound(group: ComparisonState, index: number): DigestRound | undefined {
+  if (index <= group.lastClosedIndex || index < (group.round?.index ?? 0)) return undefined;
   if (group.round?.index !== index)
-    group.round = { index, digests: new Map(), began: undefined, closesAt: Number.POSITIVE_INFINITY, took_ms: 0 };
+    group.round = {
+      index,
+      digests: new Map(),
+      startedAt: undefined,
+      closesAt: Number.POSITIVE_INFINITY,
+      computing_ms: 0,
+    };
   return group.round;
 }

@@ -14,14 +14,14 @@ import type { IntegrityHost } from './host.js';
 const PAUSE_MS_MAX = 250;
 /** One slice of this size is hashed every SLICE_MS, on the whole node: at most 16 MB/s. */
 const SLICE_BYTES = 32 << 10;
-const SLICE_MS = 2;
+const SLICE_INTERVAL_MS = 2;
 /** Digests that a node computes concurrently. Each holds a reader of the state store. */
-const RUNNING_MAX = 16;
+const CONCURRENT_DIGESTS_MAX = 16;
 
 /** Receives a digest, or null if the replica could not compute one. */
-export type OnDigest = (replica: Replica, index: number, tables: TableHashes | null) => void;
+export type DigestCallback = (replica: Replica, index: number, tables: TableHashes | null) => void;
 
-interface Job {
+interface DigestJob {
   readonly replica: Replica;
   readonly index: number;
   readonly digest: StateDigest;
@@ -30,15 +30,15 @@ interface Job {
   reader: RowReader | undefined;
 }
 
-export class Digests {
+export class ReplicaDigester {
   readonly #host: IntegrityHost;
-  readonly #done: OnDigest;
-  readonly #jobs = new Map<GroupId, Job>();
-  #sliceAt = 0;
+  readonly #onDigest: DigestCallback;
+  readonly #jobs = new Map<GroupId, DigestJob>();
+  #nextSliceAt = 0;
 
-  constructor(host: IntegrityHost, done: OnDigest) {
+  constructor(host: IntegrityHost, onDigest: DigestCallback) {
     this.#host = host;
-    this.#done = done;
+    this.#onDigest = onDigest;
   }
 
   get isIdle(): boolean {
@@ -46,28 +46,28 @@ export class Digests {
   }
 
   /** The replica has just applied the digest entry at `index`. An earlier digest of its group is cancelled. */
-  begin(replica: Replica, index: number): void {
+  start(replica: Replica, index: number): void {
     const { id: group } = replica.raft;
     this.#jobs.get(group)?.reader?.close();
     const pausedUntil = this.#host.now() + PAUSE_MS_MAX;
-    const job: Job = { replica, index, digest: replica.machine.newDigest(), pausedUntil, reader: undefined };
+    const job: DigestJob = { replica, index, digest: replica.machine.newDigest(), pausedUntil, reader: undefined };
     this.#jobs.set(group, job);
-    if (this.#jobs.size > RUNNING_MAX) this.#end(job, null);
-    else if (!this.#capture(job)) replica.pause(pausedUntil);
+    if (this.#jobs.size > CONCURRENT_DIGESTS_MAX) this.#finishJob(job, null);
+    else if (!this.#tryStartCheckpoint(job)) replica.pause(pausedUntil);
   }
 
   /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
-  turn(now: number): number {
+  onIterationEnd(now: number): number {
     let next = Number.POSITIVE_INFINITY;
     for (const job of [...this.#jobs.values()]) {
       const { replica, pausedUntil, reader } = job;
       if (pausedUntil !== undefined) {
-        if (this.#capture(job)) replica.pause(0);
-        else if (now >= pausedUntil) this.#end(job, null);
+        if (this.#tryStartCheckpoint(job)) replica.pause(0);
+        else if (now >= pausedUntil) this.#finishJob(job, null);
         else next = Math.min(next, pausedUntil);
       } else if (reader !== undefined) {
-        if (now >= this.#sliceAt) this.#hashSlice(job, reader, now);
-        next = Math.min(next, this.#sliceAt);
+        if (now >= this.#nextSliceAt) this.#hashSlice(job, reader, now);
+        next = Math.min(next, this.#nextSliceAt);
       }
     }
     return next;
@@ -78,21 +78,21 @@ export class Digests {
     this.#jobs.clear();
   }
 
-  #capture(job: Job): boolean {
+  #tryStartCheckpoint(job: DigestJob): boolean {
     const { replica, index } = job;
-    const { checkpoints, store } = this.#host.keeper;
-    const hasBegun =
+    const { checkpoints, store } = this.#host.storage;
+    const hasStarted =
       replica.applied === index &&
-      checkpoints.capture(replica, (head) => {
+      checkpoints.capture(replica, (metadata) => {
         if (this.#jobs.get(replica.raft.id) !== job) return;
-        if (head === null) this.#end(job, null);
-        else job.reader = store.read(head.space, null);
+        if (metadata === null) this.#finishJob(job, null);
+        else job.reader = store.read(metadata.space, null);
       });
-    if (hasBegun) job.pausedUntil = undefined;
-    return hasBegun;
+    if (hasStarted) job.pausedUntil = undefined;
+    return hasStarted;
   }
 
-  #hashSlice(job: Job, reader: RowReader, now: number): void {
+  #hashSlice(job: DigestJob, reader: RowReader, now: number): void {
     try {
       const rows = reader.next(SLICE_BYTES);
       let bytes = 0;
@@ -100,19 +100,19 @@ export class Digests {
         job.digest.add(key, value);
         bytes += key.length + value.length;
       }
-      this.#sliceAt = now + Math.max(1, (SLICE_MS * bytes) / SLICE_BYTES);
-      if (rows.length === 0) this.#end(job, job.digest.finish());
+      this.#nextSliceAt = now + Math.max(1, (SLICE_INTERVAL_MS * bytes) / SLICE_BYTES);
+      if (rows.length === 0) this.#finishJob(job, job.digest.finish());
       // The job moves to the end, so that a large group does not delay the digests of small ones.
       else if (this.#jobs.delete(job.replica.raft.id)) this.#jobs.set(job.replica.raft.id, job);
     } catch (error) {
-      this.#end(job, null);
+      this.#finishJob(job, null);
       if (!isContainable(error)) this.#host.fatal(error as Error);
     }
   }
 
-  #end({ replica, index, reader }: Job, tables: TableHashes | null): void {
+  #finishJob({ replica, index, reader }: DigestJob, tables: TableHashes | null): void {
     this.#jobs.delete(replica.raft.id);
     reader?.close();
-    this.#done(replica, index, tables);
+    this.#onDigest(replica, index, tables);
   }
 }

@@ -9,13 +9,13 @@ import type { Replica } from '../replicas/replica.js';
 export interface IntegrityHost {
   readonly self: NodeId;
   readonly groups: Groups;
-  readonly keeper: StateStorage;
+  readonly storage: StateStorage;
   /** Monotonic time, ms. */
   now(): number;
   /** The node's status may have changed, or there is work for the next loop iteration. */
-  changed(): void;
+  notifyChanged(): void;
   /** Writes a line to the node's log. */
-  event(event: string, facts: Readonly<Record<string, unknown>>): void;
+  logEvent(event: string, fields: Readonly<Record<string, unknown>>): void;
   /** Connected members whose release supports the messages of this directory. */
   peers(): NodeId[];
   /** True for a connected member whose release does not support them. */

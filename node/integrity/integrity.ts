@@ -6,64 +6,64 @@ import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
-import { Comparisons } from './comparisons.js';
+import { ReplicaComparer } from './comparisons.js';
 import type { IntegrityHost } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
-import type { CopyState } from './state-copy.js';
-import { StoppedReplicas } from './stopped-replicas.js';
+import type { StateCopier } from './state-copy.js';
+import { ReplicaRecovery } from './stopped-replicas.js';
 
 /** At most one exception of a request is logged in this time, ms: a client could otherwise flood the log. */
-const LOG_MS = 1000;
+const ERROR_LOG_INTERVAL_MS = 1000;
 
-export class Integrity {
-  readonly stops: StoppedReplicas;
-  readonly comparisons: Comparisons;
+export class IntegrityManager {
+  readonly recovery: ReplicaRecovery;
+  readonly comparer: ReplicaComparer;
   /** Exceptions that have failed a request since the node was started. */
   internalErrors = 0;
   readonly #host: IntegrityHost;
   readonly #skipped: SkippedEntries;
-  #loggedAt = Number.NEGATIVE_INFINITY;
+  #lastLoggedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: CopyState, compare_ms: number) {
+  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier, compareInterval_ms: number) {
     this.#host = host;
     this.#skipped = skipped;
-    this.stops = new StoppedReplicas(host, skipped, copyState);
-    this.comparisons = new Comparisons(host, compare_ms, (group) => this.stops.stoppedPeers(group));
+    this.recovery = new ReplicaRecovery(host, skipped, copyState);
+    this.comparer = new ReplicaComparer(host, compareInterval_ms, (group) => this.recovery.stoppedPeers(group));
   }
 
   /** Reports an exception that has not changed any replicated state. Returns the error for the request that caused it. */
-  failed(what: string, error: unknown): ConcordError {
+  reportException(action: string, error: unknown): ConcordError {
     const { self } = this.#host;
     if (!isContainable(error)) {
       this.#host.fatal(error as Error);
       return new ConcordError('STOPPING', `${self} is stopping: ${errorText(error)}`, { definite: false });
     }
     this.internalErrors++;
-    if (this.#host.now() >= this.#loggedAt + LOG_MS) {
-      this.#loggedAt = this.#host.now();
-      this.#host.event('internal error', { what, err: error });
+    if (this.#host.now() >= this.#lastLoggedAt + ERROR_LOG_INTERVAL_MS) {
+      this.#lastLoggedAt = this.#host.now();
+      this.#host.logEvent('internal error', { what: action, err: error });
     }
-    return new ConcordError('INTERNAL', `${what} failed on ${self} because of a bug in Concord: ${errorText(error)}`);
+    return new ConcordError('INTERNAL', `${action} failed on ${self} because of a bug in Concord: ${errorText(error)}`);
   }
 
   /** The fields that a replica's status has only while something is wrong. */
   statusOf({ raft, stopped }: Replica): Pick<GroupState, 'stopped' | 'differs'> {
-    const differs = this.comparisons.differenceOf(raft.id);
+    const differs = this.comparer.differenceOf(raft.id);
     return { ...(stopped && { stopped }), ...(differs && { differs }) };
   }
 
   /** Skips the entry at which all replicas of a group have stopped. `done` is called once that is durable here. */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void {
-    const entry = this.stops.entryToSkip(replica, index, force);
+    const entry = this.recovery.entryToSkip(replica, index, force);
     const added = this.#skipped.add([entry], () => {
-      this.#publishSkipped();
+      this.#broadcastSkipped();
       done(entry);
     });
     if (added.length === 0) done(entry);
   }
 
   /** A link to a member has come up. Must be called before any Raft message is sent over it (skipped-entries.ts). */
-  connected(peer: NodeId): void {
+  sendSkippedEntries(peer: NodeId): void {
     const entries = [...this.#skipped.all];
     if (entries.length > 0) this.#host.send(peer, { kind: 'skipped', entries });
   }
@@ -73,23 +73,25 @@ export class Integrity {
     switch (message.kind) {
       case 'replica_stopped':
         return this.#withReplica(message.group, (replica) =>
-          this.stops.onPoll(from, replica, this.#isTrusted(replica)),
+          this.recovery.onPoll(from, replica, this.#isTrusted(replica)),
         );
       case 'replica_state':
-        this.stops.onReport(from, message);
+        this.recovery.onReport(from, message);
         return true;
       case 'rebuild_request':
-        return this.#withReplica(message.group, (replica) => this.stops.onRebuildRequest(from, replica, message.index));
+        return this.#withReplica(message.group, (replica) =>
+          this.recovery.onRebuildRequest(from, replica, message.index),
+        );
       case 'rebuild':
         return this.#withReplica(message.group, (replica) => {
           const { leader, term } = replica.raft;
-          if (leader === from && term === message.term) this.stops.outvote(replica, message.sources);
+          if (leader === from && term === message.term) this.recovery.scheduleRebuild(replica, message.sources);
         });
       case 'skipped':
-        this.#learnSkipped(from, message.entries);
+        this.#onSkippedEntries(from, message.entries);
         return true;
       case 'digest':
-        this.comparisons.onDigest(from, message);
+        this.comparer.onDigest(from, message);
         return true;
       default:
         return false;
@@ -97,26 +99,26 @@ export class Integrity {
   }
 
   /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
-  turn(now: number): number {
-    return Math.min(this.stops.turn(now), this.comparisons.turn(now));
+  onIterationEnd(now: number): number {
+    return Math.min(this.recovery.onIterationEnd(now), this.comparer.onIterationEnd(now));
   }
 
-  #learnSkipped(from: NodeId, entries: readonly SkippedEntry[]): void {
-    for (const [group, index] of this.#skipped.add(entries, () => this.#publishSkipped()))
+  #onSkippedEntries(from: NodeId, entries: readonly SkippedEntry[]): void {
+    for (const [group, index] of this.#skipped.add(entries, () => this.#broadcastSkipped()))
       this.#withReplica(group, (replica) => {
-        this.#host.event('skip received', { group, index, from });
+        this.#host.logEvent('skip received', { group, index, from });
         // The entry was skipped with --force while this node was down, after it had been applied here.
-        if (replica.applied >= index) this.stops.outvote(replica, [from]);
+        if (replica.applied >= index) this.recovery.scheduleRebuild(replica, [from]);
       });
   }
 
-  #publishSkipped(): void {
-    for (const peer of this.#host.peers()) this.connected(peer);
-    this.#host.changed();
+  #broadcastSkipped(): void {
+    for (const peer of this.#host.peers()) this.sendSkippedEntries(peer);
+    this.#host.notifyChanged();
   }
 
   #isTrusted({ raft }: Replica): boolean {
-    const { majority = [], nodes = [] } = this.comparisons.differenceOf(raft.id) ?? {};
+    const { majority = [], nodes = [] } = this.comparer.differenceOf(raft.id) ?? {};
     return majority.length === 0 || !nodes.includes(this.#host.self);
   }
 

@@ -33,16 +33,18 @@ export class SkippedEntries {
   }
 
   /** Adds entries, and returns those that are new. If there are any, `saved` is called once they are durable. */
-  add(entries: readonly SkippedEntry[], saved: () => void): SkippedEntry[] {
-    const merged = withinLimit([...new Map([...this.#entries, ...entries].map((one) => [keyOf(one), one])).values()]);
-    const added = merged.filter((one) => !this.#keys.has(keyOf(one)));
+  add(entries: readonly SkippedEntry[], onSaved: () => void): SkippedEntry[] {
+    const merged = trimToLimit([
+      ...new Map([...this.#entries, ...entries].map((entry) => [keyOf(entry), entry])).values(),
+    ]);
+    const added = merged.filter((entry) => !this.#keys.has(keyOf(entry)));
     if (added.length === 0) return added;
     const keys = new Set(merged.map(keyOf));
     this.#entries = merged;
     this.#keys = keys;
     this.#save(merged, () => {
       this.#durableKeys = keys;
-      saved();
+      onSaved();
     });
     return added;
   }
@@ -53,7 +55,7 @@ function keyOf(entry: SkippedEntry): string {
 }
 
 /** Drops the oldest entries of the groups that have the most. The result does not depend on the order of arrival. */
-function withinLimit(entries: readonly SkippedEntry[]): SkippedEntry[] {
+function trimToLimit(entries: readonly SkippedEntry[]): SkippedEntry[] {
   const counts = new Map<string, number>();
   const ranked = entries
     .toSorted(([, a], [, b]) => b - a)

@@ -10,13 +10,13 @@ import type { StateStore } from '../world/state-store.js';
 import type { Done, File, Files } from '../world/world.js';
 
 /** `done` gets the path of the copy. */
-export type CopyState = (group: string, head: CheckpointHead, done: Done<string>) => void;
+export type StateCopier = (group: string, metadata: CheckpointHead, done: Done<string>) => void;
 
-export function stateCopier(files: Files, store: StateStore, data: string): CopyState {
-  const directory = `${data}/replaced`;
-  return (group, head, done) => {
-    const chunks = new Chunks(store.read(head.space, null));
-    const temporary = `${directory}/${group}.tmp`;
+export function createStateCopier(files: Files, store: StateStore, dataDirectory: string): StateCopier {
+  const directory = `${dataDirectory}/replaced`;
+  return (group, metadata, done) => {
+    const chunks = new Chunks(store.read(metadata.space, null));
+    const tempPath = `${directory}/${group}.tmp`;
     let name = `${group}.first.rows`;
     const chooseName: Step = (next) =>
       files.list(directory, (error, names) => {
@@ -24,29 +24,31 @@ export function stateCopier(files: Files, store: StateStore, data: string): Copy
         next(error);
       });
     const write: Step = (next) =>
-      files.open(temporary, { exclusive: true }, (openError, file) => {
+      files.open(tempPath, { exclusive: true }, (openError, file) => {
         if (openError !== null) return next(openError);
-        writeAll(file, 0, headerOf(head), chunks, (error) => file.close((closeError) => next(error ?? closeError)));
+        writeAll(file, 0, encodeHeader(metadata), chunks, (error) =>
+          file.close((closeError) => next(error ?? closeError)),
+        );
       });
     const steps: Step[] = [
       (next) => files.makeFolder(directory, next),
       chooseName,
-      (next) => files.remove(temporary, () => next(null)),
+      (next) => files.remove(tempPath, () => next(null)),
       write,
-      (next) => files.rename(temporary, `${directory}/${name}`, next),
+      (next) => files.rename(tempPath, `${directory}/${name}`, next),
       (next) => files.syncFolder(directory, next),
-      (next) => files.syncFolder(data, next),
+      (next) => files.syncFolder(dataDirectory, next),
     ];
     inOrder(steps, (error) => {
       chunks.close();
       if (error === null) done(null, `${directory}/${name}`);
-      else files.remove(temporary, () => done(error, ''));
+      else files.remove(tempPath, () => done(error, ''));
     });
   };
 }
 
-function headerOf(head: CheckpointHead): Buffer {
-  const bytes = encodeHead(head);
+function encodeHeader(metadata: CheckpointHead): Buffer {
+  const bytes = encodeHead(metadata);
   const length = Buffer.alloc(4);
   length.writeUInt32BE(bytes.length);
   return Buffer.concat([length, bytes]);

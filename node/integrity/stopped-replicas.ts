@@ -14,12 +14,12 @@ import type { SkippedEntry } from '../storage/identity.js';
 import { isFull } from '../world/done.js';
 import { type IntegrityHost, otherMembers } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
-import type { CopyState } from './state-copy.js';
+import type { StateCopier } from './state-copy.js';
 
 /** Interval at which a stopped replica polls the other replicas, ms. */
-const POLL_MS = 250;
+const PEER_POLL_INTERVAL_MS = 250;
 /** A report of another replica is ignored once it is this old, ms. */
-const FRESH_MS = 2000;
+const PEER_REPORT_TTL_MS = 2000;
 /**
  * Backoff between rebuilds of one replica, ms: the next snapshot may have the same unreadable row, or the next entry
  * may hit the same bug. The backoff is reset when the replica has run for the maximum without a stop.
@@ -27,14 +27,14 @@ const FRESH_MS = 2000;
 const BACKOFF_MS_MIN = 1000;
 const BACKOFF_MS_MAX = 600_000;
 /** Delay before a copy of the old state that has failed is retried, ms. */
-const COPY_RETRY_MS = 10_000;
+const STATE_COPY_RETRY_MS = 10_000;
 
 interface PeerReport extends MessageOf<'replica_state'> {
   /** When the report arrived, monotonic ms. */
-  readonly at: number;
+  readonly receivedAt: number;
 }
 
-interface Recovery {
+interface RecoveryState {
   readonly replica: Replica;
   readonly stop: ReplicaStop;
   /** The only members from which the replica may be rebuilt; undefined for any member. */
@@ -42,36 +42,36 @@ interface Recovery {
   readonly reports: Map<NodeId, PeerReport>;
   /** True until the state as of the previous entry is being restored. */
   needsReload: boolean;
-  copy: 'due' | 'running' | 'done';
+  copyStatus: 'due' | 'running' | 'done';
   /** The member from which a snapshot was requested, or ''. */
   source: NodeId;
   /** Monotonic times, ms. */
-  pollAt: number;
-  rebuildAt: number;
+  nextPollAt: number;
+  nextRebuildAt: number;
 }
 
-export class StoppedReplicas {
+export class ReplicaRecovery {
   /** Rebuilds since the node was started. */
-  rebuilds = 0;
+  rebuildCount = 0;
   readonly #host: IntegrityHost;
   readonly #skipped: SkippedEntries;
-  readonly #copyState: CopyState;
-  readonly #recoveries = new Map<GroupId, Recovery>();
+  readonly #copyState: StateCopier;
+  readonly #recoveries = new Map<GroupId, RecoveryState>();
   /** Replicas that are to be stopped and rebuilt from these members as soon as they are running. */
-  readonly #outvoted = new Map<Replica, readonly NodeId[]>();
+  readonly #pendingRebuilds = new Map<Replica, readonly NodeId[]>();
   /** By group, the current backoff and when the last rebuild began, ms. */
   readonly #backoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
   /** By group and member, when the member last reported that its replica is stopped, monotonic ms. */
-  readonly #stoppedPeers = new Map<GroupId, Map<NodeId, number>>();
+  readonly #peerStopTimes = new Map<GroupId, Map<NodeId, number>>();
 
-  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: CopyState) {
+  constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier) {
     this.#host = host;
     this.#skipped = skipped;
     this.#copyState = copyState;
   }
 
   /** A replica has stopped. */
-  stopped(replica: Replica, error: unknown): void {
+  onReplicaStopped(replica: Replica, error: unknown): void {
     const { raft, stopped: stop } = replica;
     if (stop === null) return;
     const now = this.#host.now();
@@ -82,33 +82,33 @@ export class StoppedReplicas {
     this.#recoveries.set(raft.id, {
       replica,
       stop,
-      sources: this.#outvoted.get(replica),
+      sources: this.#pendingRebuilds.get(replica),
       reports: new Map(),
       needsReload: stop.cause === 'entry',
-      copy: 'due',
+      copyStatus: 'due',
       source: '',
-      pollAt: now,
-      rebuildAt: at + ms,
+      nextPollAt: now,
+      nextRebuildAt: at + ms,
     });
-    this.#outvoted.delete(replica);
-    this.#host.event('replica stopped', { group: raft.id, ...stop, ...(error instanceof Error && { err: error }) });
-    this.#host.changed();
+    this.#pendingRebuilds.delete(replica);
+    this.#host.logEvent('replica stopped', { group: raft.id, ...stop, ...(error instanceof Error && { err: error }) });
+    this.#host.notifyChanged();
   }
 
   /** The replica's state is known to be wrong: stops the replica, and rebuilds it from one of `sources`. */
-  outvote(replica: Replica, sources: readonly NodeId[]): void {
-    if (replica.stopped === null) this.#outvoted.set(replica, sources);
-    this.#host.changed();
+  scheduleRebuild(replica: Replica, sources: readonly NodeId[]): void {
+    if (replica.stopped === null) this.#pendingRebuilds.set(replica, sources);
+    this.#host.notifyChanged();
   }
 
   /** A snapshot has replaced the state of a stopped replica. */
-  rebuilt(replica: Replica): void {
+  onReplicaRebuilt(replica: Replica): void {
     const { id: group } = replica.raft;
     const recovery = this.#recoveries.get(group);
     if (recovery === undefined) return;
-    this.rebuilds++;
-    this.#host.event('replica rebuilt', { group, index: replica.applied, from: recovery.source });
-    this.#end(recovery);
+    this.rebuildCount++;
+    this.#host.logEvent('replica rebuilt', { group, index: replica.applied, from: recovery.source });
+    this.#finishRecovery(recovery);
   }
 
   isRebuildSource(group: GroupId, member: NodeId): boolean {
@@ -117,19 +117,19 @@ export class StoppedReplicas {
 
   /** Other members that have recently reported a stopped replica of the group. */
   stoppedPeers(group: GroupId): NodeId[] {
-    const since = this.#host.now() - FRESH_MS;
-    return [...(this.#stoppedPeers.get(group) ?? [])].filter(([, at]) => at > since).map(([id]) => id);
+    const cutoff = this.#host.now() - PEER_REPORT_TTL_MS;
+    return [...(this.#peerStopTimes.get(group) ?? [])].filter(([, at]) => at > cutoff).map(([id]) => id);
   }
 
   /** True if the member has recently reported any stopped replica. */
   hasStoppedReplica(member: NodeId): boolean {
-    return [...this.#stoppedPeers.keys()].some((group) => this.stoppedPeers(group).includes(member));
+    return [...this.#peerStopTimes.keys()].some((group) => this.stoppedPeers(group).includes(member));
   }
 
   /** Responds to the poll of a stopped replica. `isTrusted`: this replica is not known to differ from a majority. */
   onPoll(from: NodeId, { raft, stopped, known }: Replica, isTrusted: boolean): void {
-    const peers = this.#stoppedPeers.get(raft.id) ?? new Map<NodeId, number>();
-    this.#stoppedPeers.set(raft.id, peers.set(from, this.#host.now()));
+    const peers = this.#peerStopTimes.get(raft.id) ?? new Map<NodeId, number>();
+    this.#peerStopTimes.set(raft.id, peers.set(from, this.#host.now()));
     this.#host.send(from, {
       kind: 'replica_state',
       group: raft.id,
@@ -142,13 +142,13 @@ export class StoppedReplicas {
   onReport(from: NodeId, report: MessageOf<'replica_state'>): void {
     const recovery = this.#recoveries.get(report.group);
     if (recovery === undefined) return;
-    recovery.reports.set(from, { ...report, at: this.#host.now() });
+    recovery.reports.set(from, { ...report, receivedAt: this.#host.now() });
     // Clients wait for as long as a stopped replica leads.
     this.#transferLeadership(recovery);
   }
 
   onRebuildRequest(from: NodeId, replica: Replica, index: number): void {
-    const { checkpoints, snapshotSender } = this.#host.keeper;
+    const { checkpoints, snapshotSender } = this.#host.storage;
     const { id: group } = replica.raft;
     if (replica.known >= index) checkpoints.request(group, index, () => snapshotSender.begin(group, from, true));
   }
@@ -165,13 +165,13 @@ export class StoppedReplicas {
     if (recovery?.stop.cause !== 'entry' || recovery.stop.index !== index)
       throw reject(`the replica on ${self} is not stopped at that entry; \`health\` lists the stopped replicas`);
     const reports = this.#freshReports(recovery);
-    const [ahead] = [...reports].find(([, { applied }]) => applied >= index) ?? [];
-    if (ahead !== undefined)
-      throw reject(`${ahead} has applied it, and the stopped replicas will be rebuilt from ${ahead}`);
-    const unknown = otherMembers(replica, self).filter((id) => reports.get(id)?.failed !== index);
-    if (unknown.length === 0) return [group, index, recovery.stop.term];
-    const names = unknown.join(', ');
-    if (!replica.raft.canDecide((id) => !unknown.includes(id)))
+    const [appliedBy] = [...reports].find(([, { applied }]) => applied >= index) ?? [];
+    if (appliedBy !== undefined)
+      throw reject(`${appliedBy} has applied it, and the stopped replicas will be rebuilt from ${appliedBy}`);
+    const unconfirmed = otherMembers(replica, self).filter((id) => reports.get(id)?.failed !== index);
+    if (unconfirmed.length === 0) return [group, index, recovery.stop.term];
+    const names = unconfirmed.join(', ');
+    if (!replica.raft.canDecide((id) => !unconfirmed.includes(id)))
       throw reject(
         `a majority of the Raft group's replicas must be up and stopped at that entry; start ${names}, or wait for ${names} to catch up`,
       );
@@ -180,8 +180,8 @@ export class StoppedReplicas {
   }
 
   /** Called at the end of each loop iteration. Returns when to call it again, monotonic ms. */
-  turn(now: number): number {
-    for (const replica of this.#outvoted.keys()) {
+  onIterationEnd(now: number): number {
+    for (const replica of this.#pendingRebuilds.keys()) {
       const { raft, stopped, suspended, applied: index } = replica;
       if (stopped === null && !suspended)
         replica.stop(stopOf('differs', { index, term: raft.log.termAt(index) ?? 0 }, ''));
@@ -189,53 +189,53 @@ export class StoppedReplicas {
     let next = Number.POSITIVE_INFINITY;
     for (const recovery of this.#recoveries.values()) {
       this.#advance(recovery, now);
-      next = Math.min(next, recovery.pollAt);
+      next = Math.min(next, recovery.nextPollAt);
     }
     return next;
   }
 
-  #advance(recovery: Recovery, now: number): void {
+  #advance(recovery: RecoveryState, now: number): void {
     const { replica, stop } = recovery;
-    const { keeper, groups, self } = this.#host;
+    const { storage, groups, self } = this.#host;
     const { id: group } = replica.raft;
     // With the state as of the previous entry, a stopped `c` can still authenticate the operator.
-    if (recovery.needsReload && keeper.isIdle(replica)) {
+    if (recovery.needsReload && storage.isIdle(replica)) {
       recovery.needsReload = false;
-      keeper.reload(replica);
+      storage.reload(replica);
     }
     if (stop.cause === 'entry' && !recovery.needsReload && this.#skipped.isDurable([group, stop.index, stop.term])) {
-      this.#host.event('entry skipped', { group, index: stop.index, term: stop.term, operation: stop.operation });
-      this.#end(recovery);
+      this.#host.logEvent('entry skipped', { group, index: stop.index, term: stop.term, operation: stop.operation });
+      this.#finishRecovery(recovery);
       return;
     }
-    if (now < recovery.pollAt) return;
-    recovery.pollAt = now + POLL_MS;
+    if (now < recovery.nextPollAt) return;
+    recovery.nextPollAt = now + PEER_POLL_INTERVAL_MS;
     if (!groups.isMemberOf(replica)) return;
     for (const peer of otherMembers(replica, self)) this.#host.send(peer, { kind: 'replica_stopped', group });
     this.#transferLeadership(recovery);
-    if (now >= recovery.rebuildAt) this.#rebuild(recovery, now);
+    if (now >= recovery.nextRebuildAt) this.#rebuild(recovery, now);
   }
 
-  #transferLeadership(recovery: Recovery): void {
+  #transferLeadership(recovery: RecoveryState): void {
     const { raft } = recovery.replica;
     if (!raft.leads) return;
     const reports = this.#freshReports(recovery);
     // An earlier release crashes on an exception, so a member of such a release that is connected is not stopped.
     const isRunning = (id: NodeId) =>
-      this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasState(recovery, id));
+      this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasNeededState(recovery, id));
     const now = this.#host.now();
     const target = raft.transferTarget(now, isRunning);
-    if (target !== '' && raft.transfer(target, now)) this.#host.changed();
+    if (target !== '' && raft.transfer(target, now)) this.#host.notifyChanged();
   }
 
-  #rebuild(recovery: Recovery, now: number): void {
+  #rebuild(recovery: RecoveryState, now: number): void {
     const { replica, sources = otherMembers(replica, this.#host.self) } = recovery;
     const { id: group } = replica.raft;
     // Keep the current source if possible: a change would restart a running transfer.
-    const source = [recovery.source, ...sources].find((id) => this.#hasState(recovery, id));
+    const source = [recovery.source, ...sources].find((id) => this.#hasNeededState(recovery, id));
     if (source === undefined) return;
-    if (recovery.copy === 'due' && this.#host.keeper.isIdle(replica)) this.#copy(recovery);
-    if (recovery.copy !== 'done') return;
+    if (recovery.copyStatus === 'due' && this.#host.storage.isIdle(replica)) this.#saveStateCopy(recovery);
+    if (recovery.copyStatus !== 'done') return;
     if (recovery.source === '') {
       const { ms = 0 } = this.#backoffs.get(group) ?? {};
       this.#backoffs.set(group, { ms: Math.min(Math.max(2 * ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX), at: now });
@@ -244,35 +244,35 @@ export class StoppedReplicas {
     this.#host.send(source, { kind: 'rebuild_request', group, index: recovery.stop.index });
   }
 
-  #copy(recovery: Recovery): void {
+  #saveStateCopy(recovery: RecoveryState): void {
     const { id: group } = recovery.replica.raft;
-    const head = this.#host.keeper.checkpoints.latestOf(group);
+    const metadata = this.#host.storage.checkpoints.latestOf(group);
     // Without a checkpoint, the log has the whole history.
-    recovery.copy = head === undefined ? 'done' : 'running';
-    if (head === undefined) return;
-    this.#copyState(group, head, (error, path) => {
-      recovery.copy = error === null ? 'done' : 'due';
-      recovery.rebuildAt = error === null ? 0 : this.#host.now() + COPY_RETRY_MS;
-      if (error === null) this.#host.event('state copied', { group, index: head.index, path });
-      else if (isFull(error) || isContainable(error)) this.#host.event('state not copied', { group, err: error });
+    recovery.copyStatus = metadata === undefined ? 'done' : 'running';
+    if (metadata === undefined) return;
+    this.#copyState(group, metadata, (error, path) => {
+      recovery.copyStatus = error === null ? 'done' : 'due';
+      recovery.nextRebuildAt = error === null ? 0 : this.#host.now() + STATE_COPY_RETRY_MS;
+      if (error === null) this.#host.logEvent('state copied', { group, index: metadata.index, path });
+      else if (isFull(error) || isContainable(error)) this.#host.logEvent('state not copied', { group, err: error });
       else this.#host.fatal(error);
     });
   }
 
-  #hasState(recovery: Recovery, member: NodeId): boolean {
+  #hasNeededState(recovery: RecoveryState, member: NodeId): boolean {
     return (this.#freshReports(recovery).get(member)?.applied ?? 0) >= Math.max(1, recovery.stop.index);
   }
 
-  #freshReports({ reports }: Recovery): Map<NodeId, PeerReport> {
-    const since = this.#host.now() - FRESH_MS;
-    return new Map([...reports].filter(([, { at }]) => at > since));
+  #freshReports({ reports }: RecoveryState): Map<NodeId, PeerReport> {
+    const cutoff = this.#host.now() - PEER_REPORT_TTL_MS;
+    return new Map([...reports].filter(([, { receivedAt }]) => receivedAt > cutoff));
   }
 
-  #end({ replica }: Recovery): void {
-    const { keeper } = this.#host;
+  #finishRecovery({ replica }: RecoveryState): void {
+    const { storage } = this.#host;
     this.#recoveries.delete(replica.raft.id);
-    if (keeper.isIdle(replica)) keeper.snapshotReceiver.cancelRebuild(replica.raft.id);
+    if (storage.isIdle(replica)) storage.snapshotReceiver.cancelRebuild(replica.raft.id);
     replica.restart();
-    this.#host.changed();
+    this.#host.notifyChanged();
   }
 }

@@ -12,26 +12,30 @@ export function compareDigests(
 ): ComparisonResult {
   const members = everyone(configuration).sort();
   const compared = members.filter((id) => digests.has(id));
-  const textOf = (id: NodeId) => JSON.stringify(digests.get(id));
-  const classes = [...new Set(compared.map(textOf))].map((text) => compared.filter((id) => textOf(id) === text));
-  const majority = classes.find((ids) => isQuorum(configuration, (id) => ids.includes(id))) ?? [];
-  const nodes = classes.length > 1 ? compared.filter((id) => !majority.includes(id)) : [];
+  const serialize = (id: NodeId) => JSON.stringify(digests.get(id));
+  const agreeingSets = [...new Set(compared.map(serialize))].map((text) =>
+    compared.filter((id) => serialize(id) === text),
+  );
+  const majority = agreeingSets.find((ids) => isQuorum(configuration, (id) => ids.includes(id))) ?? [];
+  const nodes = agreeingSets.length > 1 ? compared.filter((id) => !majority.includes(id)) : [];
   const hashes = compared.map((id) => new Map(digests.get(id)));
-  const names = new Set(hashes.flatMap((one) => [...one.keys()]));
-  const tables = [...names].filter((name) => new Set(hashes.map((one) => one.get(name))).size > 1).sort();
+  const names = new Set(hashes.flatMap((tableHashes) => [...tableHashes.keys()]));
+  const tables = [...names]
+    .filter((name) => new Set(hashes.map((tableHashes) => tableHashes.get(name))).size > 1)
+    .sort();
   return { index, nodes, majority, tables, compared, absent: members.filter((id) => !digests.has(id)) };
 }
 
 /** The difference that is known after a comparison. A replica is cleared only by a comparison that it took part in. */
-export function differenceAfter(
-  before: ReplicaDifference | undefined,
+export function updateDifference(
+  previous: ReplicaDifference | undefined,
   { index, nodes, majority, tables, compared, absent }: ComparisonResult,
 ): ReplicaDifference | undefined {
   if (compared.length < 2)
-    return before?.nodes.some((id) => [...compared, ...absent].includes(id)) ? before : undefined;
-  const unchecked = before?.nodes.filter((id) => absent.includes(id)) ?? [];
+    return previous?.nodes.some((id) => [...compared, ...absent].includes(id)) ? previous : undefined;
+  const unchecked = previous?.nodes.filter((id) => absent.includes(id)) ?? [];
   if (nodes.length > 0) return { index, nodes: [...nodes, ...unchecked].sort(), majority, tables };
-  return before === undefined || unchecked.length === 0 ? undefined : { ...before, nodes: unchecked, majority };
+  return previous === undefined || unchecked.length === 0 ? undefined : { ...previous, nodes: unchecked, majority };
 }
 
 /**

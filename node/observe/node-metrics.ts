@@ -264,8 +264,8 @@ function addIntegrity(metrics: Metrics, { groups, integrity }: Parts): void {
     metrics.add('replica_stopped', labels, () => Number(status().stopped !== undefined));
     metrics.add('replicas_differ', labels, () => Number(status().differs !== undefined));
   }
-  metrics.add('replica_comparisons_total', {}, () => integrity.comparisons.completed);
-  metrics.add('replica_rebuilds_total', {}, () => integrity.stops.rebuilds);
+  metrics.add('replica_comparisons_total', {}, () => integrity.comparer.completedCount);
+  metrics.add('replica_rebuilds_total', {}, () => integrity.recovery.rebuildCount);
   metrics.add('internal_errors_total', {}, () => integrity.internalErrors);
 }
 

@@ -13,7 +13,7 @@ import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
-import type { Integrity } from '../integrity/integrity.js';
+import type { IntegrityManager } from '../integrity/integrity.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Network } from '../network/network.js';
 import type { NodeOptions } from '../node-options.js';
@@ -42,7 +42,7 @@ export interface StateSources {
   readonly redirects: Redirects;
   readonly log: Log;
   readonly stateStorage: StateStorage;
-  readonly integrity: Integrity;
+  readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   /** Monotonic ms. */
   readonly startedAt: number;

@@ -5,7 +5,7 @@ import { CLUSTER_SERVICE } from '../../protocol/services/cluster.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
-import type { Integrity } from '../integrity/integrity.js';
+import type { IntegrityManager } from '../integrity/integrity.js';
 import type { Network } from '../network/network.js';
 import type { NodeOptions } from '../node-options.js';
 import type { GroupId } from '../raft/types.js';
@@ -26,7 +26,7 @@ export interface LayoutHost {
   readonly network: Network;
   readonly stateStorage: StateStorage;
   readonly cache: NodeCache;
-  readonly integrity: Integrity;
+  readonly integrity: IntegrityManager;
   readonly now: () => number;
 }
 
@@ -65,7 +65,7 @@ export class Layout {
         id === self ||
         (network.members.gossip.readyPeers().includes(id) &&
           !cache.isStopping(id) &&
-          !integrity.stops.hasStoppedReplica(id) &&
+          !integrity.recovery.hasStoppedReplica(id) &&
           !groups.coordination.raft.isCutOff(id, now())),
       shards: () => groups.shards(),
       since: (group) => groups.roleDuration_ms(group),

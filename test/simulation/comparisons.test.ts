@@ -49,8 +49,8 @@ describe('replica comparison', () => {
   it('keeps its interval while a member is connected but sends no digest', async () => {
     faults = await SoftwareFaults.start({ compare_ms: 2000 });
     const { cluster } = faults;
-    const completed = () => cluster.node('n1').integrity.comparisons.completed;
-    cluster.node('n3').integrity.comparisons.applied = () => {};
+    const completed = () => cluster.node('n1').integrity.comparer.completedCount;
+    cluster.node('n3').integrity.comparer.onDigestEntryApplied = () => {};
     await cluster.pass(10_000);
     const before = completed();
     await cluster.pass(10_000);

@@ -1,7 +1,7 @@
 /** The decisions behind replica comparison and skipped entries, and how `health` describes them. */
 import { expect } from 'chai';
 import { SkippedEntries } from '../../node/integrity/skipped-entries.js';
-import { compareDigests, differenceAfter, replicaToRebuild } from '../../node/integrity/verdict.js';
+import { compareDigests, replicaToRebuild, updateDifference } from '../../node/integrity/verdict.js';
 import { InvariantError } from '../../node/raft/types.js';
 import { isContainable } from '../../node/replicas/stop.js';
 import { BadRow } from '../../node/services/tables.js';
@@ -33,14 +33,14 @@ describe('replica comparison result', () => {
   });
 
   it('keeps a differing replica flagged until it has been compared with another replica', () => {
-    const known = differenceAfter(undefined, compare('aab'));
-    expect(differenceAfter(known, compare('aa-'))?.nodes).to.deep.equal(['n3']);
-    expect(differenceAfter(known, compare('--b'))?.nodes).to.deep.equal(['n3']);
-    expect(differenceAfter(known, compare('-aa'))).to.equal(undefined);
+    const known = updateDifference(undefined, compare('aab'));
+    expect(updateDifference(known, compare('aa-'))?.nodes).to.deep.equal(['n3']);
+    expect(updateDifference(known, compare('--b'))?.nodes).to.deep.equal(['n3']);
+    expect(updateDifference(known, compare('-aa'))).to.equal(undefined);
   });
 
   it('clears the flag of a replica that has left the Raft group', () => {
-    expect(differenceAfter(compare('aab'), compare('aa'))).to.equal(undefined);
+    expect(updateDifference(compare('aab'), compare('aa'))).to.equal(undefined);
   });
 
   it('allows a rebuild only if the same replica differs twice from a majority that includes the leader', () => {
