@@ -7,7 +7,7 @@ import { ElectionCounts } from '../counts/leadership.js';
 import { ReplicaCounts } from '../counts/replica-counts.js';
 import { SlowestItems } from '../counts/slowest.js';
 import { RequestCounts } from '../counts/tally.js';
-import type { SessionWatch } from '../leader/session-expiry.js';
+import type { SessionExpirer } from '../leader/session-expiry.js';
 import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi.js';
 import type { Run } from '../raft/run.js';
@@ -82,7 +82,7 @@ export interface GroupsOutput {
 
 export class Groups {
   readonly multiRaft: MultiRaft;
-  readonly hasLogins: boolean;
+  readonly requiresLogin: boolean;
   readonly counts = new ServiceCounts();
   /** Counts of commands and reads of all groups by outcome. */
   readonly commandCounts = new RequestCounts();
@@ -113,7 +113,7 @@ export class Groups {
 
   constructor(options: GroupsOptions, host: GroupsHost) {
     this.#host = host;
-    this.hasLogins = options.hasLogins ?? false;
+    this.requiresLogin = options.hasLogins ?? false;
     this.multiRaft = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
     this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.onUserChanged(change));
@@ -157,7 +157,7 @@ export class Groups {
     return this.#machines.messageStores.get(group) ?? [];
   }
 
-  get sessionWatch(): SessionWatch {
+  get sessionWatch(): SessionExpirer {
     return this.#tasks.sessionWatch;
   }
 
@@ -329,7 +329,9 @@ export class Groups {
     // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
     if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.beatAt))
       this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.tickAt);
-    return this.#isAllDue ? now : Math.min(this.#dueAt, this.multiRaft.beatAt, now + this.sessionWatch.dueIn());
+    return this.#isAllDue
+      ? now
+      : Math.min(this.#dueAt, this.multiRaft.beatAt, now + this.sessionWatch.timeUntilCheck());
   }
 
   #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {

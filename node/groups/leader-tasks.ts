@@ -1,10 +1,10 @@
 /** Runs the background tasks of leaders (leader/) for all replicas of a node, and notifies them of changes in `c`. */
-import { FenceFloor } from '../leader/fence-floor.js';
-import { OutOfTouch } from '../leader/out-of-touch.js';
-import { Planner, type ProblemReporter } from '../leader/planner.js';
-import { Revoker } from '../leader/revoker.js';
-import { SessionWatch } from '../leader/session-expiry.js';
-import { Sweeper } from '../leader/sweeper.js';
+import { FencePruner } from '../leader/fence-floor.js';
+import { IsolationGuard } from '../leader/out-of-touch.js';
+import { CronPlanner, type ProblemReporter } from '../leader/planner.js';
+import { PermissionRevoker } from '../leader/revoker.js';
+import { SessionExpirer } from '../leader/session-expiry.js';
+import { SessionSweeper } from '../leader/sweeper.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
 import type { Directory } from '../services/sessions.js';
 import type { UserChange, Users } from '../services/users/users.js';
@@ -20,26 +20,26 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
 
 interface HostedGroups extends Directory {
   readonly users: Users;
-  readonly hasLogins: boolean;
+  readonly requiresLogin: boolean;
   readonly coordination: Replica;
   shards(): Iterable<Replica>;
   markAllDue(): void;
 }
 
 interface ReplicaTasks {
-  readonly tasks: readonly { turn(now: number): void; deadline(): number }[];
+  readonly tasks: readonly { onIterationEnd(now: number): void; deadline(): number }[];
   /** The tasks do not run before this monotonic time, ms. */
   notBefore: number;
 }
 
 export class LeaderTasks {
-  readonly sessionWatch: SessionWatch;
+  readonly sessionWatch: SessionExpirer;
   readonly #groups: HostedGroups;
   readonly #host: LeaderTasksHost;
-  readonly #isolationGuard: OutOfTouch;
+  readonly #isolationGuard: IsolationGuard;
   readonly #byReplica = new Map<Replica, ReplicaTasks>();
-  readonly #sweepers: Sweeper[] = [];
-  readonly #revokers: Revoker[] = [];
+  readonly #sweepers: SessionSweeper[] = [];
+  readonly #revokers: PermissionRevoker[] = [];
   /** Changes of users in the entry of `c` that is being applied. */
   readonly #userChanges: UserChange[] = [];
 
@@ -48,23 +48,23 @@ export class LeaderTasks {
     this.#groups = groups;
     this.#host = host;
     this.#byReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
-    this.sessionWatch = new SessionWatch(coordination, groups);
-    this.#isolationGuard = new OutOfTouch(coordination, () => groups.shards(), election_ms);
+    this.sessionWatch = new SessionExpirer(coordination, groups);
+    this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
   }
 
   addShard(shard: Replica): void {
     const revoker = this.#addRevoker(shard);
-    const sweeper = new Sweeper(shard, this.#groups.coordination, this.#groups);
+    const sweeper = new SessionSweeper(shard, this.#groups.coordination, this.#groups);
     this.#sweepers.push(sweeper);
-    const fenceFloor = new FenceFloor(shard, () => this.#lowestFence());
-    const planner = new Planner(shard, this.#host.onScheduleProblem);
+    const fenceFloor = new FencePruner(shard, () => this.#lowestFence());
+    const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
     this.#byReplica.set(shard, { tasks: [revoker, sweeper, fenceFloor, planner], notBefore: 0 });
   }
 
   /** Runs the tasks that exist once per node. */
   runNodeTasks(now: number): void {
-    this.sessionWatch.turn();
-    this.#isolationGuard.turn(now);
+    this.sessionWatch.onIterationEnd();
+    this.#isolationGuard.onIterationEnd(now);
   }
 
   /** Runs the tasks of one replica. Tasks only read the state, so an exception does not stop the replica. */
@@ -73,7 +73,7 @@ export class LeaderTasks {
     if (replica.stopped !== null || now < entry.notBefore) return;
     for (const task of entry.tasks) {
       try {
-        task.turn(now);
+        task.onIterationEnd(now);
       } catch (error) {
         if (this.#host.integrity === undefined) throw error;
         this.#host.integrity.failed(`a leader task of ${replica.raft.id}`, error);
@@ -97,7 +97,8 @@ export class LeaderTasks {
 
   /** Called after each applied entry, with the sessions that the entry has ended. */
   onApplied(replica: Replica, endedSessions: readonly number[]): void {
-    if (endedSessions.length > 0 || replica === this.#groups.coordination) this.sessionWatch.changed(endedSessions);
+    if (endedSessions.length > 0 || replica === this.#groups.coordination)
+      this.sessionWatch.onSessionsChanged(endedSessions);
     if (endedSessions.length > 0) this.#scheduleSweep();
     if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
   }
@@ -108,13 +109,13 @@ export class LeaderTasks {
   }
 
   onStateReplaced(): void {
-    this.sessionWatch.changed([]);
+    this.sessionWatch.onSessionsChanged([]);
     this.#scheduleSweep();
     this.#host.onUsersChanged?.(null);
   }
 
-  #addRevoker(replica: Replica): Revoker {
-    const revoker = new Revoker(replica, this.#groups);
+  #addRevoker(replica: Replica): PermissionRevoker {
+    const revoker = new PermissionRevoker(replica, this.#groups);
     this.#revokers.push(revoker);
     return revoker;
   }
@@ -136,7 +137,7 @@ export class LeaderTasks {
 
   /** Makes every shard look for lanes of ended sessions in the next loop iteration. */
   #scheduleSweep(): void {
-    for (const sweeper of this.#sweepers) sweeper.changed();
+    for (const sweeper of this.#sweepers) sweeper.requestCheck();
     this.#groups.markAllDue();
   }
 }

@@ -14,35 +14,36 @@ import { proposalOf, type Replica } from '../replicas/replica.js';
 import { fencesEntry } from '../services/entry.js';
 
 /** Locks that a shard remembers before it needs a floor. */
-export const FENCE_PILE = 1000;
+export const FENCE_PRUNE_THRESHOLD = 1000;
 /** Least time between two proposals of a floor, ms. */
-const LOOK_AGAIN_MS = 250;
+const PRUNE_INTERVAL_MS_MIN = 250;
 
-export class FenceFloor {
+export class FencePruner {
   readonly #shard: Replica;
   /** The lowest token that is held, according to this node's replica of `c`. */
-  readonly #lowestHeld: () => number;
-  #lookAt = Number.NEGATIVE_INFINITY;
+  readonly #lowestHeldToken: () => number;
+  #nextPruneAt = Number.NEGATIVE_INFINITY;
 
-  constructor(shard: Replica, lowestHeld: () => number) {
+  constructor(shard: Replica, lowestHeldToken: () => number) {
     this.#shard = shard;
-    this.#lowestHeld = lowestHeld;
+    this.#lowestHeldToken = lowestHeldToken;
   }
 
   /** Called at the end of each turn. */
-  turn(now: number): void {
-    if (!this.#piled() || now < this.#lookAt) return;
-    this.#lookAt = now + LOOK_AGAIN_MS;
-    const floor = this.#lowestHeld();
-    if (this.#shard.machine.fences.lowest < floor) this.#shard.propose(proposalOf(fencesEntry(floor)), null);
+  onIterationEnd(now: number): void {
+    if (!this.#shouldPrune() || now < this.#nextPruneAt) return;
+    this.#nextPruneAt = now + PRUNE_INTERVAL_MS_MIN;
+    const lowWaterMark = this.#lowestHeldToken();
+    if (this.#shard.machine.fences.lowest < lowWaterMark)
+      this.#shard.propose(proposalOf(fencesEntry(lowWaterMark)), null);
   }
 
   deadline(): number {
-    return this.#piled() ? this.#lookAt : Number.POSITIVE_INFINITY;
+    return this.#shouldPrune() ? this.#nextPruneAt : Number.POSITIVE_INFINITY;
   }
 
-  #piled(): boolean {
+  #shouldPrune(): boolean {
     const { raft, machine } = this.#shard;
-    return machine.fences.size > FENCE_PILE && raft.settled;
+    return machine.fences.size > FENCE_PRUNE_THRESHOLD && raft.settled;
   }
 }

@@ -9,7 +9,7 @@ const SMALL_CORRECTION_MS = 60_000;
 /** If the clock is further behind the last run than this, it was wrong then, and that run does not count, ms. */
 const LARGE_CORRECTION_MS = 3 * 3_600_000;
 /** Somewhat more than the schedules of one shard. An entry takes about 200 bytes. */
-const CACHED_MAX = 16_384;
+const SEARCH_CACHE_SIZE_MAX = 16_384;
 
 /** The result of planning: see `CronState`. */
 export interface NextRun extends Pick<CronState, 'next' | 'problem'> {
@@ -18,18 +18,18 @@ export interface NextRun extends Pick<CronState, 'next' | 'problem'> {
 }
 
 /** The last search for an expression and a time zone. Schedules that are due together usually share it. */
-interface Search {
-  readonly misread: string;
+interface CachedSearch {
+  readonly warning: string;
   after: number;
   next: number;
 }
 
-const searches = new Map<string, Search>();
+const searchCache = new Map<string, CachedSearch>();
 
 /** The plan for a schedule that is new or has just run. The next run can be overdue. */
 export function planRun({ cron, timezone, last }: Unplanned, wall: number): NextRun {
   try {
-    const search = searchOf(cron, timezone);
+    const search = getCachedSearch(cron, timezone);
     const timeAfter = (after: number) => {
       if (after < search.after || after >= search.next) {
         search.next = nextCronTime(cron, timezone, after) ?? 0;
@@ -37,7 +37,7 @@ export function planRun({ cron, timezone, last }: Unplanned, wall: number): Next
       }
       return search.next;
     };
-    return { next: chooseRun(timeAfter, last, wall), problem: search.misread, isBlocked: false };
+    return { next: chooseRun(timeAfter, last, wall), problem: search.warning, isBlocked: false };
   } catch (error) {
     const problem = `the schedule is suspended until a leader can compute its times: ${describeCronError(cron, error)}`;
     return { next: 0, problem, isBlocked: true };
@@ -49,17 +49,18 @@ export function reviewRun(state: CronState, wall: number): NextRun | undefined {
   const { next, problem, isByDate } = state;
   // The last run of a plan by date is unknown, and a slow clock must not repeat it.
   const plan = planRun(state, isByDate && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
-  const isKept = next !== 0 && (plan.isBlocked || next <= wall || (isByDate && (plan.next === 0 || next <= plan.next)));
-  if (isKept) return isByDate ? { next, problem: plan.isBlocked ? '' : plan.problem, isBlocked: false } : undefined;
+  const shouldKeep =
+    next !== 0 && (plan.isBlocked || next <= wall || (isByDate && (plan.next === 0 || next <= plan.next)));
+  if (shouldKeep) return isByDate ? { next, problem: plan.isBlocked ? '' : plan.problem, isBlocked: false } : undefined;
   if (isByDate) return planRun(state, wall);
   return plan.next === next && plan.problem === problem ? undefined : plan;
 }
 
 /** `timeAfter` returns the first matching time after its argument, or 0. */
 function chooseRun(timeAfter: (after: number) => number, last: number, wall: number): number {
-  const setBack = last - wall;
-  if (last === 0 || setBack > LARGE_CORRECTION_MS) return timeAfter(wall);
-  if (setBack <= SMALL_CORRECTION_MS) return timeAfter(last);
+  const setBack_ms = last - wall;
+  if (last === 0 || setBack_ms > LARGE_CORRECTION_MS) return timeAfter(wall);
+  if (setBack_ms <= SMALL_CORRECTION_MS) return timeAfter(last);
   // A nightly job must not run twice, but a frequent one must not pause for hours: only a single repeat is left out.
   const first = timeAfter(wall);
   if (first === 0 || first > last) return first;
@@ -67,13 +68,13 @@ function chooseRun(timeAfter: (after: number) => number, last: number, wall: num
   return second === 0 || second > last ? second : first;
 }
 
-function searchOf(cron: string, timezone: string): Search {
+function getCachedSearch(cron: string, timezone: string): CachedSearch {
   const key = `${timezone.length} ${timezone}${cron}`;
-  let search = searches.get(key);
+  let search = searchCache.get(key);
   if (search === undefined) {
-    search = { misread: findScheduleAmbiguity(cron, timezone) ?? '', after: 0, next: 0 };
-    if (searches.size === CACHED_MAX) searches.clear();
-    searches.set(key, search);
+    search = { warning: findScheduleAmbiguity(cron, timezone) ?? '', after: 0, next: 0 };
+    if (searchCache.size === SEARCH_CACHE_SIZE_MAX) searchCache.clear();
+    searchCache.set(key, search);
   }
   return search;
 }

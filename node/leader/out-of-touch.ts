@@ -5,17 +5,17 @@
 import type { Replica } from '../replicas/replica.js';
 
 /** After silence for this part of an election timeout, the leader of `c` is not just being replaced: members that refuse a pre-vote still hear it. */
-const SILENCE = 1 / 2;
+const LEADERLESS_FRACTION = 1 / 2;
 /** Election timeouts between two attempts: while a shard is being transferred, its commands wait. */
-const PAUSE = 3;
+const BACKOFF_ELECTION_TIMEOUTS = 3;
 
-export class OutOfTouch {
+export class IsolationGuard {
   readonly #coordination: Replica;
   readonly #shards: () => Iterable<Replica>;
   readonly #election_ms: number;
   /** When a leader of `c` was last known, monotonic ms. */
-  #knownAt = Number.POSITIVE_INFINITY;
-  #notBefore = Number.NEGATIVE_INFINITY;
+  #leaderLastKnownAt = Number.POSITIVE_INFINITY;
+  #nextAttemptAt = Number.NEGATIVE_INFINITY;
 
   constructor(coordination: Replica, shards: () => Iterable<Replica>, election_ms: number) {
     this.#coordination = coordination;
@@ -24,15 +24,15 @@ export class OutOfTouch {
   }
 
   /** Called in every turn. It needs no deadline, because a node that leads a group sends heartbeats. */
-  turn(now: number): void {
+  onIterationEnd(now: number): void {
     const { raft } = this.#coordination;
-    if (raft.leader !== '') this.#knownAt = now;
-    const silentSince = this.#knownAt + SILENCE * this.#election_ms;
-    if (now < silentSince || now < this.#notBefore) return;
-    const informed = raft.refusedBy(silentSince);
-    if (informed.length === 0) return;
+    if (raft.leader !== '') this.#leaderLastKnownAt = now;
+    const isolatedSince = this.#leaderLastKnownAt + LEADERLESS_FRACTION * this.#election_ms;
+    if (now < isolatedSince || now < this.#nextAttemptAt) return;
+    const inContact = raft.refusedBy(isolatedSince);
+    if (inContact.length === 0) return;
     for (const { raft: shard } of this.#shards())
-      if (shard.leads && informed.some((id) => shard.transfer(id, now)))
-        this.#notBefore = now + PAUSE * this.#election_ms;
+      if (shard.leads && inContact.some((id) => shard.transfer(id, now)))
+        this.#nextAttemptAt = now + BACKOFF_ELECTION_TIMEOUTS * this.#election_ms;
   }
 }

@@ -14,9 +14,9 @@ import { RULES_V4 } from '../services/rules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
 /** The version of entries that introduced plans. */
-const SINCE = 3;
+const PLAN_ENTRY_VERSION = 3;
 /** Delay before a plan is proposed again, ms: if the leader was transferring its leadership, the first proposal may have been lost. */
-const LOOK_AGAIN_MS = 2000;
+const REPROPOSE_MS = 2000;
 /** Delay before the next attempt if the time is unknown, or if no waiting schedule can be planned, ms. */
 const RETRY_MS = 100;
 /** The planner stops computing after this time and continues in a later turn, ms. */
@@ -24,35 +24,35 @@ const WORK_MS_MAX = 5;
 /** An entry is closed when its names and problems have this many characters. */
 const ENTRY_CHARACTERS_MAX = 100_000;
 /** Plans are reviewed if the logged wall time falls behind by more than this, ms. */
-const SET_BACK_MS = 1000;
+const CLOCK_SET_BACK_MS = 1000;
 /** Problems that a leader logs in one term. `queue.schedules` shows all of them. */
-const REPORTS_MAX = 100;
+const LOGGED_PROBLEMS_MAX = 100;
 /** A schedule whose next run is at most this far away is planned first after that run, ms. */
-const FREQUENT_MS = 2000;
+const FREQUENT_PERIOD_MS = 2000;
 /** Schedules that are planned first. They must leave most of an entry to the others. */
 const FREQUENT_MAX = 50;
-const FIRST: Times = [0, '', ''];
+const FIRST_KEY: Times = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
-export type ProblemReporter = (facts: { group: string; queue: string; schedule: string; problem: string }) => void;
+export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
 
 /** The plans of one entry. */
-class Batch {
+class PlanBatch {
   readonly plans: WallPlan[] = [];
   #characters = 0;
   readonly #plans_max: number;
   readonly #shard: Replica;
-  readonly #until: number;
+  readonly #deadline: number;
 
   constructor(shard: Replica, plans_max: number) {
     this.#shard = shard;
     this.#plans_max = plans_max;
-    this.#until = shard.time + WORK_MS_MAX;
+    this.#deadline = shard.time + WORK_MS_MAX;
   }
 
   get isClosed(): boolean {
     const isFull = this.plans.length >= this.#plans_max || this.#characters >= ENTRY_CHARACTERS_MAX;
-    return isFull || this.#shard.time >= this.#until;
+    return isFull || this.#shard.time >= this.#deadline;
   }
 
   add({ queue, name, made, last }: Unplanned, { next, problem }: NextRun): void {
@@ -61,54 +61,55 @@ class Batch {
   }
 }
 
-export class Planner {
+export class CronPlanner {
   readonly #shard: Replica;
-  readonly #report: ProblemReporter;
+  readonly #logProblem: ProblemReporter;
   /** The term to which the other fields belong. */
   #term: number | undefined;
   /** Index of the last applied entry when the leader last looked for work. */
-  #seen = -1;
-  #lookAt = Number.POSITIVE_INFINITY;
+  #lastCheckedIndex = -1;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
   /** The counters of the schedules when the entry in flight was proposed, and where its review began. */
   #inFlight: { readonly applied: number; readonly cut: number; readonly review: Times | undefined } | undefined;
   /** The last unplanned schedule that was visited. */
-  #previous: Unplanned | undefined;
+  #lastVisited: Unplanned | undefined;
   /** Schedules that cannot wait for their turn behind thousands of others, by `made`, with their planned run. */
   readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
   /** The key at which the review continues; undefined if all plans are reviewed. */
-  #review: Times | undefined;
+  #reviewCursor: Times | undefined;
   /** True if the last look was a review. Alternating keeps either kind of work from starving the other. */
-  #hasReviewed = false;
+  #lastPassWasReview = false;
   /** The highest difference between logged wall time and cluster time since the review began, ms. */
-  #offset = Number.NEGATIVE_INFINITY;
+  #highestWallOffset = Number.NEGATIVE_INFINITY;
   /** The schedules whose problem was logged, by `made`. */
-  readonly #reported = new Set<number>();
+  readonly #loggedProblems = new Set<number>();
 
   constructor(shard: Replica, report: ProblemReporter = () => {}) {
     this.#shard = shard;
-    this.#report = report;
+    this.#logProblem = report;
   }
 
   /** Called at the end of each turn. */
-  turn(now: number): void {
+  onIterationEnd(now: number): void {
     const schedules = now >= this.deadline() ? this.#schedules : undefined;
-    if (schedules !== undefined) this.#look(schedules, now);
+    if (schedules !== undefined) this.#proposePlans(schedules, now);
   }
 
   /** Entries are applied after `turn`, so this also notices schedules that have lost their next time since. */
   deadline(): number {
     const { raft, applied, suspended } = this.#shard;
     if (!raft.settled || suspended) return Number.POSITIVE_INFINITY;
-    if (raft.term !== this.#term) this.#begin(raft.term);
-    const schedules = applied === this.#seen ? undefined : this.#schedules;
-    if (schedules === undefined) return this.#lookAt;
-    this.#seen = applied;
+    if (raft.term !== this.#term) this.#startTerm(raft.term);
+    const schedules = applied === this.#lastCheckedIndex ? undefined : this.#schedules;
+    if (schedules === undefined) return this.#nextCheckAt;
+    this.#lastCheckedIndex = applied;
     const inFlight = this.#inFlight;
-    if (inFlight?.applied === schedules.plansApplied) return this.#lookAt;
-    if (inFlight !== undefined) this.#endFlight(inFlight.cut === schedules.plansCut);
-    this.#watchClock();
-    if (this.#lookAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing)) this.#lookAt = 0;
-    return this.#lookAt;
+    if (inFlight?.applied === schedules.plansApplied) return this.#nextCheckAt;
+    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansCut);
+    this.#detectClockSetBack();
+    if (this.#nextCheckAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing))
+      this.#nextCheckAt = 0;
+    return this.#nextCheckAt;
   }
 
   /** Not cached, because a snapshot replaces the machine. */
@@ -116,124 +117,129 @@ export class Planner {
     return this.#shard.machine.service(Queues)?.schedules;
   }
 
-  get #isByWall(): boolean {
+  get #usesWallClock(): boolean {
     return this.#shard.machine.rules.version >= RULES_V4;
   }
 
   get #isReviewing(): boolean {
-    return this.#review !== undefined && this.#isByWall;
+    return this.#reviewCursor !== undefined && this.#usesWallClock;
   }
 
-  #begin(term: number): void {
+  #startTerm(term: number): void {
     this.#term = term;
-    this.#seen = -1;
-    this.#lookAt = Number.POSITIVE_INFINITY;
+    this.#lastCheckedIndex = -1;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
     this.#inFlight = undefined;
-    this.#review = FIRST;
-    this.#offset = Number.NEGATIVE_INFINITY;
-    this.#reported.clear();
+    this.#reviewCursor = FIRST_KEY;
+    this.#highestWallOffset = Number.NEGATIVE_INFINITY;
+    this.#loggedProblems.clear();
   }
 
   /** `isComplete`: false if the entry was lost or applied only in part, so that its part of the review is repeated. */
-  #endFlight(isComplete: boolean): void {
-    if (!isComplete) this.#review = this.#inFlight?.review;
+  #clearInFlight(isComplete: boolean): void {
+    if (!isComplete) this.#reviewCursor = this.#inFlight?.review;
     this.#inFlight = undefined;
-    this.#lookAt = Number.POSITIVE_INFINITY;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }
 
   /** After a jump forward, plans simply become due. After a jump back, an earlier time can be the next one. */
-  #watchClock(): void {
+  #detectClockSetBack(): void {
     const { dates, time } = this.#shard.machine;
     const wall = dates.wallAt(time);
     if (wall === 0) return;
-    const isSetBack = wall - time < this.#offset - SET_BACK_MS;
-    if (isSetBack) this.#review = FIRST;
-    if (isSetBack || wall - time > this.#offset) this.#offset = wall - time;
+    const isSetBack = wall - time < this.#highestWallOffset - CLOCK_SET_BACK_MS;
+    if (isSetBack) this.#reviewCursor = FIRST_KEY;
+    if (isSetBack || wall - time > this.#highestWallOffset) this.#highestWallOffset = wall - time;
   }
 
-  #look(schedules: Schedules, now: number): void {
-    if (this.#inFlight !== undefined) this.#endFlight(false);
-    if (this.#isReviewing && !schedules.hasPlanned) this.#review = undefined;
-    this.#lookAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
+  #proposePlans(schedules: Schedules, now: number): void {
+    if (this.#inFlight !== undefined) this.#clearInFlight(false);
+    if (this.#isReviewing && !schedules.hasPlanned) this.#reviewCursor = undefined;
+    this.#nextCheckAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
     const shard = this.#shard;
     const { wall } = shard;
-    if (wall === 0 || this.#lookAt === Number.POSITIVE_INFINITY) return;
+    if (wall === 0 || this.#nextCheckAt === Number.POSITIVE_INFINITY) return;
     // Overdue runs go first. The entry that produces the last of them brings the planner back.
     if (schedules.wallDeadline() <= shard.machine.dates.wallAt(shard.machine.time)) {
-      this.#lookAt = Number.POSITIVE_INFINITY;
+      this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
-    const review = this.#review;
-    const batch = new Batch(shard, this.#isByWall ? WALL_PLANS_MAX : PLANS_MAX);
-    this.#hasReviewed = this.#isReviewing && !this.#hasReviewed;
-    if (this.#hasReviewed) this.#reviewPlans(schedules, wall, batch);
+    const review = this.#reviewCursor;
+    const batch = new PlanBatch(shard, this.#usesWallClock ? WALL_PLANS_MAX : PLANS_MAX);
+    this.#lastPassWasReview = this.#isReviewing && !this.#lastPassWasReview;
+    if (this.#lastPassWasReview) this.#reviewPlans(schedules, wall, batch);
     else this.#planUnplanned(schedules, wall, batch);
     if (batch.plans.length === 0) {
-      if (this.#isReviewing || (this.#isByWall && schedules.hasUnplanned)) this.#lookAt = now + 1;
-      else if (!schedules.hasUnplanned) this.#lookAt = Number.POSITIVE_INFINITY;
+      if (this.#isReviewing || (this.#usesWallClock && schedules.hasUnplanned)) this.#nextCheckAt = now + 1;
+      else if (!schedules.hasUnplanned) this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
     this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansCut, review };
-    this.#lookAt = now + LOOK_AGAIN_MS;
-    if (this.#isByWall) shard.propose(proposalOf(wallPlanEntry(batch.plans), RULES_V4), null);
+    this.#nextCheckAt = now + REPROPOSE_MS;
+    if (this.#usesWallClock) shard.propose(proposalOf(wallPlanEntry(batch.plans), RULES_V4), null);
     else {
       const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
-      shard.propose(proposalOf(planEntry(wall, plans), SINCE), null);
+      shard.propose(proposalOf(planEntry(wall, plans), PLAN_ENTRY_VERSION), null);
     }
   }
 
-  #planUnplanned(schedules: Schedules, wall: number, batch: Batch): void {
+  #planUnplanned(schedules: Schedules, wall: number, batch: PlanBatch): void {
     const planned = new Set<number>();
     for (const [made, { queue, name, next }] of [...this.#frequent]) {
       const schedule = schedules.findUnplanned(queue, name);
       if (schedule?.made === made) {
         planned.add(made);
-        this.#plan(schedule, wall, batch);
-      } else if (Math.abs(wall - next) > 2 * FREQUENT_MS) this.#frequent.delete(made);
+        this.#planSchedule(schedule, wall, batch);
+      } else if (Math.abs(wall - next) > 2 * FREQUENT_PERIOD_MS) this.#frequent.delete(made);
     }
-    for (const schedule of inTurn(schedules, this.#previous)) {
-      this.#previous = schedule;
+    for (const schedule of roundRobin(schedules, this.#lastVisited)) {
+      this.#lastVisited = schedule;
       if (planned.has(schedule.made)) continue;
-      this.#plan(schedule, wall, batch);
+      this.#planSchedule(schedule, wall, batch);
       if (batch.isClosed) return;
     }
   }
 
-  #plan(schedule: Unplanned, wall: number, batch: Batch): void {
+  #planSchedule(schedule: Unplanned, wall: number, batch: PlanBatch): void {
     const { queue, name, made, last } = schedule;
-    const isByWall = this.#isByWall;
+    const usesWallClock = this.#usesWallClock;
     // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
-    const run = planRun(isByWall || last > wall ? schedule : { ...schedule, last: 0 }, wall);
-    if (isByWall || !run.isBlocked) batch.add(schedule, run);
+    const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
+    if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);
     this.#frequent.delete(made);
     const { next } = run;
-    if (isByWall && next !== 0 && next - (last || wall) <= FREQUENT_MS && this.#frequent.size < FREQUENT_MAX)
+    if (
+      usesWallClock &&
+      next !== 0 &&
+      next - (last || wall) <= FREQUENT_PERIOD_MS &&
+      this.#frequent.size < FREQUENT_MAX
+    )
       this.#frequent.set(made, { queue, name, next });
   }
 
-  #reviewPlans(schedules: Schedules, wall: number, batch: Batch): void {
+  #reviewPlans(schedules: Schedules, wall: number, batch: PlanBatch): void {
     let isFirst = true;
-    for (const [key, state] of schedules.planned(this.#review)) {
-      this.#review = key;
+    for (const [key, state] of schedules.planned(this.#reviewCursor)) {
+      this.#reviewCursor = key;
       if (!isFirst && batch.isClosed) return;
       isFirst = false;
       const run = reviewRun(state, wall);
       if (run !== undefined) batch.add(state, run);
       this.#reportProblem(state, (run ?? state).problem);
     }
-    this.#review = undefined;
+    this.#reviewCursor = undefined;
   }
 
   #reportProblem({ queue, name, made }: Unplanned, problem: string): void {
-    if (problem === '' || this.#reported.has(made) || this.#reported.size >= REPORTS_MAX) return;
-    this.#reported.add(made);
-    this.#report({ group: this.#shard.raft.id, queue, schedule: name, problem });
+    if (problem === '' || this.#loggedProblems.has(made) || this.#loggedProblems.size >= LOGGED_PROBLEMS_MAX) return;
+    this.#loggedProblems.add(made);
+    this.#logProblem({ group: this.#shard.raft.id, queue, schedule: name, problem });
   }
 }
 
 /** Continues after `previous` and wraps around, so that frequent schedules cannot starve later names. */
-function* inTurn(schedules: Schedules, previous: Unplanned | undefined): IterableIterator<Unplanned> {
+function* roundRobin(schedules: Schedules, previous: Unplanned | undefined): IterableIterator<Unplanned> {
   if (previous !== undefined)
     for (const schedule of schedules.unplanned([previous.queue, previous.name]))
       if (compareNames(schedule, previous) > 0) yield schedule;

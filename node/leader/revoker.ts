@@ -14,7 +14,7 @@ import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 
 /** Delay before a new leader checks again whether it can compare, ms. */
-const RETRY_MS = 10;
+const CATCH_UP_POLL_MS = 10;
 /** The same delay while a member runs release 0.2.0, which cannot apply revocations, or while `c` is stopped, ms. */
 const POSTPONED_RETRY_MS = 500;
 
@@ -22,14 +22,14 @@ export interface RevokerHost extends Directory {
   readonly coordination: Replica;
   readonly users: Users;
   /** True if clients must log in. A restarted node cannot tell that from its users, which it may not have applied. */
-  readonly hasLogins: boolean;
+  readonly requiresLogin: boolean;
 }
 
-export class Revoker {
+export class PermissionRevoker {
   readonly #replica: Replica;
   readonly #host: RevokerHost;
   /** The term in which all claims were compared, or 0. */
-  #comparedIn = 0;
+  #verifiedTerm = 0;
   #retryAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: Replica, host: RevokerHost) {
@@ -48,25 +48,25 @@ export class Revoker {
 
   /** Changes of users may have been missed, for example because a snapshot has replaced them. */
   reset(): void {
-    this.#comparedIn = 0;
+    this.#verifiedTerm = 0;
   }
 
   /** Called at the end of each turn, before the replica proposes its batch. */
-  turn(now: number): void {
+  onIterationEnd(now: number): void {
     const replica = this.#replica;
     const { raft } = replica;
     replica.holdsProposals = false;
     this.#retryAt = Number.POSITIVE_INFINITY;
-    if (!raft.leads || raft.term === this.#comparedIn) return;
-    const { coordination, hasLogins, users } = this.#host;
-    if (!hasLogins && users.size === 0) return;
+    if (!raft.leads || raft.term === this.#verifiedTerm) return;
+    const { coordination, requiresLogin, users } = this.#host;
+    if (!requiresLogin && users.size === 0) return;
     if (coordination.stopped !== null || replica.outdated(RULES_V4) !== '') this.#retryAt = now + POSTPONED_RETRY_MS;
     else if (coordination.suspended || !coordination.hasCaughtUp || !raft.settled || replica.known < raft.log.last) {
       replica.holdsProposals = true;
-      this.#retryAt = now + RETRY_MS;
+      this.#retryAt = now + CATCH_UP_POLL_MS;
     } else {
-      this.#compare();
-      this.#comparedIn = raft.term;
+      this.#verifyClaims();
+      this.#verifiedTerm = raft.term;
     }
   }
 
@@ -74,7 +74,7 @@ export class Revoker {
     return this.#retryAt;
   }
 
-  #compare(): void {
+  #verifyClaims(): void {
     const { coordination, sessions, users } = this.#host;
     const { machine } = this.#replica;
     const byUser = new Map<string, number[]>();

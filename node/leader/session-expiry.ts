@@ -11,35 +11,35 @@ import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 
 /** Least time between two checks for expired sessions, cluster ms: it limits the work when many sessions expire one by one. */
-const CHECK_MS = 100;
+const CHECK_INTERVAL_MS = 100;
 /** Delay before an end that was not applied is proposed again: the leader may have been transferring its leadership. */
-const PROPOSE_AGAIN_MS = 2000;
+const REPROPOSE_MS = 2000;
 /**
  * A keepalive is urgent once this share of the TTL has passed since the last one. Others wait for heartbeats that are due anyway, so that nodes at rest wake
  * less often.
  */
-const URGENT_SHARE = 1 / 2;
+const URGENT_TTL_FRACTION = 1 / 2;
 
 interface UserDirectory extends Directory {
   readonly users: Users;
 }
 
-export class SessionWatch {
+export class SessionExpirer {
   /** Sessions whose end was proposed since this process began. */
-  expired = 0;
+  expiredCount = 0;
   readonly #replica: Replica;
   readonly #directory: UserDirectory;
   /** On a leader: for each session, the cluster time of its last acknowledged keepalive. */
-  readonly #renewed = new Map<number, number>();
+  readonly #renewedAt = new Map<number, number>();
   /** Sessions that have heard from this leader that they live. */
-  readonly #told = new Set<number>();
+  readonly #acknowledged = new Set<number>();
   /**
    * When the end of each session was proposed, in cluster time. From then on nothing keeps the session alive. Clients hear of the end only once it is applied,
    * because a proposal may be lost.
    */
-  readonly #ending = new Map<number, number>();
-  #watching = false;
-  #checkAt = Number.POSITIVE_INFINITY;
+  readonly #expiryProposedAt = new Map<number, number>();
+  #isTracking = false;
+  #nextCheckAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: Replica, directory: UserDirectory) {
     this.#replica = replica;
@@ -53,97 +53,100 @@ export class SessionWatch {
       return;
     }
     // Cluster time is rounded down to whole milliseconds. Without this extra one, a session could end before its client's clock says so.
-    const arrived = this.#replica.time + 1;
-    const confirmed: OnConfirm = (refused) => {
-      if (refused !== null || !this.#replica.raft.settled) {
-        done(refused?.code === 'OVERLOADED' ? refused : new ConcordError('NOT_LEADER'));
+    const arrivedAt = this.#replica.time + 1;
+    const onConfirmed: OnConfirm = (error) => {
+      if (error !== null || !this.#replica.raft.settled) {
+        done(error?.code === 'OVERLOADED' ? error : new ConcordError('NOT_LEADER'));
         return;
       }
       // The keepalive may have waited for the first entry of this term, and no TTL was counted before that.
-      this.#begin();
+      this.#startTracking();
       if (!this.#directory.sessions.alive(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
-      else if (this.#ending.has(session) || this.#directory.sessions.isLeaving(session))
+      else if (this.#expiryProposedAt.has(session) || this.#directory.sessions.isLeaving(session))
         done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
-        this.#renewed.set(session, Math.max(arrived, this.#renewed.get(session) ?? 0));
-        this.#told.add(session);
+        this.#renewedAt.set(session, Math.max(arrivedAt, this.#renewedAt.get(session) ?? 0));
+        this.#acknowledged.add(session);
         done(null);
       }
     };
-    this.#replica.confirm(deadline, confirmed, this.#isUrgent(session));
+    this.#replica.confirm(deadline, onConfirmed, this.#isUrgent(session));
   }
 
   // A client that has not heard from this leader yet does not know whether its session lives, and may wait for that.
   #isUrgent(session: number): boolean {
     const { ttl_ms = 0 } = this.#directory.sessions.find(session) ?? {};
-    return !this.#told.has(session) || (this.silence(session) ?? ttl_ms) >= ttl_ms * URGENT_SHARE;
+    return !this.#acknowledged.has(session) || (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_TTL_FRACTION;
   }
 
   /** Cluster time since the last keepalive of a session, ms; undefined when this node does not count. */
-  silence(session: number): number | undefined {
-    const renewed = this.#renewed.get(session);
-    return renewed === undefined ? undefined : Math.max(0, this.#replica.time - renewed);
+  idleTimeOf(session: number): number | undefined {
+    const renewedAt = this.#renewedAt.get(session);
+    return renewedAt === undefined ? undefined : Math.max(0, this.#replica.time - renewedAt);
   }
 
   /** Called at the end of each turn. */
-  turn(): void {
+  onIterationEnd(): void {
     const { raft } = this.#replica;
     if (!raft.settled || this.#replica.known < raft.commit || this.#replica.stopped !== null) {
       // A stopped replica accepts no keepalives, so all TTLs must begin again when it resumes.
-      if (!raft.leads || this.#replica.stopped !== null) this.#stop();
+      if (!raft.leads || this.#replica.stopped !== null) this.#stopTracking();
       return;
     }
-    this.#begin();
+    this.#startTracking();
     const now = this.#replica.time;
-    if (now >= this.#checkAt) this.#check(now);
+    if (now >= this.#nextCheckAt) this.#expireSessions(now);
   }
 
   /** Sessions were opened or ended by entries that have been applied. */
-  changed(ended: readonly number[]): void {
+  onSessionsChanged(ended: readonly number[]): void {
     for (const session of ended) {
-      this.#renewed.delete(session);
-      this.#told.delete(session);
-      this.#ending.delete(session);
+      this.#renewedAt.delete(session);
+      this.#acknowledged.delete(session);
+      this.#expiryProposedAt.delete(session);
     }
     // This runs for every entry of `c`, and the time of the entry saves a look at the clock.
-    if (this.#watching) this.#checkAt = Math.min(this.#checkAt, this.#replica.machine.time + CHECK_MS);
+    if (this.#isTracking)
+      this.#nextCheckAt = Math.min(this.#nextCheckAt, this.#replica.machine.time + CHECK_INTERVAL_MS);
   }
 
   /** Cluster ms until `turn` has something to do. */
-  dueIn(): number {
-    return this.#watching ? Math.max(CHECK_MS / 10, this.#checkAt - this.#replica.time) : Number.POSITIVE_INFINITY;
+  timeUntilCheck(): number {
+    return this.#isTracking
+      ? Math.max(CHECK_INTERVAL_MS / 10, this.#nextCheckAt - this.#replica.time)
+      : Number.POSITIVE_INFINITY;
   }
 
-  #begin(): void {
-    if (this.#watching) return;
-    this.#watching = true;
+  #startTracking(): void {
+    if (this.#isTracking) return;
+    this.#isTracking = true;
     const now = this.#replica.time;
-    for (const session of this.#directory.sessions.all()) this.#renewed.set(session.id, now);
-    this.#checkAt = now;
+    for (const session of this.#directory.sessions.all()) this.#renewedAt.set(session.id, now);
+    this.#nextCheckAt = now;
   }
 
-  #check(now: number): void {
-    const over: number[] = [];
+  #expireSessions(now: number): void {
+    const expired: number[] = [];
     let next = Number.POSITIVE_INFINITY;
     for (const { id, ttl_ms } of this.#directory.sessions.all()) {
-      const proposed = this.#ending.get(id);
-      if (proposed !== undefined && now - proposed < PROPOSE_AGAIN_MS) {
-        next = Math.min(next, proposed + PROPOSE_AGAIN_MS);
+      const proposedAt = this.#expiryProposedAt.get(id);
+      if (proposedAt !== undefined && now - proposedAt < REPROPOSE_MS) {
+        next = Math.min(next, proposedAt + REPROPOSE_MS);
         continue;
       }
-      const renewed = this.#renewed.get(id);
-      if (renewed === undefined) this.#renewed.set(id, now);
-      const due = this.#isOrphan(id) ? now : (renewed ?? now) + ttl_ms;
-      if (due > now) next = Math.min(next, due);
-      else if (over.length < ENTRY_SESSIONS_MAX) over.push(id);
+      const renewedAt = this.#renewedAt.get(id);
+      if (renewedAt === undefined) this.#renewedAt.set(id, now);
+      const expiresAt = this.#isOrphan(id) ? now : (renewedAt ?? now) + ttl_ms;
+      if (expiresAt > now) next = Math.min(next, expiresAt);
+      else if (expired.length < ENTRY_SESSIONS_MAX) expired.push(id);
       else next = now;
     }
-    this.#checkAt = Math.max(next, now + CHECK_MS);
-    if (over.length === 0) return;
-    this.expired += over.length;
-    for (const id of over) this.#ending.set(id, now);
-    this.#replica.propose(proposalOf(expireEntry(over)), null);
+    this.#nextCheckAt = Math.max(next, now + CHECK_INTERVAL_MS);
+    if (expired.length === 0) return;
+    this.expiredCount += expired.length;
+    for (const id of expired) this.#expiryProposedAt.set(id, now);
+    this.#replica.propose(proposalOf(expireEntry(expired)), null);
   }
 
   /**
@@ -160,12 +163,12 @@ export class SessionWatch {
     );
   }
 
-  #stop(): void {
-    if (!this.#watching) return;
-    this.#watching = false;
-    this.#renewed.clear();
-    this.#told.clear();
-    this.#ending.clear();
-    this.#checkAt = Number.POSITIVE_INFINITY;
+  #stopTracking(): void {
+    if (!this.#isTracking) return;
+    this.#isTracking = false;
+    this.#renewedAt.clear();
+    this.#acknowledged.clear();
+    this.#expiryProposedAt.clear();
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }
 }

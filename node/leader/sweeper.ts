@@ -7,15 +7,15 @@ import { ENTRY_SESSIONS_MAX, sweepEntry } from '../services/entry.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Delay before checking a sweep that was proposed, ms: if the leader was transferring its leadership, it may not have been applied. */
-const LOOK_AGAIN_MS = 2000;
+const RECHECK_MS = 2000;
 
-export class Sweeper {
+export class SessionSweeper {
   readonly #shard: Replica;
   readonly #coordination: Replica;
   readonly #directory: Directory;
-  #lookAt = Number.NEGATIVE_INFINITY;
+  #nextCheckAt = Number.NEGATIVE_INFINITY;
   /** On a leader: the last entry that earlier leaders may have committed. Before it is applied, some lanes may be missing here. */
-  #from = Number.POSITIVE_INFINITY;
+  #inheritedCommit = Number.POSITIVE_INFINITY;
 
   constructor(shard: Replica, coordination: Replica, directory: Directory) {
     this.#shard = shard;
@@ -24,34 +24,34 @@ export class Sweeper {
   }
 
   /** Sessions have ended in `c`, or a sweep was applied here. */
-  changed(): void {
-    this.#lookAt = Number.NEGATIVE_INFINITY;
+  requestCheck(): void {
+    this.#nextCheckAt = Number.NEGATIVE_INFINITY;
   }
 
   /** Called at the end of each turn. */
-  turn(now: number): void {
+  onIterationEnd(now: number): void {
     const { raft, applied } = this.#shard;
     if (!raft.settled) {
-      this.changed();
-      this.#from = Number.POSITIVE_INFINITY;
+      this.requestCheck();
+      this.#inheritedCommit = Number.POSITIVE_INFINITY;
       return;
     }
-    this.#from = Math.min(this.#from, raft.commit);
-    if (applied >= this.#from && now >= this.#lookAt) this.#look(now);
+    this.#inheritedCommit = Math.min(this.#inheritedCommit, raft.commit);
+    if (applied >= this.#inheritedCommit && now >= this.#nextCheckAt) this.#proposeSweep(now);
   }
 
   deadline(): number {
-    return this.#lookAt === Number.NEGATIVE_INFINITY ? Number.POSITIVE_INFINITY : this.#lookAt;
+    return this.#nextCheckAt === Number.NEGATIVE_INFINITY ? Number.POSITIVE_INFINITY : this.#nextCheckAt;
   }
 
-  #look(now: number): void {
+  #proposeSweep(now: number): void {
     const { known } = this.#coordination;
-    const over: number[] = [];
+    const ended: number[] = [];
     for (const id of this.#shard.machine.sessions()) {
-      if (id <= known && !this.#directory.sessions.alive(id)) over.push(id);
-      if (over.length === ENTRY_SESSIONS_MAX) break;
+      if (id <= known && !this.#directory.sessions.alive(id)) ended.push(id);
+      if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
-    this.#lookAt = over.length === 0 ? Number.POSITIVE_INFINITY : now + LOOK_AGAIN_MS;
-    if (over.length > 0) this.#shard.propose(proposalOf(sweepEntry(known, over)), null);
+    this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
+    if (ended.length > 0) this.#shard.propose(proposalOf(sweepEntry(known, ended)), null);
   }
 }

@@ -56,7 +56,7 @@ export function nodeMetrics(parts: Parts): Metrics {
   }
   addKept(metrics, parts);
   addIntegrity(metrics, parts);
-  metrics.add('sessions_expired_total', {}, () => parts.groups.sessionWatch.expired);
+  metrics.add('sessions_expired_total', {}, () => parts.groups.sessionWatch.expiredCount);
   addLocks(metrics, parts.groups);
   addQueues(metrics, parts.groups);
   addEachQueue(metrics, parts.groups, parts.options, parts.now);

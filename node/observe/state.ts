@@ -199,7 +199,7 @@ export function sessionRows(groups: Groups, node: string, after = 0, addresses?:
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
     if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
-    const silence = groups.sessionWatch.silence(id);
+    const silence = groups.sessionWatch.idleTimeOf(id);
     const age = Math.max(0, now - opened);
     const listening = groups.locks.isListening(id) ? 1 : 0;
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pending(id), -listening);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { Cron } from 'croner';
 import fc from 'fast-check';
-import { Planner } from '../../node/leader/planner.js';
+import { CronPlanner } from '../../node/leader/planner.js';
 import { WorkBudget } from '../../node/requests/work-budget.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { fitsGlob } from '../../node/services/glob.js';
@@ -55,7 +55,7 @@ describe('the cron planner', () => {
       replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
     const proposals: Buffer[] = [];
     let clock = 0;
-    const planner = new Planner({
+    const planner = new CronPlanner({
       raft: { settled: true, term: 1 },
       machine: replica.machine,
       wall: NOW,
@@ -71,9 +71,9 @@ describe('the cron planner', () => {
     } as never);
     const planned: string[] = [];
     for (let round = 0; round < 4; round++) {
-      planner.turn(0);
+      planner.onIterationEnd(0);
       replica.wait(0);
-      planner.turn(0);
+      planner.onIterationEnd(0);
       expect(proposals, 'one entry in flight').to.have.length(1);
       const entry = proposals.pop() as Buffer;
       const decoded = decodeEntry(entry);

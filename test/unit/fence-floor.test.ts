@@ -1,6 +1,6 @@
 /** Shards forget old fencing tokens: not before nobody can hold them, not one at a time, and on every node alike. */
 import { expect } from 'chai';
-import { FENCE_PILE, FenceFloor } from '../../node/leader/fence-floor.js';
+import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-floor.js';
 import { proposalOf } from '../../node/replicas/replica.js';
 import { commandEntry, firstCommandEntry } from '../../node/services/entry.js';
 import { FORGOTTEN_MAX } from '../../node/services/fences.js';
@@ -23,9 +23,9 @@ describe('low-water mark of fencing tokens', () => {
     world.lead('n1', 's0');
     world.lead('n1', 'c');
     lowest = Object.fromEntries(ids.map((id) => [id, 0]));
-    const floors = ids.map((id) => new FenceFloor(world.replica(id, 's0'), () => lowest[id] ?? 0));
+    const floors = ids.map((id) => new FencePruner(world.replica(id, 's0'), () => lowest[id] ?? 0));
     world.onTurn = () => {
-      for (const floor of floors) floor.turn(world.now);
+      for (const floor of floors) floor.onIterationEnd(world.now);
     };
     session = world.open('n1', LONG_MS);
     lane = 0;
@@ -60,12 +60,12 @@ describe('low-water mark of fencing tokens', () => {
   }
 
   it('rises once enough tokens have accumulated, and every node discards the tokens below it', () => {
-    use(FENCE_PILE + 1);
+    use(FENCE_PRUNE_THRESHOLD + 1);
     for (const id of ['n1', 'n2', 'n3']) lowest[id] = FIRST + 500;
     world.pass(1000);
     for (const id of ['n1', 'n2', 'n3']) {
       expect(floor(id), id).to.equal(FIRST + 500);
-      expect(marks(id), id).to.equal(FENCE_PILE + 1 - 500);
+      expect(marks(id), id).to.equal(FENCE_PRUNE_THRESHOLD + 1 - 500);
       expect(shard(id).counts.rejectedProposals, `rejected proposals on ${id}`).to.equal(0);
     }
     expect(ask(`lock-${FIRST}:${FIRST + 499}`)).to.equal('FENCED');
@@ -73,14 +73,14 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it('does not rise while few tokens have accumulated', () => {
-    use(FENCE_PILE);
+    use(FENCE_PRUNE_THRESHOLD);
     lowest['n1'] = FIRST + 500;
     world.pass(2000);
-    expect([floor(), marks()]).to.deep.equal([0, FENCE_PILE]);
+    expect([floor(), marks()]).to.deep.equal([0, FENCE_PRUNE_THRESHOLD]);
   });
 
   it('adds no log entry while no token can be discarded', () => {
-    use(FENCE_PILE + 1);
+    use(FENCE_PRUNE_THRESHOLD + 1);
     lowest['n1'] = FIRST;
     const { last } = shard().raft.log;
     world.pass(5000);
@@ -89,7 +89,7 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it("follows the shard leader's own replica of `c`, even if that replica lags, and never falls", () => {
-    use(FENCE_PILE + 1);
+    use(FENCE_PRUNE_THRESHOLD + 1);
     lowest = { n1: FIRST + 10, n2: FIRST + 900, n3: FIRST + 5 };
     world.pass(1000);
     expect(floor()).to.equal(FIRST + 10);
@@ -100,7 +100,7 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it('is proposed again if the leader did not accept the first proposal', () => {
-    use(FENCE_PILE + 1);
+    use(FENCE_PRUNE_THRESHOLD + 1);
     // While it hands over, a leader takes nothing; its transfer target never hears of it.
     world.unreached.add('n3/s0');
     expect(shard().raft.transfer('n3', world.now)).to.equal(true);
@@ -114,10 +114,10 @@ describe('low-water mark of fencing tokens', () => {
 
   it('discards a large number of tokens over several log entries', () => {
     begin(['n1']);
-    use(FORGOTTEN_MAX + FENCE_PILE + 10);
-    lowest['n1'] = FIRST + FORGOTTEN_MAX + FENCE_PILE + 10;
-    world.until(() => marks() <= FENCE_PILE + 10);
-    expect(marks()).to.equal(FENCE_PILE + 10);
+    use(FORGOTTEN_MAX + FENCE_PRUNE_THRESHOLD + 10);
+    lowest['n1'] = FIRST + FORGOTTEN_MAX + FENCE_PRUNE_THRESHOLD + 10;
+    world.until(() => marks() <= FENCE_PRUNE_THRESHOLD + 10);
+    expect(marks()).to.equal(FENCE_PRUNE_THRESHOLD + 10);
     world.until(() => marks() === 0);
   });
 
@@ -135,13 +135,13 @@ describe('low-water mark of fencing tokens', () => {
     const [[, , token]] = lock(1, 'lock.acquire', [1, [['deploy', 3]], 0, 0, 0, 0, '']) as [[string, number, number]];
     lock(2, 'lock.acquire', [2, [['build', 3]], 0, 0, 0, 0, '']);
     // Locks of long ago.
-    use(FENCE_PILE + 1, FIRST, () => 1);
+    use(FENCE_PRUNE_THRESHOLD + 1, FIRST, () => 1);
     world.until(() => marks() === 0);
     expect(floor()).to.equal(token);
     expect(ask(`deploy:${token}`)).to.equal(0);
     lock(3, 'lock.release', [1, 'deploy', 0, 0]);
     lock(4, 'lock.release', [2, 'build', 0, 0]);
-    use(FENCE_PILE + 1, FIRST, () => token);
+    use(FENCE_PRUNE_THRESHOLD + 1, FIRST, () => token);
     world.until(() => marks('n3') === 0);
     expect(floor('n3')).to.equal(c.applied + 1);
     expect(ask(`deploy:${token}`)).to.equal('FENCED');

@@ -1,6 +1,6 @@
 /** Schedules under the rules of release 0.3.0: late runs, corrected clocks, and leaders that lack a time zone. */
 import { expect } from 'chai';
-import { Planner } from '../../node/leader/planner.js';
+import { CronPlanner } from '../../node/leader/planner.js';
 import { whyBadCron } from '../../node/requests/cron-check.js';
 import { dateEntry, decodeEntry, planEntry } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
@@ -34,13 +34,13 @@ function led(start: number, version = 4) {
     propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
   };
-  const planner = new Planner(leader as never, ({ problem }) => problems.push(problem));
+  const planner = new CronPlanner(leader as never, ({ problem }) => problems.push(problem));
   const apply = (entry: Buffer) =>
     machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
   /** Runs the leader until nothing is due or unplanned. */
   const settle = () => {
     for (let turn = 0; turn < 30; turn++) {
-      planner.turn(replica.time + turn);
+      planner.onIterationEnd(replica.time + turn);
       for (const entry of proposals.splice(0)) apply(entry);
       if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(dateEntry(leader.wall, false));
     }
@@ -64,7 +64,7 @@ function led(start: number, version = 4) {
     problems,
     /** Lets the leader propose one entry, and returns the names of the schedules in it. */
     planOnce() {
-      planner.turn(replica.time);
+      planner.onIterationEnd(replica.time);
       const entry = decodeEntry(proposals.pop() ?? Buffer.of());
       return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
     },

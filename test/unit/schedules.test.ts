@@ -1,6 +1,6 @@
 /** Schedules: one for each name, by a span or by a calendar, also through stops of the cluster. */
 import { expect } from 'chai';
-import { Planner } from '../../node/leader/planner.js';
+import { CronPlanner } from '../../node/leader/planner.js';
 import { decodeEntry, type Plan, planEntry } from '../../node/services/entry.js';
 import { shardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
@@ -33,7 +33,7 @@ describe('queue scheduling', () => {
       propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
         proposals.push(Buffer.concat([Buffer.of(kind), payload])),
     };
-    const planner = new Planner(leader as never);
+    const planner = new CronPlanner(leader as never);
     const connection = {
       runAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
         take({ value: jobs.ask(P, name, argument) }),
@@ -41,7 +41,7 @@ describe('queue scheduling', () => {
         take({ value: jobs.replica.look(name, argument, 'jobs') }),
     } as never;
     const plan = () => {
-      planner.turn(clock.wall);
+      planner.onIterationEnd(clock.wall);
       for (const entry of proposals.splice(0)) jobs.replica.apply(entry);
     };
     return {

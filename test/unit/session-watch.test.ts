@@ -55,7 +55,7 @@ describe('session expiry on the leader', () => {
       keepAlive(kept);
     }
     expect([alive(kept), alive(silent)]).to.deep.equal([true, false]);
-    expect(world.node('n1').sessionWatch.silence(kept)).to.be.at.most(SLACK_MS);
+    expect(world.node('n1').sessionWatch.idleTimeOf(kept)).to.be.at.most(SLACK_MS);
     world.pass(TTL_MS + SLACK_MS);
     expect(alive(kept)).to.equal(false);
   });
@@ -207,10 +207,10 @@ describe('session expiry on the leader', () => {
   it('discards its keepalive times when it loses the leadership', () => {
     const session = world.open('n1', TTL_MS);
     world.pass(100);
-    expect(world.node('n1').sessionWatch.silence(session)).to.be.a('number');
+    expect(world.node('n1').sessionWatch.idleTimeOf(session)).to.be.a('number');
     world.lead('n2', 'c');
-    expect(world.node('n1').sessionWatch.silence(session)).to.equal(undefined);
-    expect(world.node('n1').sessionWatch.dueIn()).to.equal(Number.POSITIVE_INFINITY);
+    expect(world.node('n1').sessionWatch.idleTimeOf(session)).to.equal(undefined);
+    expect(world.node('n1').sessionWatch.timeUntilCheck()).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('retries an expiry proposal that was rejected', () => {
