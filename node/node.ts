@@ -56,14 +56,14 @@ export class Node {
       endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),
     };
     const subsystems = new Subsystems(env, options, recovered, handlers, loopHandlers, {
-      bootstrapped: () => this.#onBootstrapped(),
-      up: (peer) => this.#onPeerUp(peer),
-      down: (peer, reason) => this.#onPeerDown(peer, reason),
-      moved: () => this.#announceLeaders(),
-      peerMessage: (peer, message) => this.#onPeerMessage(peer, message),
-      clientDown: (client) => this.#onClientDown(client),
-      clientMessage: (client, message) => this.#onClientMessage(client, message),
-      dirty: (connection) => this.#scheduleFlush(connection),
+      onBootstrapped: () => this.#onBootstrapped(),
+      onLinkUp: (peer) => this.#onPeerUp(peer),
+      onLinkDown: (peer, reason) => this.#onPeerDown(peer, reason),
+      onAddressChanged: () => this.#announceLeaders(),
+      onPeerMessage: (peer, message) => this.#onPeerMessage(peer, message),
+      onClientClosed: (client) => this.#onClientDown(client),
+      onClientMessage: (client, message) => this.#onClientMessage(client, message),
+      onOutputQueued: (connection) => this.#scheduleFlush(connection),
     });
     this.#subsystems = subsystems;
     this.groups = subsystems.groups;
@@ -143,7 +143,7 @@ export class Node {
 
   #notifyConnected(peer: string, now: number): void {
     this.integrity.sendSkippedEntries(peer);
-    this.groups.multiRaft.connected(peer, now, this.#subsystems.network.members.features.electionOf(peer));
+    this.groups.multiRaft.connected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
   }
 
   #onPeerDown(peer: string, reason: CloseReason): void {
@@ -181,7 +181,7 @@ export class Node {
     } catch (error) {
       if (error instanceof ForgottenError) fatal(new OlderCopyError(error.message));
       else if (error instanceof RunError)
-        network.peers.cut(peer, new ConcordError('BAD_MESSAGE', `append: ${error.message}`));
+        network.peers.disconnect(peer, new ConcordError('BAD_MESSAGE', `append: ${error.message}`));
       else throw error;
     }
   }
@@ -261,7 +261,7 @@ export class Node {
   #advance(now: number): number {
     const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
     const { clocks, gossip } = network.members;
-    clocks.turn(now);
+    clocks.onIterationEnd(now);
     const haveMembersChanged = layout.turn(now);
     const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
     this.groups.propose(now);
@@ -282,7 +282,7 @@ export class Node {
     if (raft.leader !== '') {
       this.cache.onApplied(applied);
       this.files.poll();
-      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.turn(now);
+      if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
     commands.retry();
     admin.turn(now);

@@ -17,7 +17,7 @@ import { IntegrityManager } from './integrity/integrity.js';
 import { SkippedEntries } from './integrity/skipped-entries.js';
 import { createStateCopier } from './integrity/state-copy.js';
 import { AddressReporter } from './network/address-reporter.js';
-import type { Members } from './network/members.js';
+import type { Membership } from './network/members.js';
 import { Network, type NetworkHandlers } from './network/network.js';
 import type { NodeHandlers, NodeOptions } from './node-options.js';
 import type { Metrics } from './observe/metrics.js';
@@ -55,7 +55,14 @@ const READ_INDEX_WAIT_MS_MAX = 1000;
 /** The network events that the main loop (node.ts) handles. */
 export type NetworkInput = Pick<
   NetworkHandlers,
-  'bootstrapped' | 'up' | 'down' | 'moved' | 'peerMessage' | 'clientDown' | 'clientMessage' | 'dirty'
+  | 'onBootstrapped'
+  | 'onLinkUp'
+  | 'onLinkDown'
+  | 'onAddressChanged'
+  | 'onPeerMessage'
+  | 'onClientClosed'
+  | 'onClientMessage'
+  | 'onOutputQueued'
 >;
 
 /**
@@ -168,7 +175,7 @@ export class Subsystems {
     this.handlers.fatal(error);
   };
 
-  get #members(): Members {
+  get #members(): Membership {
     return this.network.members;
   }
 
@@ -177,7 +184,7 @@ export class Subsystems {
     const spaceOf = (group: string) => this.stateStorage.checkpoints.latestOf(group)?.space ?? 0;
     const groupsOptions: GroupsOptions = {
       self: options.id,
-      initialMembers: options.firstMembers,
+      initialMembers: options.initialMembers,
       shards: options.shards,
       settings: options.raft,
       random: env.random,
@@ -193,7 +200,7 @@ export class Subsystems {
       wake: this.wake,
       wall: ({ configuration }) => this.#members.clocks.time(configuration),
       spread: ({ configuration }) => this.#members.clocks.spread(configuration),
-      outdated: (raft, version) => this.#members.features.outdated(version, (id) => raft.hasVoter(id)),
+      outdated: (raft, version) => this.#members.features.findOutdated(version, (id) => raft.hasVoter(id)),
       read: (location, done) => this.#readEntryBatch(location, done),
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),
@@ -219,17 +226,17 @@ export class Subsystems {
       event: this.handlers.event,
       onStatusChanged: () => this.status.touch(),
       send: (to, message) => this.network.peers.send(to, message),
-      ensureConnected: (to) => this.network.peers.reach(to),
-      peers: () => this.#members.others(),
+      ensureConnected: (to) => this.network.peers.dialNow(to),
+      peers: () => this.#members.peerIds(),
       isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
       onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
-      persistRepaired: (group, done) => this.#members.repaired(group, done),
+      persistRepaired: (group, done) => this.#members.markRepaired(group, done),
     });
   }
 
   #createIntegrity(skipped: SkippedEntries): IntegrityManager {
     const { id, data, compare_ms = 0 } = this.options;
-    const isCurrent = (peer: string) => this.#members.features.understands(peer, RULES_V4);
+    const isCurrent = (peer: string) => this.#members.features.supports(peer, RULES_V4);
     const host: IntegrityHost = {
       self: id,
       groups: this.groups,
@@ -300,7 +307,7 @@ export class Subsystems {
   #createCache(): NodeCache {
     const { groups, options } = this;
     return new NodeCache(options.id, this.env, options.cache ?? CACHE_SETTINGS, {
-      nodes: () => [this.network.own],
+      nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyChanged,
       isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
       peers: {
@@ -310,8 +317,8 @@ export class Subsystems {
         nodeOf: (session) => groups.sessions.nodeOf(session),
         connected: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),
-        messagesReceivedFrom: (id) => this.#members.receivedFrom(id),
-        supportsShutdownQuery: (id) => this.#members.features.understands(id, CACHE_SHUTDOWN_VERSION),
+        messagesReceivedFrom: (id) => this.#members.messageCountFrom(id),
+        supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_VERSION),
         zoneOf: (id) => groups.clusterMap.zoneOf(id),
         isQuorum: (ids) => groups.isQuorum(ids),
         send: (to, message) => this.network.peers.send(to, message),
@@ -324,7 +331,7 @@ export class Subsystems {
       reportOverdue: (sessions) => {
         const { leader } = this.groups.coordination.raft;
         if (leader === this.options.id) this.renewalGate.reportOverdue(leader, sessions, this.now());
-        else if (this.#members.features.understands(leader, RULES_V4))
+        else if (this.#members.features.supports(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
       reclaim: (group, session, asBackup, done) => this.cache.host.reclaim(group, session, asBackup, done),
@@ -338,8 +345,8 @@ export class Subsystems {
     return new NodeFiles(this.env, settings, {
       self,
       isLowOnSpace: this.#isLowOnSpace,
-      nodes: () => [this.network.own],
-      isPartitioned: (node) => this.#members.cutOff(node) !== null,
+      nodes: () => [this.network.localAddress],
+      isPartitioned: (node) => this.#members.partitionError(node) !== null,
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),
       allMembers: () => [...groups.clusterMap.members()].map(({ id }) => id),
@@ -359,20 +366,20 @@ export class Subsystems {
       ...input,
       audit: this.audit,
       stop: this.fatal,
-      linkFailureChanged: this.notifyChanged,
-      remember: (identity, onSaved) =>
+      onLinkFailureChanged: this.notifyChanged,
+      saveIdentity: (identity, onSaved) =>
         handlers.saveIdentity(identity, () => {
           onSaved();
           this.groupCommit.release();
         }),
-      refused: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
-      unreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
-      clocksMoved: () => {
+      onRejection: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
+      onUnreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
+      onClockJump: () => {
         groups.markAllDue();
         this.notifyChanged();
       },
-      clientUp: (client) => client.push(this.redirects.leaders()),
-      login: (secret, done) => {
+      onClientConnected: (client) => client.push(this.redirects.leaders()),
+      authenticate: (secret, done) => {
         logIn(groups, this.now(), secret, done);
         this.wake();
       },

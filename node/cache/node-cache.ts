@@ -12,7 +12,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/services/cache.js';
 import { SETTINGS } from '../../protocol/settings.js';
-import { type Client, fail, failureOf } from '../network/client.js';
+import { type Client, sendFailure, toFailureFields } from '../network/client.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './keeping.js';
 import { cacheState, parseCacheAdminRequest } from './orders.js';
 import { type CacheWriteOutcome, WriteDeduplicator } from './writers.js';
@@ -149,9 +149,9 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     const { key, flags, correlation } = message;
     const line = this.host.tryHit(key, now_ms);
     if (line !== undefined)
-      client.answer(createReply(correlation, flags === 0 ? encodeHit(line) : encodeFlaggedHit(line, flags)));
+      client.respond(createReply(correlation, flags === 0 ? encodeHit(line) : encodeFlaggedHit(line, flags)));
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
-      client.answer(createReply(correlation, NOT_HELD));
+      client.respond(createReply(correlation, NOT_HELD));
     else this.host.read(key, this.#addPending(client, message));
   }
 
@@ -159,7 +159,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     const { correlation, cache, key } = message;
     const { id } = this.host.session;
     if (cache !== 0 && cache !== id) {
-      fail(
+      sendFailure(
         client,
         correlation,
         new ConcordError('TIMEOUT', 'the node cache that received this request has since lost its session'),
@@ -170,7 +170,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
     try {
       change = decodeCacheWrite(message.change);
     } catch (error) {
-      fail(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
+      sendFailure(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
       return;
     }
     const request = this.#addPending(client, message);
@@ -267,7 +267,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
   onError(request: PendingCacheRequest, error: ConcordError): void {
     // Another node's cache may serve a request that this one had not begun when its node was stopped.
     const clientError = error.code === 'CLOSED' ? new ConcordError('STOPPING') : error;
-    this.#complete(request, { kind: 'failure', correlation: request.correlation, ...failureOf(clientError) });
+    this.#complete(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(clientError) });
   }
 
   onLineDropped(): void {
@@ -291,7 +291,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
 
   traceFor(key: string): HopTracer | undefined {
     for (const { client, correlation, key: requestKey } of this.#tracedPending)
-      if (requestKey === key) return client.traced(correlation)?.hops;
+      if (requestKey === key) return client.traceOf(correlation)?.hops;
     return undefined;
   }
 
@@ -315,7 +315,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
 
   #addPending(client: Client, message: MessageOf<'cache_read'> | MessageOf<'cache_write'>): PendingCacheRequest {
     const request = new PendingCacheRequest(client, message, (expired) => this.#onTimeout(expired));
-    const traced = client.traced(message.correlation);
+    const traced = client.traceOf(message.correlation);
     if (traced !== undefined) {
       traced.hops = new HopTracer(() => this.host.alarms.now(), false);
       this.#tracedPending.add(request);
@@ -342,14 +342,14 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
   }
 
   #respond(request: PendingCacheRequest, outcome: CacheWriteOutcome): void {
-    if (this.#removePending(request)) request.client.answer({ ...outcome, correlation: request.correlation });
+    if (this.#removePending(request)) request.client.respond({ ...outcome, correlation: request.correlation });
   }
 
   /** The client of the request no longer waits; false when it did not wait before. */
   #removePending(request: PendingCacheRequest): boolean {
     this.host.alarms.clear(request);
-    const traced = this.#tracedPending.delete(request) ? request.client.traced(request.correlation) : undefined;
-    if (traced !== undefined && request.writer !== 0) traced.by = this.backupNode;
+    const traced = this.#tracedPending.delete(request) ? request.client.traceOf(request.correlation) : undefined;
+    if (traced !== undefined && request.writer !== 0) traced.awaitedMember = this.backupNode;
     return this.#pending.delete(request);
   }
 
@@ -364,7 +364,7 @@ export class NodeCache implements HostHandlers<PendingCacheRequest> {
 
   /** Unlike `failed`, does not record the error as the outcome of a write. */
   #failWithoutRecording(request: PendingCacheRequest, error: ConcordError): void {
-    this.#respond(request, { kind: 'failure', correlation: request.correlation, ...failureOf(error) });
+    this.#respond(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(error) });
   }
 }
 

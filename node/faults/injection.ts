@@ -8,7 +8,7 @@ import { type Field, FieldError, flag, list, text, u32, u53 } from '../../protoc
 import { LIMITS } from '../../protocol/limits.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { FaultyLinks } from '../network/faulty-links.js';
+import { LinkFaultInjector } from '../network/faulty-links.js';
 import type { Files, World } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';
 import { createVolatileFiles } from './held-files.js';
@@ -27,7 +27,7 @@ export function isFaultCommand(command: string): command is FaultCommand {
 
 /** What can be broken. */
 export interface FaultTargets {
-  readonly links: FaultyLinks;
+  readonly links: LinkFaultInjector;
   readonly disk: FaultyFiles;
   /** The real disk, without the injected faults: bits are flipped there. */
   readonly files: Files;
@@ -58,13 +58,13 @@ export function createFaultyEnvironment(env: World, options: FaultOptions): { en
   const files = options.holdWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
   const disk = new FaultyFiles(files, env.scheduler);
   const peers = [...options.members.keys()].filter((id) => id !== options.id);
-  const links = new FaultyLinks(env.scheduler, env.random, peers);
+  const links = new LinkFaultInjector(env.scheduler, env.random, peers);
   const faults = new FaultInjection({ links, disk, files, data: options.data });
   return { env: { ...env, files: disk }, faults };
 }
 
 export class FaultInjection {
-  readonly links: FaultyLinks;
+  readonly peerHandlers: LinkFaultInjector;
   readonly #disk: FaultyFiles;
   readonly #files: Files;
   readonly #data: string;
@@ -78,7 +78,7 @@ export class FaultInjection {
   };
 
   constructor({ links, disk, files, data }: FaultTargets) {
-    this.links = links;
+    this.peerHandlers = links;
     this.#disk = disk;
     this.#files = files;
     this.#data = data;
@@ -86,7 +86,7 @@ export class FaultInjection {
 
   /** The faults in force. */
   activeFaults(): Fault[] {
-    const rows: Fault[] = this.links.peers().flatMap((peer) => this.#linkFaults(peer));
+    const rows: Fault[] = this.peerHandlers.peers().flatMap((peer) => this.#linkFaults(peer));
     if (this.#disk.isFull) rows.push(createFaultRow({ fault: 'fill' }));
     if (this.#disk.sync_ms > 0) rows.push(createFaultRow({ fault: 'slow', ms: this.#disk.sync_ms }));
     if (this.#throwingOperation !== undefined)
@@ -130,19 +130,19 @@ export class FaultInjection {
       ...(direction === 'in' ? {} : { dropsOutgoing: true }),
       ...(direction === 'out' ? {} : { dropsIncoming: true }),
     };
-    for (const peer of this.#selectPeers(argument)) this.links.set(peer, drops);
+    for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, drops);
   }
 
   #injectDelay(argument: FaultArgument): void {
     const ms = readField('ms', u32, argument);
     if (ms > INJECTED_DELAY_MS_MAX) throw new FieldError(`ms must be at most ${INJECTED_DELAY_MS_MAX}`);
     if (readField('disk', flag, argument)) this.#disk.sync_ms = ms;
-    else for (const peer of this.#selectPeers(argument)) this.links.set(peer, { delay_ms: ms });
+    else for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, { delay_ms: ms });
   }
 
   #injectLoss(argument: FaultArgument): void {
     const loss_percent = readField('percent', PERCENT_FIELD, argument);
-    for (const peer of this.#selectPeers(argument)) this.links.set(peer, { loss_percent });
+    for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, { loss_percent });
   }
 
   #injectException(argument: FaultArgument): void {
@@ -153,7 +153,7 @@ export class FaultInjection {
   }
 
   #heal(argument: FaultArgument): void {
-    for (const peer of this.#selectPeers(argument)) this.links.heal(peer);
+    for (const peer of this.#selectPeers(argument)) this.peerHandlers.heal(peer);
     if (argument['peers'] != null) return;
     this.#disk.isFull = false;
     this.#disk.sync_ms = 0;
@@ -176,7 +176,7 @@ export class FaultInjection {
 
   /** The members that the argument names, or all other members when it names none. */
   #selectPeers(argument: FaultArgument): string[] {
-    const all = this.links.peers();
+    const all = this.peerHandlers.peers();
     if (argument['peers'] == null) return all;
     const peers = readField('peers', PEERS_FIELD, argument);
     const unknownPeer = peers.find((peer) => !all.includes(peer));
@@ -188,7 +188,7 @@ export class FaultInjection {
   }
 
   #linkFaults(peer: string): Fault[] {
-    const { dropsOutgoing, dropsIncoming, delay_ms, loss_percent } = this.links.of(peer);
+    const { dropsOutgoing, dropsIncoming, delay_ms, loss_percent } = this.peerHandlers.faultsOf(peer);
     const rows: Fault[] = [];
     if (dropsOutgoing || dropsIncoming)
       rows.push(

@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import { findOperation } from '../../protocol/operations.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
-import { type Client, fail } from '../network/client.js';
+import { type Client, sendFailure } from '../network/client.js';
 import { hashBytes, hashText, type Version } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
 import { Appender } from './appending.js';
@@ -213,13 +213,14 @@ export class NodeFiles {
   /** Serves a request of a client, or of another node, which acts as one. */
   serve(client: Client, message: ChunkRequest): void {
     const { correlation } = message;
-    const traced = client.traced(correlation);
+    const traced = client.traceOf(correlation);
     if (traced !== undefined) this.#replicator.lastStoringPeer = '';
     const respond = (value: unknown) => {
-      if (traced !== undefined) Object.assign(traced, { by: this.#replicator.lastStoringPeer, stored: true });
-      client.answer({ kind: 'answer', correlation, value });
+      if (traced !== undefined)
+        Object.assign(traced, { awaitedMember: this.#replicator.lastStoringPeer, wroteToDisk: true });
+      client.respond({ kind: 'answer', correlation, value });
     };
-    const reject = (error: ConcordError) => fail(client, correlation, error);
+    const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     switch (message.kind) {
       case 'chunks_have':
         this.#local.checkPresence(message.hashes.map(hashText), (time, flags) => respond([time, flags]));
@@ -228,7 +229,7 @@ export class NodeFiles {
         this.#serveWrite(message, respond, reject);
         return;
       case 'chunk_read':
-        client.inTurn((finish) =>
+        client.queueLargeResponse((finish) =>
           this.#serveRead(message, (error, data) => {
             if (data === null) reject(error ?? noCopyError(hashText(message.hash)));
             else respond(data);
@@ -243,7 +244,7 @@ export class NodeFiles {
         this.#serveGrow(message, respond, reject);
         return;
       case 'chunk_piece':
-        client.inTurn((finish) =>
+        client.queueLargeResponse((finish) =>
           this.#local.readOwnPiece(hashText(message.hash), (bytes) => {
             if (bytes === null) reject(noCopyError(hashText(message.hash)));
             else {

@@ -5,25 +5,30 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Network, NetworkOptions } from './network.js';
 
-const MOVE = OPERATIONS['member.move'];
+const MEMBER_MOVE = OPERATIONS['member.move'];
 /** Interval between two comparisons with the map, ms. */
-const CHECK_MS = 1000;
+const CHECK_INTERVAL_MS = 1000;
 
-type Settings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
+type AddressSettings = Pick<NetworkOptions, 'id' | 'listen' | 'advertise'>;
 
 /** The node's own session, in which it sends commands to the leader of `c`. */
-interface OwnSession {
+interface NodeSession {
   runCommand(operation: number, body: Buffer, done: () => void): void;
 }
 
 export class AddressReporter {
-  readonly #settings: Settings;
+  readonly #settings: AddressSettings;
   readonly #network: Network;
   readonly #groups: { readonly clusterMap: ClusterMap };
-  readonly #session: OwnSession;
-  #checkAt = Number.NEGATIVE_INFINITY;
+  readonly #session: NodeSession;
+  #nextCheckAt = Number.NEGATIVE_INFINITY;
 
-  constructor(settings: Settings, network: Network, groups: { readonly clusterMap: ClusterMap }, session: OwnSession) {
+  constructor(
+    settings: AddressSettings,
+    network: Network,
+    groups: { readonly clusterMap: ClusterMap },
+    session: NodeSession,
+  ) {
     this.#settings = settings;
     this.#network = network;
     this.#groups = groups;
@@ -31,24 +36,24 @@ export class AddressReporter {
   }
 
   /** Called at the end of each turn in which `c` has a leader. */
-  turn(now: number): void {
-    if (now < this.#checkAt) return;
-    this.#checkAt = now + CHECK_MS;
+  onIterationEnd(now: number): void {
+    if (now < this.#nextCheckAt) return;
+    this.#nextCheckAt = now + CHECK_INTERVAL_MS;
     const { members } = this.#network;
     const { clusterMap } = this.#groups;
-    const own = clusterMap.member(this.#settings.id);
-    const address = this.#address();
+    const member = clusterMap.member(this.#settings.id);
+    const address = this.#advertisedAddress();
     // A map that is still being replayed can have any former address.
-    if (own === undefined || own.state === 'removed' || clusterMap.changed < members.identity.asOf) return;
-    if (own.address === address || members.features.outdated(MOVE.since) !== '') return;
-    this.#checkAt = Number.POSITIVE_INFINITY;
-    this.#session.runCommand(MOVE.number, encode([own.id, address, members.identity.incarnation]), () => {
-      this.#checkAt = now + CHECK_MS;
+    if (member === undefined || member.state === 'removed' || clusterMap.changed < members.identity.asOf) return;
+    if (member.address === address || members.features.findOutdated(MEMBER_MOVE.since) !== '') return;
+    this.#nextCheckAt = Number.POSITIVE_INFINITY;
+    this.#session.runCommand(MEMBER_MOVE.number, encode([member.id, address, members.identity.incarnation]), () => {
+      this.#nextCheckAt = now + CHECK_INTERVAL_MS;
     });
   }
 
   /** A host name in `listen` is kept, so that members resolve it again when they reconnect. */
-  #address(): string {
+  #advertisedAddress(): string {
     const { advertise, listen } = this.#settings;
     return advertise || (parseAddress(listen).port === 0 ? this.#network.address : listen);
   }

@@ -20,7 +20,7 @@ import { ownValue } from '../../protocol/records.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 
 /** What a peer tells about itself in its hello, welcome or introduction. */
-export interface Introduction {
+export interface PeerIntroduction {
   readonly id: string;
   /** With a digest once the peer is complete. */
   readonly cluster: string;
@@ -31,40 +31,40 @@ export interface Introduction {
 }
 
 /** What the cluster's map tells about a member. */
-export interface MemberFacts {
+export interface MemberInfo {
   readonly incarnation: string;
   readonly address: string;
 }
 
 /** The result of meeting a peer. */
-export type Meeting =
-  | { readonly verdict: 'welcome' }
+export type AdmissionResult =
+  | { readonly action: 'welcome' }
   /** The peer is welcome, and `Bootstrap.identity` has changed: it has to be saved. */
-  | { readonly verdict: 'remember' }
+  | { readonly action: 'remember' }
   /** The peer is not the member that it claims to be. */
-  | { readonly verdict: 'refuse'; readonly error: ConcordError }
+  | { readonly action: 'refuse'; readonly error: ConcordError }
   /** This node is not the member that it claims to be, and must stop. */
-  | { readonly verdict: 'stop'; readonly error: ConcordError };
+  | { readonly action: 'stop'; readonly error: ConcordError };
 
-const WELCOME: Meeting = { verdict: 'welcome' };
+const ACCEPTED: AdmissionResult = { action: 'welcome' };
 
 /** Leads one node from its first start to being a member. */
 export class Bootstrap {
-  readonly #firstMembers: readonly string[];
+  readonly #initialMembers: readonly string[];
   readonly #shards: number;
   /** For each complete peer, the cluster that it named when it was last met, and whether it is bootstrapped. */
-  readonly #met = new Map<string, { cluster: string; bootstrapped: boolean }>();
+  readonly #peerStatus = new Map<string, { cluster: string; bootstrapped: boolean }>();
   #identity: Identity;
-  #kept: Identity;
+  #durableIdentity: Identity;
 
   /**
    * `identity` is durable. `firstMembers` and `shards` count until it is complete: the ids of all first members, this node among them, and the wanted number of
    * shards.
    */
-  constructor(identity: Identity, firstMembers: readonly string[], shards: number) {
+  constructor(identity: Identity, initialMembers: readonly string[], shards: number) {
     this.#identity = identity;
-    this.#kept = identity;
-    this.#firstMembers = [...firstMembers].sort();
+    this.#durableIdentity = identity;
+    this.#initialMembers = [...initialMembers].sort();
     this.#shards = shards;
   }
 
@@ -74,38 +74,38 @@ export class Bootstrap {
   }
 
   /** What is durable: only this may be told to others and acted on. */
-  get kept(): Identity {
-    return this.#kept;
+  get durableIdentity(): Identity {
+    return this.#durableIdentity;
   }
 
   /** The identity that was handed to `remember` is now durable. */
-  keep(identity: Identity): void {
-    this.#kept = identity;
+  markDurable(identity: Identity): void {
+    this.#durableIdentity = identity;
   }
 
   /** The data of a group is no longer damaged. */
-  repaired(group: string): void {
+  markRepaired(group: string): void {
     const { repairing } = this.#identity;
-    this.#identity = { ...this.#identity, repairing: repairing.filter((one) => one !== group) };
+    this.#identity = { ...this.#identity, repairing: repairing.filter((id) => id !== group) };
   }
 
   /** Replaces the list of skipped log entries. */
-  skip(skipped: readonly SkippedEntry[]): void {
+  setSkippedEntries(skipped: readonly SkippedEntry[]): void {
     this.#identity = { ...this.#identity, skipped };
   }
 
   /** Notes the present start of a member. False when it is known already, or will be saved with the next step. */
-  metStart(id: string, start: string): boolean {
+  recordBootId(id: string, bootId: string): boolean {
     const { members, met } = this.#identity;
-    if (start === '' || ownValue(met, id) === start) return false;
+    if (bootId === '' || ownValue(met, id) === bootId) return false;
     const others = Object.entries(met).filter(([other]) => ownValue(members, other) !== undefined);
-    this.#identity = { ...this.#identity, met: { ...Object.fromEntries(others), [id]: start } };
+    this.#identity = { ...this.#identity, met: { ...Object.fromEntries(others), [id]: bootId } };
     return this.#identity.bootstrapped;
   }
 
   /** A node without other members need not wait. To be called once, first. */
-  begin(): Meeting {
-    return this.#change(this.#identity);
+  start(): AdmissionResult {
+    return this.#advance(this.#identity);
   }
 
   /**
@@ -113,19 +113,19 @@ export class Bootstrap {
    * nothing: it comes up again whenever a log is read anew. `own`: the address of this node on the map, by which a later start notices that the node has moved
    * (join.ts).
    */
-  learn(others: ReadonlyMap<string, MemberFacts>, asOf: number, own?: string): Meeting {
-    if (asOf <= this.#identity.asOf) return WELCOME;
+  updateMembers(others: ReadonlyMap<string, MemberInfo>, asOf: number, ownAddress?: string): AdmissionResult {
+    if (asOf <= this.#identity.asOf) return ACCEPTED;
     const members = Object.fromEntries([...others].map(([id, { incarnation }]) => [id, incarnation]));
     const addresses = Object.fromEntries([...others].map(([id, { address }]) => [id, address]));
-    if (own !== undefined) addresses[this.#identity.node] = own;
-    const { members: known, addresses: places } = this.#identity;
-    if (isSame(known, members) && isSame(places, addresses)) return WELCOME;
+    if (ownAddress !== undefined) addresses[this.#identity.node] = ownAddress;
+    const { members: known, addresses: knownAddresses } = this.#identity;
+    if (recordsEqual(known, members) && recordsEqual(knownAddresses, addresses)) return ACCEPTED;
     this.#identity = { ...this.#identity, members, addresses, asOf };
-    return { verdict: 'remember' };
+    return { action: 'remember' };
   }
 
   /** Adds a member that is not on this node's map of the cluster yet. */
-  hearOf(id: string, { incarnation, address }: MemberFacts): void {
+  addMember(id: string, { incarnation, address }: MemberInfo): void {
     const { members, addresses } = this.#identity;
     this.#identity = {
       ...this.#identity,
@@ -135,68 +135,68 @@ export class Bootstrap {
   }
 
   /** Decides whether a peer is accepted. */
-  meet(peer: Introduction): Meeting {
+  admitPeer(peer: PeerIntroduction): AdmissionResult {
     const own = this.#identity;
-    const expected = this.#expected;
+    const expected = this.#expectedPeers;
     // The only survivors may be members that joined later, which the settings of this node do not name.
-    const knowsOtherData = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
-    if (!isComplete(own) && knowsOtherData && own.cluster === clusterName(peer.cluster))
-      return { verdict: 'stop', error: unknown(lostData(own.node, peer.recorded, own.incarnation)) };
+    const knowsOtherIncarnation = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
+    if (!isComplete(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
+      return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
     if (!expected.includes(peer.id))
-      return refuse(
+      return rejectPeer(
         'UNKNOWN_MEMBER',
         `${peer.id} is not an expected peer; the members are ${[...expected, own.node].sort().join(', ')}`,
       );
-    if (clusterName(own.cluster) !== clusterName(peer.cluster)) return otherCluster(own, peer);
+    if (clusterName(own.cluster) !== clusterName(peer.cluster)) return rejectWrongCluster(own, peer);
     const known = ownValue(own.members, peer.id) ?? '';
     if (isComplete(own) && known !== peer.incarnation)
-      return refuse('UNKNOWN_MEMBER', lostData(peer.id, known, peer.incarnation));
-    if (!isComplete(peer)) return this.#change(acquainted(own, peer));
-    if (isComplete(own) && own.cluster !== peer.cluster) return otherCluster(own, peer);
+      return rejectPeer('UNKNOWN_MEMBER', lostDataMessage(peer.id, known, peer.incarnation));
+    if (!isComplete(peer)) return this.#advance(withPeer(own, peer));
+    if (isComplete(own) && own.cluster !== peer.cluster) return rejectWrongCluster(own, peer);
     if (peer.recorded === '')
-      return refuse('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
+      return rejectPeer('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
-      return { verdict: 'stop', error: unknown(lostData(own.node, peer.recorded, own.incarnation)) };
-    this.#met.set(peer.id, { cluster: peer.cluster, bootstrapped: peer.bootstrapped });
-    return this.#change(acquainted(own, peer));
+      return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
+    this.#peerStatus.set(peer.id, { cluster: peer.cluster, bootstrapped: peer.bootstrapped });
+    return this.#advance(withPeer(own, peer));
   }
 
   /** The nodes that this one may meet: the other first members until it is complete, then its known members. */
-  get #expected(): readonly string[] {
+  get #expectedPeers(): readonly string[] {
     const { cluster, node, members } = this.#identity;
-    return isComplete({ cluster }) ? Object.keys(members) : this.#firstMembers.filter((id) => id !== node);
+    return isComplete({ cluster }) ? Object.keys(members) : this.#initialMembers.filter((id) => id !== node);
   }
 
-  #change(next: Identity): Meeting {
+  #advance(next: Identity): AdmissionResult {
     let identity = next;
-    if (!isComplete(identity) && this.#expected.every((id) => ownValue(identity.members, id) !== undefined))
-      identity = this.#complete(identity);
-    if (isComplete(identity) && !identity.bootstrapped && this.#agreed(identity.cluster))
+    if (!isComplete(identity) && this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined))
+      identity = this.#completeIdentity(identity);
+    if (isComplete(identity) && !identity.bootstrapped && this.#allPeersAgree(identity.cluster))
       identity = { ...identity, bootstrapped: true };
-    if (identity === this.#identity) return WELCOME;
+    if (identity === this.#identity) return ACCEPTED;
     this.#identity = identity;
     // Merely being acquainted need not be saved: others are not told, and nothing depends on it before all members are known.
-    return isComplete(identity) ? { verdict: 'remember' } : WELCOME;
+    return isComplete(identity) ? { action: 'remember' } : ACCEPTED;
   }
 
-  #complete(identity: Identity): Identity {
-    const members = Object.fromEntries(this.#expected.map((id) => [id, ownValue(identity.members, id) ?? '']));
-    const cluster = `${identity.cluster}#${this.#digest(identity)}`;
-    return { ...identity, cluster, firstMembers: this.#firstMembers, shards: this.#shards, members };
+  #completeIdentity(identity: Identity): Identity {
+    const members = Object.fromEntries(this.#expectedPeers.map((id) => [id, ownValue(identity.members, id) ?? '']));
+    const cluster = `${identity.cluster}#${this.#computeDigest(identity)}`;
+    return { ...identity, cluster, firstMembers: this.#initialMembers, shards: this.#shards, members };
   }
 
   // A bootstrapped node has heard from all others that they are complete.
-  #agreed(cluster: string): boolean {
-    const agrees = (id: string) => this.#met.get(id)?.cluster === cluster;
+  #allPeersAgree(cluster: string): boolean {
+    const agrees = (id: string) => this.#peerStatus.get(id)?.cluster === cluster;
     return (
-      this.#expected.every(agrees) ||
-      this.#expected.some((id) => agrees(id) && this.#met.get(id)?.bootstrapped === true)
+      this.#expectedPeers.every(agrees) ||
+      this.#expectedPeers.some((id) => agrees(id) && this.#peerStatus.get(id)?.bootstrapped === true)
     );
   }
 
   // FNV-1a over all incarnations in order of node ids, and over the number of shards: the same on every member.
-  #digest({ node, incarnation, members }: Identity): string {
-    const parts = this.#firstMembers.map((id) => `${id}=${id === node ? incarnation : ownValue(members, id)};`);
+  #computeDigest({ node, incarnation, members }: Identity): string {
+    const parts = this.#initialMembers.map((id) => `${id}=${id === node ? incarnation : ownValue(members, id)};`);
     let hash = 0x811c9dc5;
     for (const char of [...parts, this.#shards].join('')) hash = Math.imul(hash ^ char.charCodeAt(0), 0x01000193);
     return (hash >>> 0).toString(16).padStart(8, '0');
@@ -213,31 +213,31 @@ export function isComplete({ cluster }: { readonly cluster: string }): boolean {
   return cluster.includes('#');
 }
 
-function isSame(one: Readonly<Record<string, string>>, other: Readonly<Record<string, string>>): boolean {
-  const keys = Object.keys(one);
-  return keys.length === Object.keys(other).length && keys.every((key) => one[key] === ownValue(other, key));
+function recordsEqual(a: Readonly<Record<string, string>>, b: Readonly<Record<string, string>>): boolean {
+  const keys = Object.keys(a);
+  return keys.length === Object.keys(b).length && keys.every((key) => a[key] === ownValue(b, key));
 }
 
-function acquainted(own: Identity, peer: Introduction): Identity {
+function withPeer(own: Identity, peer: PeerIntroduction): Identity {
   if (ownValue(own.members, peer.id) === peer.incarnation) return own;
   return { ...own, members: { ...own.members, [peer.id]: peer.incarnation } };
 }
 
-function otherCluster(own: Identity, peer: Introduction): Meeting {
-  return refuse(
+function rejectWrongCluster(own: Identity, peer: PeerIntroduction): AdmissionResult {
+  return rejectPeer(
     'WRONG_CLUSTER',
     `this node belongs to cluster ${own.cluster}, but the connecting node belongs to ${peer.cluster}`,
   );
 }
 
-function refuse(code: 'UNKNOWN_MEMBER' | 'WRONG_CLUSTER', message: string): Meeting {
-  return { verdict: 'refuse', error: new ConcordError(code, message) };
+function rejectPeer(code: 'UNKNOWN_MEMBER' | 'WRONG_CLUSTER', message: string): AdmissionResult {
+  return { action: 'refuse', error: new ConcordError(code, message) };
 }
 
-function unknown(message: string): ConcordError {
+function unknownMemberError(message: string): ConcordError {
   return new ConcordError('UNKNOWN_MEMBER', message);
 }
 
-function lostData(id: string, remembered: string, now: string): string {
-  return `${id} connected as incarnation ${now} instead of ${remembered}: its data directory was lost or replaced`;
+function lostDataMessage(id: string, expected: string, actual: string): string {
+  return `${id} connected as incarnation ${actual} instead of ${expected}: its data directory was lost or replaced`;
 }

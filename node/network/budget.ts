@@ -2,35 +2,35 @@
  * Limits the bytes of running requests, for one connection, one user or the whole node. No request is refused when there are too many bytes: the connection is
  * not read until half of the budget is free.
  */
-export class Budget {
+export class ByteBudget {
   readonly max: number;
-  #held = 0;
-  readonly #waiting = new Set<() => void>();
+  #used = 0;
+  readonly #waiters = new Set<() => void>();
 
   constructor(max: number) {
     this.max = max;
   }
 
-  get held(): number {
-    return this.#held;
+  get used(): number {
+    return this.#used;
   }
 
-  take(bytes: number): void {
-    this.#held += bytes;
+  acquire(bytes: number): void {
+    this.#used += bytes;
   }
 
   /** True when there is room. Otherwise `wake` is called once there is. */
-  hasRoom(wake: () => void): boolean {
-    if (this.#held < this.max) return true;
-    this.#waiting.add(wake);
+  hasCapacity(wake: () => void): boolean {
+    if (this.#used < this.max) return true;
+    this.#waiters.add(wake);
     return false;
   }
 
-  give(bytes: number): void {
-    this.#held -= bytes;
-    if (this.#waiting.size === 0 || this.#held > this.max / 2) return;
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const wake of waiting) wake();
+  release(bytes: number): void {
+    this.#used -= bytes;
+    if (this.#waiters.size === 0 || this.#used > this.max / 2) return;
+    const waiters = [...this.#waiters];
+    this.#waiters.clear();
+    for (const wake of waiters) wake();
   }
 }

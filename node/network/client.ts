@@ -13,25 +13,25 @@ export interface Login {
 }
 
 /** A request in words, and what it needs. */
-export interface Asked {
-  readonly what: string;
+export interface RequestDescription {
+  readonly description: string;
   readonly needs: readonly AccessRequirement[];
   /** Who has sent it, as it says itself; null where it says nothing of it. */
   readonly principal: string | null;
 }
 
 /** A request whose client wants to know where its time goes: what is noted on its way, until it is answered. */
-export class Traced {
+export class RequestTrace {
   /** As in Told. */
-  by = '';
-  stored = false;
+  awaitedMember = '';
+  wroteToDisk = false;
   /** What the cache of this node has asked for it. */
   hops: HopTracer | undefined;
   /** Called once the request has its answer. */
-  readonly answered: () => void;
+  readonly onResponse: () => void;
 
-  constructor(answered: () => void) {
-    this.answered = answered;
+  constructor(onResponse: () => void) {
+    this.onResponse = onResponse;
   }
 }
 
@@ -44,31 +44,31 @@ export interface Client {
   /** `host:port` of the other end of the connection. */
   readonly address?: string;
   /** Sends the answer to a request, which ends it. */
-  answer(message: Message): void;
+  respond(message: Message): void;
   /** Sends what it was answered at once, so that it goes on while this turn does; or with the end of the turn, when more of it is under way. */
-  letGo(): void;
+  flushIfIdle(): void;
   /**
    * Calls `begin` when it is this request's turn for a long answer. Only a few long answers are made at a time, and none while the client has not read most of
    * the earlier ones. `begin` calls `over` when it has answered.
    */
-  inTurn(begin: (over: () => void) => void): void;
+  queueLargeResponse(produce: (done: () => void) => void): void;
   /** True if a revocation has failed the request. It must still be answered, and that answer is dropped. */
   isCancelled?(correlation: number): boolean;
   /** Sends a message that no request waits for. */
   push(message: Message): void;
   /** The next request with that correlation is traced. */
-  trace(correlation: number, traced: Traced): void;
+  startTrace(correlation: number, trace: RequestTrace): void;
   /** The request, if it is traced. */
-  traced(correlation: number): Traced | undefined;
+  traceOf(correlation: number): RequestTrace | undefined;
 }
 
 /** Answers a request with an error. */
-export function fail(client: Client, correlation: number, error: ConcordError): void {
-  client.answer({ kind: 'failure', correlation, ...failureOf(error) });
+export function sendFailure(client: Client, correlation: number, error: ConcordError): void {
+  client.respond({ kind: 'failure', correlation, ...toFailureFields(error) });
 }
 
 /** An error as the fields of a `failure`. */
-export function failureOf(error: ConcordError): Omit<MessageOf<'failure'>, 'kind' | 'correlation'> {
+export function toFailureFields(error: ConcordError): Omit<MessageOf<'failure'>, 'kind' | 'correlation'> {
   const { code, definite, details } = error;
   return { code, message: clipText(error.message, LIMITS.message_length_max), definite, details };
 }
@@ -77,14 +77,14 @@ export function failureOf(error: ConcordError): Omit<MessageOf<'failure'>, 'kind
  * Wraps `client` for one request, and calls `observe` before the response is sent. Matching by correlation number
  * instead would let a client substitute the response of another request that has the same number.
  */
-export function onAnswer(client: Client, observe: (response: Message) => void): Client {
-  const answer = (response: Message) => {
+export function observeResponse(client: Client, observe: (response: Message) => void): Client {
+  const respond = (response: Message) => {
     observe(response);
-    client.answer(response);
+    client.respond(response);
   };
   return new Proxy(client, {
     get(target, name) {
-      const member: unknown = name === 'answer' ? answer : Reflect.get(target, name);
+      const member: unknown = name === 'answer' ? respond : Reflect.get(target, name);
       // Private fields are only reachable through the connection itself.
       return typeof member === 'function' ? member.bind(target) : member;
     },

@@ -11,100 +11,100 @@ import type { Configuration } from '../raft/types.js';
  * Interval between two readings of a clock, ms. When rates differ by 5 %, the error has grown to a quarter of a second by then. ASK_AGAIN_MS: the interval
  * while a member has not answered in time.
  */
-const LOOK_MS = 5000;
-const ASK_AGAIN_MS = 500;
+const SAMPLE_INTERVAL_MS = 5000;
+const SAMPLE_RETRY_MS = 500;
 /** An answer that took longer than this does not count, ms. */
-const ANSWER_MS_MAX = 500;
+const ROUND_TRIP_MS_MAX = 500;
 /**
  * For this long after the start of this process it is worth waiting for unknown clocks when the others do not agree, ms. When all nodes are restarted and one
  * clock is wrong, the last node to come may be the one that tells how long the stop was.
  */
-const PATIENCE_MS = 3000;
+const STARTUP_WAIT_MS = 3000;
 /** A clock that has moved by more than this against this node's clock was set, ms: rates differ by less between two readings. */
-const SET_MS = 1000;
+const JUMP_THRESHOLD_MS = 1000;
 
 /**
  * Clocks that differ by at most this much count as equal, ms. The wrong one of them can make a date early by this much,
  * which leaves half of the permitted second for the error of the readings.
  */
-const EQUAL_MS = 500;
+const TOLERANCE_MS = 500;
 
 /** Errors of clocks are reported in whole minutes, because the report would change all the time otherwise. */
 const MINUTE_MS = 60_000;
 
 /** What the clocks need from their node. */
-export interface ClocksHost {
+export interface MemberClocksHost {
   /** Monotonic, ms. */
   now(): number;
   /** The wall clock of this machine, ms since 1970. */
   wall(): number;
   /** Asks a member for the time of its clock; the answer repeats `sent`. */
-  ask(member: string, sent: number): void;
+  requestTime(member: string, sent: number): void;
   /** Called when the date may differ from what was known. */
-  moved(): void;
+  onClockJump(): void;
 }
 
 /** What a majority of the voters' clocks shows. */
-interface Agreement {
+interface ClockAgreement {
   /** The earliest possible wall time minus the monotonic time, ms. Undefined if no majority agrees. */
-  readonly ahead: number | undefined;
+  readonly offset: number | undefined;
   readonly spread: number;
 }
 
-export class Clocks {
+export class MemberClocks {
   readonly #self: string;
-  readonly #host: ClocksHost;
+  readonly #host: MemberClocksHost;
   /** By member: its wall clock minus the monotonic clock of this node, ms. */
-  readonly #ahead = new Map<string, number>();
+  readonly #offsets = new Map<string, number>();
   /** When each clock is read next: that of this machine, and those of connected members that understand the question. */
-  readonly #lookAt = new Map<string, number>();
+  readonly #nextSampleAt = new Map<string, number>();
   /** The earliest of these. */
-  #nextAt = Number.NEGATIVE_INFINITY;
+  #earliestSampleAt = Number.NEGATIVE_INFINITY;
   /** The time of a majority, minus the monotonic clock. Forgotten at each reading. */
-  #agreed = new WeakMap<Configuration, Agreement>();
-  readonly #patientUntil: number;
+  #agreements = new WeakMap<Configuration, ClockAgreement>();
+  readonly #startupWaitUntil: number;
 
-  constructor(self: string, host: ClocksHost) {
+  constructor(self: string, host: MemberClocksHost) {
     this.#self = self;
     this.#host = host;
-    this.#patientUntil = host.now() + PATIENCE_MS;
-    this.#lookAt.set(self, Number.NEGATIVE_INFINITY);
+    this.#startupWaitUntil = host.now() + STARTUP_WAIT_MS;
+    this.#nextSampleAt.set(self, Number.NEGATIVE_INFINITY);
   }
 
   /** There is a link to a member that understands the question. */
-  up(member: string): void {
-    this.#look(member, this.#host.now());
+  onLinkUp(member: string): void {
+    this.#sample(member, this.#host.now());
   }
 
-  down(member: string): void {
-    this.#plan(member, Number.POSITIVE_INFINITY);
+  onLinkDown(member: string): void {
+    this.#scheduleSample(member, Number.POSITIVE_INFINITY);
   }
 
   /** A member has answered. */
-  heard(member: string, sent: number, wall: number): void {
+  onTimeResponse(member: string, sent: number, wall: number): void {
     const now = this.#host.now();
-    if (now - sent <= ANSWER_MS_MAX) this.#see(member, wall, now);
+    if (now - sent <= ROUND_TRIP_MS_MAX) this.#recordSample(member, wall, now);
   }
 
   /** Called in every turn. */
-  turn(now: number): void {
-    if (now < this.#nextAt) return;
-    for (const [member, at] of this.#lookAt) if (now >= at) this.#look(member, now);
+  onIterationEnd(now: number): void {
+    if (now < this.#earliestSampleAt) return;
+    for (const [member, at] of this.#nextSampleAt) if (now >= at) this.#sample(member, now);
   }
 
   deadline(): number {
-    return this.#nextAt;
+    return this.#earliestSampleAt;
   }
 
   /** The date by a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   time(configuration: Configuration): number | undefined {
-    const { ahead, spread } = this.#agreement(configuration);
+    const { offset, spread } = this.#agreement(configuration);
     const now = this.#host.now();
-    if ((ahead === undefined || spread > 0) && now < this.#patientUntil) {
+    if ((offset === undefined || spread > 0) && now < this.#startupWaitUntil) {
       const voters = [...configuration.voters, ...configuration.outgoing];
-      if (!voters.every((id) => this.#ahead.has(id))) return undefined;
+      if (!voters.every((id) => this.#offsets.has(id))) return undefined;
     }
-    return ahead === undefined ? 0 : Math.max(0, Math.floor(now + ahead));
+    return offset === undefined ? 0 : Math.max(0, Math.floor(now + offset));
   }
 
   /**
@@ -116,51 +116,51 @@ export class Clocks {
   }
 
   /** Members whose clocks are wrong, as far as this node can tell; null when there are none. */
-  wrong(members: readonly string[]): WrongClocks | null {
-    const agreed = agreedTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#ahead.get(id));
-    const right = agreed ?? this.#ahead.get(this.#self) ?? 0;
-    const apart = members.flatMap((id): [string, number][] => {
-      const minutes = Math.trunc(((this.#ahead.get(id) ?? right) - right) / MINUTE_MS);
+  findWrongClocks(members: readonly string[]): WrongClocks | null {
+    const agreed = agreedTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsets.get(id));
+    const reference = agreed ?? this.#offsets.get(this.#self) ?? 0;
+    const deviations = members.flatMap((id): [string, number][] => {
+      const minutes = Math.trunc(((this.#offsets.get(id) ?? reference) - reference) / MINUTE_MS);
       return minutes === 0 ? [] : [[id, minutes * MINUTE_MS]];
     });
-    return apart.length === 0 ? null : { agreed: agreed !== undefined, ahead_ms: Object.fromEntries(apart) };
+    return deviations.length === 0 ? null : { agreed: agreed !== undefined, ahead_ms: Object.fromEntries(deviations) };
   }
 
-  #agreement(configuration: Configuration): Agreement {
-    let agreement = this.#agreed.get(configuration);
+  #agreement(configuration: Configuration): ClockAgreement {
+    let agreement = this.#agreements.get(configuration);
     if (agreement === undefined) {
-      const earliest = agreedTime(configuration, (id) => this.#ahead.get(id));
+      const earliest = agreedTime(configuration, (id) => this.#offsets.get(id));
       // The same rule on negated clocks yields the earliest time that a majority has not passed.
-      const latest = negate(agreedTime(configuration, (id) => negate(this.#ahead.get(id))));
+      const latest = negate(agreedTime(configuration, (id) => negate(this.#offsets.get(id))));
       const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
-      agreement = { ahead: earliest, spread: spread > EQUAL_MS ? spread : 0 };
-      this.#agreed.set(configuration, agreement);
+      agreement = { offset: earliest, spread: spread > TOLERANCE_MS ? spread : 0 };
+      this.#agreements.set(configuration, agreement);
     }
     return agreement;
   }
 
-  #look(member: string, now: number): void {
+  #sample(member: string, now: number): void {
     if (member === this.#self) {
-      this.#see(member, this.#host.wall(), now);
+      this.#recordSample(member, this.#host.wall(), now);
       return;
     }
-    this.#plan(member, now + ASK_AGAIN_MS);
-    this.#host.ask(member, Math.floor(now));
+    this.#scheduleSample(member, now + SAMPLE_RETRY_MS);
+    this.#host.requestTime(member, Math.floor(now));
   }
 
-  #plan(member: string, at: number): void {
-    if (at === Number.POSITIVE_INFINITY) this.#lookAt.delete(member);
-    else this.#lookAt.set(member, at);
-    this.#nextAt = Math.min(...this.#lookAt.values());
+  #scheduleSample(member: string, at: number): void {
+    if (at === Number.POSITIVE_INFINITY) this.#nextSampleAt.delete(member);
+    else this.#nextSampleAt.set(member, at);
+    this.#earliestSampleAt = Math.min(...this.#nextSampleAt.values());
   }
 
-  #see(member: string, wall: number, now: number): void {
-    const before = this.#ahead.get(member);
-    const ahead = wall - now;
-    this.#plan(member, now + LOOK_MS);
-    this.#ahead.set(member, ahead);
-    this.#agreed = new WeakMap();
-    if (before === undefined || Math.abs(ahead - before) > SET_MS) this.#host.moved();
+  #recordSample(member: string, wall: number, now: number): void {
+    const previous = this.#offsets.get(member);
+    const offset = wall - now;
+    this.#scheduleSample(member, now + SAMPLE_INTERVAL_MS);
+    this.#offsets.set(member, offset);
+    this.#agreements = new WeakMap();
+    if (previous === undefined || Math.abs(offset - previous) > JUMP_THRESHOLD_MS) this.#host.onClockJump();
   }
 }
 

@@ -6,7 +6,7 @@ import type { Random, Scheduler, Timer } from '../../protocol/env.js';
 import type { Message } from '../../protocol/messages.js';
 
 /** Most delayed messages on one link. Further ones are lost, as in a router that is full. */
-export const WAITING_MAX = 65_536;
+export const DELAYED_MESSAGES_MAX = 65_536;
 
 /** The faults of one link. */
 export interface LinkFaults {
@@ -20,25 +20,25 @@ export interface LinkFaults {
   readonly loss_percent: number;
 }
 
-const WHOLE: LinkFaults = { dropsOutgoing: false, dropsIncoming: false, delay_ms: 0, loss_percent: 0 };
+const NO_FAULTS: LinkFaults = { dropsOutgoing: false, dropsIncoming: false, delay_ms: 0, loss_percent: 0 };
 
-interface Waiting {
-  readonly at: number;
+interface DelayedMessage {
+  readonly sendAt: number;
   readonly send: () => void;
 }
 
-interface Link {
+interface FaultyLink {
   faults: LinkFaults;
   /** Delayed messages, oldest first. */
-  waiting: Waiting[];
+  delayed: DelayedMessage[];
   timer: Timer | null;
 }
 
 /** The links of a node to the other members, with their faults. */
-export class FaultyLinks {
+export class LinkFaultInjector {
   readonly #scheduler: Scheduler;
   readonly #random: Random;
-  readonly #links = new Map<string, Link>();
+  readonly #links = new Map<string, FaultyLink>();
 
   constructor(scheduler: Scheduler, random: Random, peers: readonly string[]) {
     this.#scheduler = scheduler;
@@ -54,7 +54,7 @@ export class FaultyLinks {
       this.#links.delete(peer);
     }
     for (const peer of peers)
-      if (!this.#links.has(peer)) this.#links.set(peer, { faults: WHOLE, waiting: [], timer: null });
+      if (!this.#links.has(peer)) this.#links.set(peer, { faults: NO_FAULTS, delayed: [], timer: null });
   }
 
   peers(): string[] {
@@ -62,41 +62,41 @@ export class FaultyLinks {
   }
 
   /** The faults of the link to `peer`. */
-  of(peer: string): LinkFaults {
-    return this.#links.get(peer)?.faults ?? WHOLE;
+  faultsOf(peer: string): LinkFaults {
+    return this.#links.get(peer)?.faults ?? NO_FAULTS;
   }
 
   /** Changes the faults of a link. Delayed messages are lost when the link is cut, and arrive when its delay becomes shorter. */
   set(peer: string, change: Partial<LinkFaults>): void {
     const link = this.#links.get(peer);
     if (link === undefined) return;
-    const before = link.faults;
-    link.faults = { ...before, ...change };
+    const previous = link.faults;
+    link.faults = { ...previous, ...change };
     link.timer?.cancel();
     link.timer = null;
-    if (link.faults.dropsOutgoing) link.waiting = [];
-    else if (link.faults.delay_ms < before.delay_ms) release(link, Number.POSITIVE_INFINITY);
-    this.#arm(link);
+    if (link.faults.dropsOutgoing) link.delayed = [];
+    else if (link.faults.delay_ms < previous.delay_ms) sendDueMessages(link, Number.POSITIVE_INFINITY);
+    this.#armTimer(link);
   }
 
   /** Removes all faults of a link. */
   heal(peer: string): void {
-    this.set(peer, WHOLE);
+    this.set(peer, NO_FAULTS);
   }
 
   /** True when messages are dropped in at least one direction: then no connection can come up. */
   isCut(peer: string): boolean {
-    const { dropsOutgoing, dropsIncoming } = this.of(peer);
+    const { dropsOutgoing, dropsIncoming } = this.faultsOf(peer);
     return dropsOutgoing || dropsIncoming;
   }
 
   /** True when messages from `peer` arrive. */
-  hears(peer: string): boolean {
-    return !this.of(peer).dropsIncoming;
+  canReceiveFrom(peer: string): boolean {
+    return !this.faultsOf(peer).dropsIncoming;
   }
 
   /** Passes a message to `peer`: calls `send` now, later or never. */
-  pass(peer: string, message: Message, send: () => void): void {
+  sendWithFaults(peer: string, message: Message, send: () => void): void {
     const link = this.#links.get(peer);
     if (link === undefined) {
       send();
@@ -105,35 +105,35 @@ export class FaultyLinks {
     const { dropsOutgoing, delay_ms, loss_percent } = link.faults;
     if (
       dropsOutgoing ||
-      (loss_percent > 0 && maybeLost(message) && this.#random.uint32() / 2 ** 32 < loss_percent / 100)
+      (loss_percent > 0 && isDroppable(message) && this.#random.uint32() / 2 ** 32 < loss_percent / 100)
     )
       return;
     if (delay_ms === 0) {
       send();
       return;
     }
-    if (link.waiting.length >= WAITING_MAX) return;
-    link.waiting.push({ at: this.#scheduler.now() + delay_ms, send });
-    this.#arm(link);
+    if (link.delayed.length >= DELAYED_MESSAGES_MAX) return;
+    link.delayed.push({ sendAt: this.#scheduler.now() + delay_ms, send });
+    this.#armTimer(link);
   }
 
-  #arm(link: Link): void {
-    const [first] = link.waiting;
+  #armTimer(link: FaultyLink): void {
+    const [first] = link.delayed;
     if (first === undefined || link.timer !== null) return;
-    link.timer = this.#scheduler.after(Math.max(0, first.at - this.#scheduler.now()), () => {
+    link.timer = this.#scheduler.after(Math.max(0, first.sendAt - this.#scheduler.now()), () => {
       link.timer = null;
-      release(link, this.#scheduler.now());
-      this.#arm(link);
+      sendDueMessages(link, this.#scheduler.now());
+      this.#armTimer(link);
     });
   }
 }
 
 // An introduction is sent only once on each connection. A bad cable could not lose it without breaking the connection.
-function maybeLost(message: Message): boolean {
+function isDroppable(message: Message): boolean {
   return message.kind !== 'introduction';
 }
 
-function release(link: Link, now: number): void {
-  const count = link.waiting.findIndex(({ at }) => at > now);
-  for (const { send } of link.waiting.splice(0, count < 0 ? link.waiting.length : count)) send();
+function sendDueMessages(link: FaultyLink, now: number): void {
+  const count = link.delayed.findIndex(({ sendAt }) => sendAt > now);
+  for (const { send } of link.delayed.splice(0, count < 0 ? link.delayed.length : count)) send();
 }

@@ -5,7 +5,7 @@
 import { ownValue } from '../../protocol/records.js';
 import { ENTRIES_VERSION } from '../raft/run.js';
 import type { Identity } from '../storage/identity.js';
-import { type Known, outdatedAmong, versionOf } from './outdated.js';
+import { entryVersionOf, findOutdatedMember, type VersionSources } from './outdated.js';
 
 /** Maximum number of other members' versions in one `hello`: the first release accepts only 64 features. */
 const RELAYED_VERSIONS_MAX = 56;
@@ -18,12 +18,12 @@ const RELAYED_VERSIONS_MAX = 56;
 type Feature = 'start' | 'met' | 'election_ms' | 'entries' | `entries_of_${string}`;
 
 /** The value of a feature, '' when the other side did not send it. */
-export function featureOf(features: readonly string[], name: Feature): string {
+export function featureValue(features: readonly string[], name: Feature): string {
   return features.find((feature) => feature.startsWith(`${name}:`))?.slice(name.length + 1) ?? '';
 }
 
 /** The versions of entries that other members understand, as the sender tells them. */
-function entriesOfOthers(features: readonly string[]): [id: string, version: number][] {
+function parseRelayedVersions(features: readonly string[]): [id: string, version: number][] {
   return features.flatMap((feature): [string, number][] => {
     const [, id, version] = /^entries_of_(.+):(\d+)$/.exec(feature) ?? [];
     return id === undefined ? [] : [[id, Number(version)]];
@@ -36,19 +36,19 @@ export class MemberFeatures {
   /** The features in each member's last `hello` or `welcome`. */
   readonly #received = new Map<string, readonly string[]>();
   /** The newest entry version that each member has announced. */
-  readonly #versions = new Map<string, number>();
+  readonly #announcedVersions = new Map<string, number>();
   /** Entry versions that members have relayed, for members that this node may never have met. */
-  #relayed: ReadonlyMap<string, number> = new Map();
+  #relayedVersions: ReadonlyMap<string, number> = new Map();
 
   constructor(identity: () => Identity, election_ms: number) {
     this.#identity = identity;
     this.#election_ms = election_ms;
   }
 
-  toSend(peer: string): string[] {
+  featuresFor(peer: string): string[] {
     const { starts, met, members } = this.#identity();
     const relayed = Object.keys(members).flatMap((id) => {
-      const version = id === peer ? undefined : versionOf(id, this.#known());
+      const version = id === peer ? undefined : entryVersionOf(id, this.#versionSources());
       return version === undefined ? [] : [`entries_of_${id}:${version}`];
     });
     const own = {
@@ -65,8 +65,8 @@ export class MemberFeatures {
   record(peer: string, features: readonly string[]): void {
     this.#received.set(peer, features);
     // The first release does not send this feature.
-    this.#versions.set(peer, Number(featureOf(features, 'entries')) || 1);
-    this.#relayed = new Map([...this.#received.values()].flatMap(entriesOfOthers));
+    this.#announcedVersions.set(peer, Number(featureValue(features, 'entries')) || 1);
+    this.#relayedVersions = new Map([...this.#received.values()].flatMap(parseRelayedVersions));
   }
 
   has(peer: string): boolean {
@@ -75,25 +75,25 @@ export class MemberFeatures {
 
   /** Returns '' if the member has not sent the feature. */
   get(peer: string, name: Feature): string {
-    return featureOf(this.#received.get(peer) ?? [], name);
+    return featureValue(this.#received.get(peer) ?? [], name);
   }
 
   /** The election timeout of a member, ms; Infinity if it is unknown. */
-  electionOf(peer: string): number {
+  electionTimeoutOf(peer: string): number {
     return Number(this.get(peer, 'election_ms')) || Number.POSITIVE_INFINITY;
   }
 
   /** True if the member has announced support for entries of `version`, and for the messages introduced with them. */
-  understands(peer: string, version: number): boolean {
-    return (this.#versions.get(peer) ?? 1) >= version;
+  supports(peer: string, version: number): boolean {
+    return (this.#announcedVersions.get(peer) ?? 1) >= version;
   }
 
   /** Returns a member that could not follow a log with entries of `version`, or '' (outdated.ts). */
-  outdated(version: number, hasVote: (id: string) => boolean = () => true): string {
-    return outdatedAmong(Object.keys(this.#identity().members), this.#known(), version, hasVote);
+  findOutdated(version: number, isVoter: (id: string) => boolean = () => true): string {
+    return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);
   }
 
-  #known(): Known {
-    return { said: this.#versions, met: this.#identity().met, heard: this.#relayed };
+  #versionSources(): VersionSources {
+    return { announced: this.#announcedVersions, bootIds: this.#identity().met, relayed: this.#relayedVersions };
   }
 }

@@ -1,24 +1,24 @@
 /** Exchanges status with the connected members: free disk space, catch-up after a start, clocks and addresses. */
 import type { Message } from '../../protocol/messages.js';
 import type { World } from '../world/world.js';
-import type { Clocks } from './clocks.js';
+import type { MemberClocks } from './clocks.js';
 import type { MemberFeatures } from './features.js';
-import type { Peers } from './peers.js';
+import type { PeerLinks } from './peers.js';
 
 /** The entry version from which members know each message. From `addresses` on, they also send pongs during a frame. */
-const SINCE = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;
+const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;
 
 /** The time for a ping and its pong in addition to an election timeout, ms. */
-const PING_MS = 1000;
+const PING_ALLOWANCE_MS = 1000;
 /** Minimum election timeout for the deadlines of links, ms: a new link costs more than a short stall. */
 export const ELECTION_MS_MIN = 1000;
 /** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval, ms. */
-const OLD_SILENCE_MS = 5000;
+const LEGACY_IDLE_MS = 5000;
 
 export class Gossip {
-  readonly #world: World;
-  readonly #peers: Peers;
-  readonly #clocks: Clocks;
+  readonly #env: World;
+  readonly #peers: PeerLinks;
+  readonly #clocks: MemberClocks;
   readonly #features: MemberFeatures;
   readonly #election_ms: number;
   readonly #peersLowOnSpace = new Set<string>();
@@ -26,8 +26,12 @@ export class Gossip {
   #isLowOnSpace = false;
   #isBehind = true;
 
-  constructor(world: World, links: { peers: Peers; clocks: Clocks; features: MemberFeatures }, election_ms: number) {
-    this.#world = world;
+  constructor(
+    env: World,
+    links: { peers: PeerLinks; clocks: MemberClocks; features: MemberFeatures },
+    election_ms: number,
+  ) {
+    this.#env = env;
     this.#peers = links.peers;
     this.#clocks = links.clocks;
     this.#features = links.features;
@@ -66,42 +70,48 @@ export class Gossip {
 
   /** How long a working link to the member can be idle, ms. */
   idleTimeoutOf(peer: string): number {
-    const theirs = this.#features.electionOf(peer);
-    const election_ms = Math.max(ELECTION_MS_MIN, this.#election_ms, Number.isFinite(theirs) ? theirs : 0);
-    return election_ms + PING_MS + (this.#features.understands(peer, SINCE.addresses) ? 0 : OLD_SILENCE_MS);
+    const peerElection_ms = this.#features.electionTimeoutOf(peer);
+    const election_ms = Math.max(
+      ELECTION_MS_MIN,
+      this.#election_ms,
+      Number.isFinite(peerElection_ms) ? peerElection_ms : 0,
+    );
+    return (
+      election_ms + PING_ALLOWANCE_MS + (this.#features.supports(peer, MESSAGE_VERSIONS.addresses) ? 0 : LEGACY_IDLE_MS)
+    );
   }
 
-  up(peer: string, isBootstrapped: boolean): void {
+  onLinkUp(peer: string, isBootstrapped: boolean): void {
     if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
     // The request precedes all Raft messages, so a member that votes for this node has already reported its clock.
-    if (this.#features.understands(peer, SINCE.clock_ask)) this.#clocks.up(peer);
+    if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
     const others = this.#peers.connected().filter((id) => id !== peer);
     if (isBootstrapped && others.length > 0)
       this.#send(peer, { kind: 'addresses', members: others.map((id) => [id, this.#peers.addressOf(id)]) });
   }
 
-  down(peer: string): void {
+  onLinkDown(peer: string): void {
     this.#peersLowOnSpace.delete(peer);
     this.#peersBehind.delete(peer);
-    this.#clocks.down(peer);
+    this.#clocks.onLinkDown(peer);
   }
 
   /** Returns true if the message needs no further handling. */
   receive(peer: string, message: Message): boolean {
     switch (message.kind) {
       case 'addresses':
-        for (const [id, address] of message.members) this.#peers.hint(id, address);
+        for (const [id, address] of message.members) this.#peers.addAddressHint(id, address);
         return true;
       case 'clock_ask':
         this.#peers.send(peer, {
           kind: 'clock',
           sent: message.sent,
-          wall: Math.max(0, Math.floor(this.#world.wall())),
+          wall: Math.max(0, Math.floor(this.#env.wall())),
         });
         return true;
       case 'clock':
-        this.#clocks.heard(peer, message.sent, message.wall);
+        this.#clocks.onTimeResponse(peer, message.sent, message.wall);
         return true;
       case 'room':
         if (message.lacking) this.#peersLowOnSpace.add(peer);
@@ -116,7 +126,7 @@ export class Gossip {
     }
   }
 
-  #send(peer: string, message: Message & { readonly kind: keyof typeof SINCE }): void {
-    if (this.#features.understands(peer, SINCE[message.kind])) this.#peers.send(peer, message);
+  #send(peer: string, message: Message & { readonly kind: keyof typeof MESSAGE_VERSIONS }): void {
+    if (this.#features.supports(peer, MESSAGE_VERSIONS[message.kind])) this.#peers.send(peer, message);
   }
 }

@@ -3,13 +3,13 @@ import type { Scheduler } from '../../protocol/env.js';
 import type { LinkFailure } from '../../protocol/node-state.js';
 
 /** Minimum interval between two log lines about one member, ms. */
-const LOG_MS_MIN = 5000;
+const LOG_INTERVAL_MS_MIN = 5000;
 
 export interface LinkFailureHandlers {
   /** The result of `LinkFailures.of` has changed. */
-  linkFailureChanged(): void;
+  onLinkFailureChanged(): void;
   /** Called once for each change of cause. A change that comes too soon is reported with a later failed attempt. */
-  unreachable(peer: string, failure: LinkFailure): void;
+  onUnreachable(peer: string, failure: LinkFailure): void;
 }
 
 export class LinkFailures {
@@ -23,21 +23,22 @@ export class LinkFailures {
     this.#handlers = handlers;
   }
 
-  of(peer: string): LinkFailure | undefined {
+  failureOf(peer: string): LinkFailure | undefined {
     return this.#current.get(peer);
   }
 
   record(peer: string, failure: LinkFailure): void {
     const previous = this.#current.get(peer);
-    if (!isAlike(previous, failure) || previous?.message !== failure.message) {
+    if (!isSameFailure(previous, failure) || previous?.message !== failure.message) {
       this.#current.set(peer, failure);
-      this.#handlers.linkFailureChanged();
+      this.#handlers.onLinkFailureChanged();
     }
     const now = this.#scheduler.now();
     const logged = this.#logged.get(peer);
-    if (logged !== undefined && (isAlike(logged.failure, failure) || now - logged.at < LOG_MS_MIN)) return;
+    if (logged !== undefined && (isSameFailure(logged.failure, failure) || now - logged.at < LOG_INTERVAL_MS_MIN))
+      return;
     this.#logged.set(peer, { failure, at: now });
-    this.#handlers.unreachable(peer, failure);
+    this.#handlers.onUnreachable(peer, failure);
   }
 
   /** The member is connected, or is no longer a member. */
@@ -48,6 +49,6 @@ export class LinkFailures {
   }
 }
 
-function isAlike(one: LinkFailure | null | undefined, other: LinkFailure): boolean {
-  return one?.cause === other.cause && one.address === other.address;
+function isSameFailure(a: LinkFailure | null | undefined, b: LinkFailure): boolean {
+  return a?.cause === b.cause && a.address === b.address;
 }

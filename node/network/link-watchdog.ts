@@ -7,21 +7,21 @@ import { startDeadline } from '../../protocol/deadline.js';
 import type { Scheduler, Timer } from '../../protocol/env.js';
 
 /** Interval between checks, ms. Silence is counted in checks, so that a stall of this process counts only once. */
-const CHECK_MS = 500;
+const CHECK_INTERVAL_MS = 500;
 /** Factor for the silence that is allowed while a connection is slow. */
-const SLOW_FACTOR = 4;
+const SLOW_LINK_FACTOR = 4;
 
-interface Watched {
-  readonly silence_ms_max: number;
-  readonly onSilent: (silence_ms: number) => void;
+interface WatchedLink {
+  readonly idle_ms_max: number;
+  readonly onTimeout: (idle_ms: number) => void;
   /** Bytes received by the last check: a part of a large frame counts too. */
-  received: number;
-  silence_ms: number;
+  receivedBytes: number;
+  idle_ms: number;
 }
 
 export class LinkWatchdog {
   readonly #scheduler: Scheduler;
-  readonly #watched = new Map<Connection, Watched>();
+  readonly #links = new Map<Connection, WatchedLink>();
   #timer: Timer | null = null;
 
   constructor(scheduler: Scheduler) {
@@ -29,34 +29,33 @@ export class LinkWatchdog {
   }
 
   /** Watches a connection for as long as it is open. Only a quiet connection is pinged. */
-  watch(connection: Connection, silence_ms_max: number, onSilent: (silence_ms: number) => void): void {
-    this.#watched.set(connection, { silence_ms_max, onSilent, received: -1, silence_ms: 0 });
+  watch(connection: Connection, idle_ms_max: number, onTimeout: (idle_ms: number) => void): void {
+    this.#links.set(connection, { idle_ms_max, onTimeout, receivedBytes: -1, idle_ms: 0 });
     this.#schedule();
   }
 
   stop(): void {
     this.#timer?.cancel();
-    this.#watched.clear();
+    this.#links.clear();
   }
 
   #schedule(): void {
-    if (this.#timer !== null || this.#watched.size === 0) return;
-    this.#timer = startDeadline(this.#scheduler, CHECK_MS, () => {
+    if (this.#timer !== null || this.#links.size === 0) return;
+    this.#timer = startDeadline(this.#scheduler, CHECK_INTERVAL_MS, () => {
       this.#timer = null;
-      for (const [connection, watched] of this.#watched)
-        if (connection.isOpen) check(connection, watched);
-        else this.#watched.delete(connection);
+      for (const [connection, link] of this.#links)
+        if (connection.isOpen) checkIdle(connection, link);
+        else this.#links.delete(connection);
       this.#schedule();
     });
   }
 }
 
-function check(connection: Connection, watched: Watched): void {
+function checkIdle(connection: Connection, link: WatchedLink): void {
   const { receivedBytes } = connection;
-  watched.silence_ms = receivedBytes === watched.received ? watched.silence_ms + CHECK_MS : 0;
-  watched.received = receivedBytes;
-  if (watched.silence_ms === 0) return;
-  if (watched.silence_ms >= watched.silence_ms_max * (connection.isSlow ? SLOW_FACTOR : 1))
-    watched.onSilent(watched.silence_ms);
+  link.idle_ms = receivedBytes === link.receivedBytes ? link.idle_ms + CHECK_INTERVAL_MS : 0;
+  link.receivedBytes = receivedBytes;
+  if (link.idle_ms === 0) return;
+  if (link.idle_ms >= link.idle_ms_max * (connection.isSlow ? SLOW_LINK_FACTOR : 1)) link.onTimeout(link.idle_ms);
   else connection.send({ kind: 'ping', correlation: 0 });
 }

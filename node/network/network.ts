@@ -10,43 +10,43 @@ import { ownValue } from '../../protocol/records.js';
 import type { World } from '../world/world.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
-import { type ClientConnection, Clients } from './clients.js';
-import { Members, type MembersHandlers, type MembersOptions } from './members.js';
-import { Newcomers } from './newcomers.js';
-import type { Peers } from './peers.js';
-import { Relays } from './relays.js';
-import { Silence } from './silence.js';
+import { type ClientConnection, ClientRegistry } from './clients.js';
+import { Membership, type MembershipHandlers, type MembershipOptions } from './members.js';
+import { PendingHandshakes } from './newcomers.js';
+import type { PeerLinks } from './peers.js';
+import { ClientProxy } from './relays.js';
+import { IdleTimeout } from './silence.js';
 
 /** Most connections that have not sent a hello yet, also as a share of the descriptors that the process may have. */
-const SILENT_MAX = 256;
-const SILENT_SHARE = 1 / 4;
+const HANDSHAKES_MAX = 256;
+const HANDSHAKE_DESCRIPTOR_FRACTION = 1 / 4;
 /** Descriptors that are kept for files. */
-const FILES_MAX = 128;
+const RESERVED_FILE_DESCRIPTORS = 128;
 /** A feature for clients: this node knows the messages for appending to files. */
-const APPENDS = 'appends:1';
+const FEATURE_APPENDS = 'appends:1';
 /** A feature for clients: every member supports `queue.batch`. */
-const BATCHES = 'batches:1';
+const FEATURE_BATCHES = 'batches:1';
 /** A feature for clients: this node sends pongs while a large frame arrives, and while it has paused reading. */
-const RECEIPTS = 'receipts:1';
+const FEATURE_RECEIPTS = 'receipts:1';
 /** Least number of connections, however few descriptors there are: enough for all members and for some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
 /**
  * The connections that a process with that many descriptors may have. `known`: those of clients and members. `silent`: those that have not sent a hello yet.
  */
-export function connectionsMax(
+export function connectionLimits(
   descriptors = Number.POSITIVE_INFINITY,
-  wanted: number = LIMITS.connections_max,
-): { known: number; silent: number } {
-  const silent = Math.min(SILENT_MAX, Math.floor(descriptors * SILENT_SHARE));
-  const left = descriptors - silent - FILES_MAX;
-  return { known: Math.min(wanted, Math.max(CONNECTIONS_MIN, left)), silent };
+  configured: number = LIMITS.connections_max,
+): { established: number; handshakes: number } {
+  const handshakes = Math.min(HANDSHAKES_MAX, Math.floor(descriptors * HANDSHAKE_DESCRIPTOR_FRACTION));
+  const available = descriptors - handshakes - RESERVED_FILE_DESCRIPTORS;
+  return { established: Math.min(configured, Math.max(CONNECTIONS_MIN, available)), handshakes };
 }
 
 /** Handlers of a connection that was turned away. */
-const IGNORED: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
+const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
-export interface NetworkOptions extends MembersOptions {
+export interface NetworkOptions extends MembershipOptions {
   readonly listen: string;
   /** The address at which others reach this node. Default, also for '': the `listen` address. */
   readonly advertise?: string;
@@ -55,52 +55,52 @@ export interface NetworkOptions extends MembersOptions {
 }
 
 /** Events of clients and members. */
-export interface NetworkHandlers extends MembersHandlers {
+export interface NetworkHandlers extends MembershipHandlers {
   readonly audit?: {
     loginFailed(address: string, secret: Buffer, error: ConcordError): void;
     relayed(user: string | null, address: string, member: string): void;
   };
-  clientUp(client: ClientConnection): void;
-  clientDown(client: ClientConnection): void;
-  clientMessage(client: ClientConnection, message: Message): void;
+  onClientConnected(client: ClientConnection): void;
+  onClientClosed(client: ClientConnection): void;
+  onClientMessage(client: ClientConnection, message: Message): void;
   /**
    * Finds the user with this secret: within the call if this node knows, else as soon as it has asked. An error means that there is no such user, or that it
    * cannot be found out.
    */
-  login(secret: Buffer, done: (found: Login | ConcordError) => void): void;
+  authenticate(secret: Buffer, done: (result: Login | ConcordError) => void): void;
 }
 
 export class Network {
-  readonly clients: Clients;
-  readonly members: Members;
+  readonly clients: ClientRegistry;
+  readonly members: Membership;
   /** Links to the other members. */
-  readonly peers: Peers;
-  readonly relays: Relays;
-  readonly #world: World;
-  readonly #max: ReturnType<typeof connectionsMax>;
+  readonly peers: PeerLinks;
+  readonly proxy: ClientProxy;
+  readonly #env: World;
+  readonly #limits: ReturnType<typeof connectionLimits>;
   readonly #options: NetworkOptions;
   readonly #handlers: NetworkHandlers;
   /** Identifies this process to clients: a client that connects to the same process again can ask for the outcome of a request. */
-  readonly #life: string;
+  readonly #instanceId: string;
   #listener: Listener | null = null;
-  readonly #newcomers = new Newcomers();
-  readonly #silence: Silence;
+  readonly #handshakes = new PendingHandshakes();
+  readonly #idleTimeout: IdleTimeout;
   /** Logins with a wrong secret, and connections for which there was no room. */
-  loginsFailed = 0;
-  turnedAway = 0;
-  #closing = false;
+  failedLogins = 0;
+  rejectedConnections = 0;
+  #isClosing = false;
 
-  constructor(world: World, options: NetworkOptions, handlers: NetworkHandlers) {
-    this.#world = world;
-    this.#life = `life:${Math.round(1000 * world.scheduler.now()).toString(36)}`;
-    this.#max = connectionsMax(world.process?.descriptors, options.connections);
+  constructor(env: World, options: NetworkOptions, handlers: NetworkHandlers) {
+    this.#env = env;
+    this.#instanceId = `life:${Math.round(1000 * env.scheduler.now()).toString(36)}`;
+    this.#limits = connectionLimits(env.process?.descriptors, options.connections);
     this.#options = options;
     this.#handlers = handlers;
-    this.clients = new Clients(world.scheduler);
-    this.members = new Members(world, options, () => this.address, handlers);
+    this.clients = new ClientRegistry(env.scheduler);
+    this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
-    this.#silence = new Silence(world.scheduler, () => this.clients.all());
-    this.relays = new Relays(world, (member) => this.members.cutOff(member) !== null);
+    this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
+    this.proxy = new ClientProxy(env, (member) => this.members.partitionError(member) !== null);
   }
 
   /** The number of shards that the cluster has, or will have once it is bootstrapped. */
@@ -114,18 +114,18 @@ export class Network {
   }
 
   /** Connections that have not said hello yet. */
-  get silent(): number {
-    return this.#newcomers.size;
+  get pendingHandshakes(): number {
+    return this.#handshakes.size;
   }
 
   /** Most such connections. When another one comes, the oldest is closed. */
-  get silent_max(): number {
-    return this.#max.silent;
+  get handshakes_max(): number {
+    return this.#limits.handshakes;
   }
 
   /** Most client connections. Places for all members are kept free. */
   get clients_max(): number {
-    return this.#max.known - this.peers.ids().length;
+    return this.#limits.established - this.peers.ids().length;
   }
 
   /** The address at which others reach this node. */
@@ -134,50 +134,50 @@ export class Network {
   }
 
   /** The address at which this node reaches itself: the one for others may not work from here. */
-  get own(): string {
+  get localAddress(): string {
     return this.#listener?.address ?? this.#options.listen;
   }
 
   /** Begins to listen, then connects to the other members. */
   open(done: (error: Error | null, listener: Listener | null) => void): void {
-    this.#world.network.listen(
+    this.#env.network.listen(
       this.#options.listen,
       (socket) => this.#accept(socket),
       (error, listener) => {
         this.#listener = listener;
-        if (error === null) this.members.begin();
+        if (error === null) this.members.start();
         done(error, listener);
       },
-      (remote) => this.peers.isAt(remote),
+      (remote) => this.peers.isMemberHost(remote),
     );
   }
 
   /** Closes the port and all connections, after their queued messages were sent. */
   close(done: () => void): void {
-    this.#closing = true;
-    this.#silence.stop();
+    this.#isClosing = true;
+    this.#idleTimeout.stop();
     this.peers.stop();
     for (const client of this.clients.all()) client.connection.end();
-    this.relays.close();
+    this.proxy.close();
     if (this.#listener === null) done();
     else this.#listener.close(done);
   }
 
   #accept(socket: Socket): SocketHandlers {
-    if (!this.#makeRoom(socket)) {
-      this.turnedAway++;
+    if (!this.#reserveHandshakeSlot(socket)) {
+      this.rejectedConnections++;
       socket.destroy();
-      return IGNORED;
+      return NOOP_HANDLERS;
     }
-    this.#newcomers.add(socket);
+    this.#handshakes.add(socket);
     let peer: string | null = null;
     let client: ClientConnection | undefined;
     let login: Login | null = null;
     const admit = (hello: MessageOf<'hello'>, connection: Connection) => {
-      this.#newcomers.delete(socket);
+      this.#handshakes.delete(socket);
       const { id } = this.#options;
-      if (hello.to === '' || hello.to === id) return this.#judge(hello);
-      if (hello.role === 'client') return this.#lead(hello, connection, login);
+      if (hello.to === '' || hello.to === id) return this.#respondToHello(hello);
+      if (hello.role === 'client') return this.#proxyToMember(hello, connection, login);
       // What the sender knows of the member that it wanted says nothing about this one.
       return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
         details: { id },
@@ -195,33 +195,33 @@ export class Network {
       }
       // Copied, because the login can end after the receive buffer was reused.
       const secret = Buffer.from(hello.auth);
-      let isLater = false;
-      let answer: ReturnType<typeof admit> = null;
-      this.#handlers.login(hello.auth, (found) => {
-        if (found instanceof ConcordError) {
-          answer = found;
-          this.loginsFailed++;
-          this.#handlers.audit?.loginFailed(socket.remote, secret, found);
+      let isAsync = false;
+      let response: ReturnType<typeof admit> = null;
+      this.#handlers.authenticate(hello.auth, (result) => {
+        if (result instanceof ConcordError) {
+          response = result;
+          this.failedLogins++;
+          this.#handlers.audit?.loginFailed(socket.remote, secret, result);
         } else if (!connection.isHandshaking) {
           // The connection has ended during the login, so there is nothing to welcome or to relay.
           return;
-        } else if (this.clients.of(found.user) >= this.clients_max / 2) {
-          answer = new ConcordError(
+        } else if (this.clients.connectionCountOf(result.user) >= this.clients_max / 2) {
+          response = new ConcordError(
             'TOO_MANY_CONNECTIONS',
-            `connection limit reached for user ${found.user}: one user can have at most half of a node's client connections`,
+            `connection limit reached for user ${result.user}: one user can have at most half of a node's client connections`,
           );
         } else {
-          login = found;
-          answer = admit(hello, connection);
+          login = result;
+          response = admit(hello, connection);
         }
-        if (isLater && answer !== null) connection.respondToHello(answer);
+        if (isAsync && response !== null) connection.respondToHello(response);
       });
-      isLater = true;
-      return answer;
+      isAsync = true;
+      return response;
     };
     return accept(
       socket,
-      this.#world.scheduler,
+      this.#env.scheduler,
       { authorize },
       {
         onReady: (connection, hello) => {
@@ -230,24 +230,24 @@ export class Network {
             this.peers.adopt(peer, hello.address, connection);
           } else {
             client = this.clients.add(connection, hello.id, login);
-            if (login !== null) this.#silence.watch();
-            this.#handlers.clientUp(client);
+            if (login !== null) this.#idleTimeout.start();
+            this.#handlers.onClientConnected(client);
           }
         },
         onMessage: (_, message) => {
-          if (client !== undefined) this.#handlers.clientMessage(client, message);
+          if (client !== undefined) this.#handlers.onClientMessage(client, message);
           else if (peer !== null) this.members.receive(peer, message);
         },
         onClose: (connection, reason) => {
-          this.#newcomers.delete(socket);
+          this.#handshakes.delete(socket);
           if (client !== undefined) {
             this.clients.remove(client);
-            this.#handlers.clientDown(client);
+            this.#handlers.onClientClosed(client);
           }
-          if (peer !== null) this.peers.closed(peer, connection, reason);
+          if (peer !== null) this.peers.onClosed(peer, connection, reason);
         },
-        onDrain: () => client?.drained(),
-        onDirty: (connection) => this.#handlers.dirty(connection),
+        onDrain: () => client?.onDrained(),
+        onDirty: (connection) => this.#handlers.onOutputQueued(connection),
       },
     );
   }
@@ -256,20 +256,20 @@ export class Network {
    * Makes room for a new connection; false when there is none, and the caller has to try again later. Where nodes use certificates, each address gets only a
    * few connections at a time, and one whose handshake waits for this node is never closed for another.
    */
-  #makeRoom({ certified, remote }: Socket): boolean {
-    const isStranger = certified !== undefined && !this.peers.isAt(remote);
-    if (isStranger && this.#newcomers.alike(remote) >= LIMITS.address_silent_max) return false;
-    if (this.#newcomers.size < this.silent_max) return true;
-    const longest = this.#newcomers.silentLongest;
-    if (longest === undefined) return false;
-    this.#newcomers.delete(longest);
-    longest.destroy();
+  #reserveHandshakeSlot({ certified, remote }: Socket): boolean {
+    const isUnknownHost = certified !== undefined && !this.peers.isMemberHost(remote);
+    if (isUnknownHost && this.#handshakes.countFromHost(remote) >= LIMITS.address_silent_max) return false;
+    if (this.#handshakes.size < this.handshakes_max) return true;
+    const oldest = this.#handshakes.oldestIdle;
+    if (oldest === undefined) return false;
+    this.#handshakes.delete(oldest);
+    oldest.destroy();
     return true;
   }
 
-  #judge(hello: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
-    if (this.#closing) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
-    const error = hello.role === 'peer' ? this.members.admit(hello) : this.#unwelcome(hello);
+  #respondToHello(hello: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
+    if (this.#isClosing) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
+    const error = hello.role === 'peer' ? this.members.admit(hello) : this.#validateClientHello(hello);
     if (error !== null) return error;
     const { cluster, incarnation, bootstrapped, members } = this.members.identity;
     return {
@@ -281,8 +281,8 @@ export class Network {
       bootstrapped,
       address: this.address,
       features: [
-        this.#life,
-        ...(hello.role === 'peer' ? this.members.features.toSend(hello.id) : this.#clientFeatures()),
+        this.#instanceId,
+        ...(hello.role === 'peer' ? this.members.features.featuresFor(hello.id) : this.#clientFeatures()),
       ],
       frame_bytes_max: LIMITS.frame_bytes_max,
       recorded: hello.role === 'peer' ? (ownValue(members, hello.id) ?? '') : '',
@@ -290,35 +290,35 @@ export class Network {
   }
 
   #clientFeatures(): string[] {
-    const outdated = this.members.features.outdated(OPERATIONS['queue.batch'].since);
-    return outdated === '' ? [APPENDS, BATCHES, RECEIPTS] : [APPENDS, RECEIPTS];
+    const outdated = this.members.features.findOutdated(OPERATIONS['queue.batch'].since);
+    return outdated === '' ? [FEATURE_APPENDS, FEATURE_BATCHES, FEATURE_RECEIPTS] : [FEATURE_APPENDS, FEATURE_RECEIPTS];
   }
 
-  #lead(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {
+  #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {
     const { id } = this.#options;
-    if (this.#closing) return new ConcordError('STOPPING', `${id} is stopping`);
+    if (this.#isClosing) return new ConcordError('STOPPING', `${id} is stopping`);
     const address = this.peers.addressOf(hello.to);
     if (address === '')
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
-    const error = this.members.cutOff(hello.to) ?? this.#crowded();
+    const error = this.members.partitionError(hello.to) ?? this.#connectionLimitError();
     if (error !== null) return error;
     this.#handlers.audit?.relayed(login?.user ?? null, connection.remote, hello.to);
-    this.relays.lead(connection, hello, address);
+    this.proxy.forward(connection, hello, address);
     return null;
   }
 
-  #unwelcome(hello: MessageOf<'hello'>): ConcordError | null {
-    const crowded = this.#crowded();
-    if (crowded !== null || this.#isMeant(hello.cluster)) return crowded;
+  #validateClientHello(hello: MessageOf<'hello'>): ConcordError | null {
+    const limitError = this.#connectionLimitError();
+    if (limitError !== null || this.#matchesCluster(hello.cluster)) return limitError;
     return new ConcordError(
       'WRONG_CLUSTER',
       `this node belongs to cluster ${this.members.identity.cluster}, not ${hello.cluster}`,
     );
   }
 
-  #crowded(): ConcordError | null {
+  #connectionLimitError(): ConcordError | null {
     const { clients_max } = this;
-    if (this.clients.size + this.relays.size < clients_max) return null;
+    if (this.clients.size + this.proxy.size < clients_max) return null;
     return new ConcordError(
       'TOO_MANY_CONNECTIONS',
       `connection limit reached on ${this.#options.id} (${clients_max} clients)`,
@@ -326,9 +326,9 @@ export class Network {
   }
 
   // A client may name no cluster, the name that people gave it, or the full name of the cluster that it met before.
-  #isMeant(cluster: string): boolean {
+  #matchesCluster(cluster: string): boolean {
     if (cluster === '' || cluster === this.members.identity.cluster) return true;
-    const own = clusterName(this.members.identity.cluster);
-    return cluster === own || (!this.members.identity.bootstrapped && clusterName(cluster) === own);
+    const ownName = clusterName(this.members.identity.cluster);
+    return cluster === ownName || (!this.members.identity.bootstrapped && clusterName(cluster) === ownName);
   }
 }

@@ -6,19 +6,19 @@ import { ownValue } from '../../protocol/records.js';
 import { versionOfStart } from '../storage/starts.js';
 
 /** What is known about the other members. */
-export interface Known {
+export interface VersionSources {
   /** The newest version of entries that each member has told this process to understand. */
-  readonly said: ReadonlyMap<string, number>;
+  readonly announced: ReadonlyMap<string, number>;
   /** The newest start of each member that this node has met. This is on its disk. */
-  readonly met: Readonly<Record<string, string>>;
+  readonly bootIds: Readonly<Record<string, string>>;
   /** What others have told about members that this node may never have met. */
-  readonly heard: ReadonlyMap<string, number>;
+  readonly relayed: ReadonlyMap<string, number>;
 }
 
 /** The newest version of entries that a member understands; undefined when it is not known. */
-export function versionOf(id: string, { said, met, heard }: Known): number | undefined {
-  const start = ownValue(met, id);
-  return said.get(id) ?? (start === undefined ? heard.get(id) : versionOfStart(start));
+export function entryVersionOf(id: string, { announced, bootIds, relayed }: VersionSources): number | undefined {
+  const bootId = ownValue(bootIds, id);
+  return announced.get(id) ?? (bootId === undefined ? relayed.get(id) : versionOfStart(bootId));
 }
 
 /**
@@ -27,15 +27,15 @@ export function versionOf(id: string, { said, met, heard }: Known): number | und
  * member that nobody has met counts as outdated only where it has a vote, because a learner that stops delays nobody. A member that is known to be older counts
  * everywhere, because a group can move to it at any time.
  */
-export function outdatedAmong(
+export function findOutdatedMember(
   members: readonly string[],
-  known: Known,
+  sources: VersionSources,
   version: number,
-  hasVote: (id: string) => boolean,
+  isVoter: (id: string) => boolean,
 ): string {
   const isOutdated = (id: string) => {
-    const understood = versionOf(id, known);
-    return understood === undefined ? hasVote(id) : understood < version;
+    const supported = entryVersionOf(id, sources);
+    return supported === undefined ? isVoter(id) : supported < version;
   };
   return members.find(isOutdated) ?? '';
 }

@@ -12,7 +12,7 @@ export class PeerAddresses {
   /** From another node. */
   #hinted = '';
   /** Where this node last dialled the member successfully. */
-  #reached = '';
+  #lastReached = '';
   #attempts = 0;
 
   /** An unknown address is ''. */
@@ -28,7 +28,7 @@ export class PeerAddresses {
 
   /** All distinct addresses, the most promising first. */
   get all(): string[] {
-    const all = [this.#reached, this.#configured, this.#recorded, this.#announced, this.#hinted];
+    const all = [this.#lastReached, this.#configured, this.#recorded, this.#announced, this.#hinted];
     return [...new Set(all)].filter((address) => address !== '');
   }
 
@@ -47,27 +47,27 @@ export class PeerAddresses {
   }
 
   /** The member's own word outranks the map while it is connected. */
-  record(address: string, isConnected: boolean): void {
+  setRecorded(address: string, isConnected: boolean): void {
     if (address === this.#recorded) return;
     const isFirst = this.#recorded === '';
     this.#recorded = address;
     if (isFirst || isConnected) return;
     this.#announced = address;
-    this.#reached = '';
+    this.#lastReached = '';
   }
 
   /** A link is up. `dialled` is '' if the member opened it. */
-  connected(announced: string, dialled: string): void {
+  onConnected(announced: string, dialled: string): void {
     const hasMoved = announced !== '' && announced !== (this.#announced || this.#recorded || announced);
-    if (dialled !== '') this.#reached = dialled;
-    else if (hasMoved) this.#reached = announced;
+    if (dialled !== '') this.#lastReached = dialled;
+    else if (hasMoved) this.#lastReached = announced;
     this.#announced = announced || this.#announced;
     this.#hinted = '';
     this.#attempts = 0;
   }
 
   /** Returns false if the address was known already. */
-  hint(address: string): boolean {
+  addHint(address: string): boolean {
     if (this.all.includes(address)) return false;
     this.#hinted = address;
     return true;

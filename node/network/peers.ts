@@ -17,38 +17,38 @@ import { ConcordError } from '../../protocol/errors.js';
 import { classifyRejection } from '../../protocol/failure-cause.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { LinkFailure } from '../../protocol/node-state.js';
-import type { FaultyLinks } from './faulty-links.js';
+import type { LinkFaultInjector } from './faulty-links.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import { LinkWatchdog } from './link-watchdog.js';
 import { PeerAddresses } from './peer-addresses.js';
 
 /** Delay before a lost link is dialled again, ms: doubles from REDIAL_MS_MIN to REDIAL_MS_MAX. */
-const REDIAL_MS_MIN = 20;
-const REDIAL_MS_MAX = 200;
+const REDIAL_BACKOFF_MS_MIN = 20;
+const REDIAL_BACKOFF_MS_MAX = 200;
 /** Delay before the passive side dials, ms. */
-const PATIENCE_MS = 3000;
+const PASSIVE_DIAL_DELAY_MS = 3000;
 /** Delay before the next attempt if a name did not resolve, ms: the resolver is shared with other programs. */
 const DNS_RETRY_MS = 700;
 
 /** Events of the links. */
-export interface PeerHandlers extends LinkFailureHandlers {
+export interface PeerLinkHandlers extends LinkFailureHandlers {
   /** The hello to send to `peer`. */
-  hello(peer: string): MessageOf<'hello'>;
+  createHello(peer: string): MessageOf<'hello'>;
   /** A node has answered. Returns whether the link may be kept; false when the node was refused or will be. */
-  welcomed(peer: string, welcome: MessageOf<'welcome'>, connection: Connection): boolean;
+  acceptWelcome(peer: string, welcome: MessageOf<'welcome'>, connection: Connection): boolean;
   /** The other node has refused this one. */
-  turnedAway(peer: string, error: ConcordError): void;
+  onRejectedByPeer(peer: string, error: ConcordError): void;
   /** The silence after which the link to `peer` is replaced, ms. */
-  silenceLimit(peer: string): number;
+  idleTimeoutOf(peer: string): number;
   /** The result of `addressOf` has changed for a member. */
-  moved(): void;
-  up(peer: string): void;
-  down(peer: string, reason: CloseReason): void;
-  message(peer: string, message: Message): void;
-  dirty(connection: Connection): void;
+  onAddressChanged(): void;
+  onLinkUp(peer: string): void;
+  onLinkDown(peer: string, reason: CloseReason): void;
+  onMessage(peer: string, message: Message): void;
+  onOutputQueued(connection: Connection): void;
 }
 
-export interface PeersOptions {
+export interface PeerLinksOptions {
   readonly self: string;
   /** Addresses by member, from the `peers` setting. */
   readonly configured: ReadonlyMap<string, string>;
@@ -57,10 +57,10 @@ export interface PeersOptions {
   /** While an attempt gets no response, a hedged attempt starts at this interval, ms. */
   readonly hedge_ms: number;
   /** Injected faults. */
-  readonly faulty: FaultyLinks | null;
+  readonly faultInjector: LinkFaultInjector | null;
 }
 
-interface Peer {
+interface PeerLink {
   readonly id: string;
   readonly addresses: PeerAddresses;
   connection: Connection | null;
@@ -70,11 +70,11 @@ interface Peer {
   hedge: Connection | null;
   hedgeTimer: Timer | null;
   /** True if a link has been up since this node started. */
-  wasUp: boolean;
-  delay_ms: number;
-  timer: Timer | null;
+  hasEverConnected: boolean;
+  backoff_ms: number;
+  redialTimer: Timer | null;
   /** How often the link went down. */
-  lost: number;
+  disconnectCount: number;
   /** Counts for all connections of the member. */
   readonly traffic: TrafficCounters;
 }
@@ -84,26 +84,26 @@ export function hostOf(address: string): string {
   return isAddress(address) ? parseAddress(address).host.replace(/^::ffff:/, '') : '';
 }
 
-export class Peers {
+export class PeerLinks {
   readonly #env: Env;
   readonly #self: string;
-  readonly #handlers: PeerHandlers;
-  readonly #faulty: FaultyLinks | null;
-  readonly #options: PeersOptions;
-  readonly #peers = new Map<string, Peer>();
+  readonly #handlers: PeerLinkHandlers;
+  readonly #faultInjector: LinkFaultInjector | null;
+  readonly #options: PeerLinksOptions;
+  readonly #peers = new Map<string, PeerLink>();
   readonly #watchdog: LinkWatchdog;
   readonly #failures: LinkFailures;
   /** Addresses that may belong to any member: those from `join`, and those that moved members have vacated. */
   readonly #seeds: Set<string>;
-  #stopped = false;
+  #isStopped = false;
 
   /** `members` maps ids to the addresses on the cluster map, or to ''. This node's own entry is skipped. */
-  constructor(env: Env, options: PeersOptions, members: ReadonlyMap<string, string>, handlers: PeerHandlers) {
+  constructor(env: Env, options: PeerLinksOptions, members: ReadonlyMap<string, string>, handlers: PeerLinkHandlers) {
     this.#env = env;
     this.#self = options.self;
     this.#options = options;
     this.#handlers = handlers;
-    this.#faulty = options.faulty;
+    this.#faultInjector = options.faultInjector;
     this.#watchdog = new LinkWatchdog(env.scheduler);
     this.#failures = new LinkFailures(env.scheduler, handlers);
     this.#seeds = new Set(options.seeds);
@@ -117,29 +117,29 @@ export class Peers {
       const peer = this.#peers.get(id) ?? this.#add(id, address);
       if (peer === undefined) continue;
       const { advertised } = peer.addresses;
-      peer.addresses.record(address, peer.connection !== null);
-      if (peer.addresses.advertised !== advertised) this.#handlers.moved();
-      if (this.#dials(peer)) this.reach(id);
-      else this.#redial(peer);
+      peer.addresses.setRecorded(address, peer.connection !== null);
+      if (peer.addresses.advertised !== advertised) this.#handlers.onAddressChanged();
+      if (this.#isDialler(peer)) this.dialNow(id);
+      else this.#scheduleRedial(peer);
     }
   }
 
   /** Begins to dial. `vacated`: this node's former address if it has moved, else ''. */
-  start(vacated: string): void {
+  start(formerAddress: string): void {
     // The others do not know the new address, so this node does not wait for them to dial.
-    const hasMoved = vacated !== '';
-    if (hasMoved) this.#seeds.add(vacated);
+    const hasMoved = formerAddress !== '';
+    if (hasMoved) this.#seeds.add(formerAddress);
     for (const peer of this.#peers.values())
-      if (hasMoved || this.#dials(peer)) this.#dial(peer);
-      else this.#redial(peer);
+      if (hasMoved || this.#isDialler(peer)) this.#dial(peer);
+      else this.#scheduleRedial(peer);
   }
 
   /** Sends what is queued on every link, then closes the links. */
   stop(): void {
-    this.#stopped = true;
+    this.#isStopped = true;
     this.#watchdog.stop();
     for (const peer of this.#peers.values()) {
-      peer.timer?.cancel();
+      peer.redialTimer?.cancel();
       this.#stopHedging(peer);
       peer.dialling?.destroy();
       peer.connection?.end();
@@ -164,12 +164,12 @@ export class Peers {
   }
 
   /** How often the link to a member went down. */
-  lost(id: string): number {
-    return this.#peers.get(id)?.lost ?? 0;
+  disconnectCountOf(id: string): number {
+    return this.#peers.get(id)?.disconnectCount ?? 0;
   }
 
   /** Bytes that wait to be sent to a member. */
-  outgoing(id: string): number {
+  outgoingBytesOf(id: string): number {
     return this.#peers.get(id)?.connection?.pendingBytes ?? 0;
   }
 
@@ -180,11 +180,11 @@ export class Peers {
 
   /** Why there is no link to a member; undefined if there is one, or if no attempt has failed yet. */
   failureOf(id: string): LinkFailure | undefined {
-    return this.#failures.of(id);
+    return this.#failures.failureOf(id);
   }
 
   /** True when a connection from that address may be a member's: it comes from the same host. */
-  isAt(remote: string): boolean {
+  isMemberHost(remote: string): boolean {
     const host = hostOf(remote);
     return [...this.#peers.values()].some(({ addresses }) => addresses.all.map(hostOf).includes(host));
   }
@@ -193,30 +193,30 @@ export class Peers {
   send(id: string, message: Message): void {
     const connection = this.#peers.get(id)?.connection;
     if (connection == null) return;
-    if (this.#faulty === null) connection.send(message);
+    if (this.#faultInjector === null) connection.send(message);
     // A delayed message is bound to its connection: if that closes meanwhile, the message is lost and never reaches the next connection.
-    else this.#faulty.pass(id, message, () => connection.send(message));
+    else this.#faultInjector.sendWithFaults(id, message, () => connection.send(message));
   }
 
   /**
    * Dials a member without a link at once, even if the other side should dial. That side may believe that the old link still works, and notice nothing as long
    * as it has nothing to send.
    */
-  reach(id: string): void {
+  dialNow(id: string): void {
     const peer = this.#peers.get(id);
     if (peer?.connection !== null || peer.dialling !== null) return;
     this.#dial(peer);
   }
 
   /** Closes a link because of a bad message; the dialling side opens it again. */
-  cut(id: string, { code, message, details }: ConcordError): void {
+  disconnect(id: string, { code, message, details }: ConcordError): void {
     this.#peers.get(id)?.connection?.refuse(code, message, details);
   }
 
   /** Another node has found the member at this address. If there is no link, a new address is dialled at once. */
-  hint(id: string, address: string): void {
+  addAddressHint(id: string, address: string): void {
     const peer = this.#peers.get(id);
-    if (peer?.connection !== null || !isAddress(address) || !peer.addresses.hint(address)) return;
+    if (peer?.connection !== null || !isAddress(address) || !peer.addresses.addHint(address)) return;
     this.#dial(peer, address);
   }
 
@@ -226,63 +226,65 @@ export class Peers {
    */
   adopt(id: string, advertised: string, connection: Connection, dialled = ''): void {
     const peer = this.#peers.get(id);
-    if (peer === undefined || this.#stopped) {
+    if (peer === undefined || this.#isStopped) {
       connection.destroy();
       return;
     }
     const old = peer.connection;
     if (old !== null) {
       peer.connection = null;
-      peer.lost++;
+      peer.disconnectCount++;
       old.destroy();
-      this.#handlers.down(id, { by: 'us', error: null, message: 'replaced by a new connection' });
+      this.#handlers.onLinkDown(id, { by: 'us', error: null, message: 'replaced by a new connection' });
     }
     peer.connection = connection;
-    peer.timer?.cancel();
-    peer.timer = null;
+    peer.redialTimer?.cancel();
+    peer.redialTimer = null;
     connection.shareCounters(peer.traffic);
     // An attempt that has sent its hello stays: the member will replace this link with it.
     peer.hedgeTimer?.cancel();
     for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
-    peer.addresses.connected(advertised, dialled);
-    if (!peer.wasUp && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
-    peer.wasUp = true;
-    peer.delay_ms = REDIAL_MS_MIN;
+    peer.addresses.onConnected(advertised, dialled);
+    if (!peer.hasEverConnected && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
+    peer.hasEverConnected = true;
+    peer.backoff_ms = REDIAL_BACKOFF_MS_MIN;
     this.#failures.clear(id);
-    this.#watchdog.watch(connection, this.#handlers.silenceLimit(id), (ms) => this.#dropSilent(peer, connection, ms));
-    this.#handlers.up(id);
-    if (peer.addresses.advertised !== previous) this.#handlers.moved();
+    this.#watchdog.watch(connection, this.#handlers.idleTimeoutOf(id), (ms) =>
+      this.#closeIdleLink(peer, connection, ms),
+    );
+    this.#handlers.onLinkUp(id);
+    if (peer.addresses.advertised !== previous) this.#handlers.onAddressChanged();
   }
 
   /** A connection of a member has closed. */
-  closed(id: string, connection: Connection, reason: CloseReason): void {
+  onClosed(id: string, connection: Connection, reason: CloseReason): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
-    if (reason.by === 'them' && reason.error !== null) this.#handlers.turnedAway(id, reason.error);
+    if (reason.by === 'them' && reason.error !== null) this.#handlers.onRejectedByPeer(id, reason.error);
     if (peer.connection === connection) {
       peer.connection = null;
-      peer.lost++;
-      this.#handlers.down(id, reason);
+      peer.disconnectCount++;
+      this.#handlers.onLinkDown(id, reason);
     }
     if (peer.dialling === connection) peer.dialling = null;
     if (peer.hedge === connection) peer.hedge = null;
-    this.#redial(peer, connection.failureCause === 'dns' ? DNS_RETRY_MS : 0);
+    this.#scheduleRedial(peer, connection.failureCause === 'dns' ? DNS_RETRY_MS : 0);
   }
 
-  #add(id: string, address: string): Peer | undefined {
+  #add(id: string, address: string): PeerLink | undefined {
     if (id === this.#self) return undefined;
-    const peer: Peer = {
+    const peer: PeerLink = {
       id,
       addresses: new PeerAddresses(this.#options.configured.get(id) ?? '', address),
       connection: null,
       dialling: null,
       hedge: null,
       hedgeTimer: null,
-      wasUp: false,
-      delay_ms: REDIAL_MS_MIN,
-      timer: null,
-      lost: 0,
+      hasEverConnected: false,
+      backoff_ms: REDIAL_BACKOFF_MS_MIN,
+      redialTimer: null,
+      disconnectCount: 0,
       traffic: createTrafficCounters(),
     };
     this.#peers.set(id, peer);
@@ -290,73 +292,74 @@ export class Peers {
   }
 
   // Queued messages are still sent: they may be the last that the node gets.
-  #remove(peer: Peer, asOf: number): void {
-    const { id, connection, dialling, timer } = peer;
+  #remove(peer: PeerLink, asOf: number): void {
+    const { id, connection, dialling, redialTimer } = peer;
     this.#peers.delete(id);
     this.#failures.clear(id);
     this.#stopHedging(peer);
-    timer?.cancel();
+    redialTimer?.cancel();
     dialling?.destroy();
     if (connection === null) return;
     connection.refuse('REMOVED', `${id} is no longer a member of the cluster`, { as_of: asOf });
-    this.#handlers.down(id, { by: 'us', error: null, message: 'no longer a member' });
+    this.#handlers.onLinkDown(id, { by: 'us', error: null, message: 'no longer a member' });
   }
 
-  #dials(peer: Peer): boolean {
+  #isDialler(peer: PeerLink): boolean {
     return this.#self < peer.id;
   }
 
-  #redial(peer: Peer, delay_ms_min = 0): void {
-    if (this.#stopped || peer.timer !== null || peer.connection !== null || peer.dialling !== null) return;
+  #scheduleRedial(peer: PeerLink, delay_ms_min = 0): void {
+    if (this.#isStopped || peer.redialTimer !== null || peer.connection !== null || peer.dialling !== null) return;
     const jitter = 0.5 + this.#env.random.uint32() / 0x1_0000_0000;
-    const isEager = this.#dials(peer) || !peer.addresses.isRoundOver;
-    const delay_ms = isEager ? Math.max(peer.delay_ms, delay_ms_min) : PATIENCE_MS;
-    peer.timer = this.#env.scheduler.after(delay_ms * jitter, () => {
-      peer.timer = null;
+    const isEager = this.#isDialler(peer) || !peer.addresses.isRoundOver;
+    const delay_ms = isEager ? Math.max(peer.backoff_ms, delay_ms_min) : PASSIVE_DIAL_DELAY_MS;
+    peer.redialTimer = this.#env.scheduler.after(delay_ms * jitter, () => {
+      peer.redialTimer = null;
       this.#dial(peer);
     });
-    peer.delay_ms = Math.min(REDIAL_MS_MAX, peer.delay_ms * 2);
+    peer.backoff_ms = Math.min(REDIAL_BACKOFF_MS_MAX, peer.backoff_ms * 2);
   }
 
   /** Starts an attempt. If one is running already, the new attempt is its hedge. */
-  #dial(peer: Peer, address?: string): void {
-    if (this.#stopped) return;
-    peer.timer?.cancel();
-    peer.timer = null;
+  #dial(peer: PeerLink, address?: string): void {
+    if (this.#isStopped) return;
+    peer.redialTimer?.cancel();
+    peer.redialTimer = null;
     // While a fault cuts the link, no connection can come up.
-    if (this.#faulty?.isCut(peer.id)) {
-      this.#redial(peer);
+    if (this.#faultInjector?.isCut(peer.id)) {
+      this.#scheduleRedial(peer);
       return;
     }
     const attempt = this.#connect(peer, address ?? peer.addresses.next(this.#seedsFor(peer)));
     this.#stopHedging(peer);
     if (peer.dialling === null) peer.dialling = attempt;
     else peer.hedge = attempt;
-    if (!this.#dials(peer) && peer.addresses.isRoundOver) return;
+    if (!this.#isDialler(peer) && peer.addresses.isRoundOver) return;
     peer.hedgeTimer = startDeadline(this.#env.scheduler, this.#options.hedge_ms, () => {
       if (peer.connection === null && peer.dialling !== null) this.#dial(peer);
     });
   }
 
-  #stopHedging(peer: Peer): void {
+  #stopHedging(peer: PeerLink): void {
     peer.hedgeTimer?.cancel();
     peer.hedge?.destroy();
     peer.hedge = null;
   }
 
   /** The seeds that may be the new address of a member. Once the member has been connected, they are older news. */
-  #seedsFor({ wasUp }: Peer): string[] {
-    if (wasUp || this.#seeds.size === 0) return [];
-    const inUse = ({ connection, addresses }: Peer) => (connection === null ? addresses.all : [addresses.advertised]);
+  #seedsFor({ hasEverConnected }: PeerLink): string[] {
+    if (hasEverConnected || this.#seeds.size === 0) return [];
+    const inUse = ({ connection, addresses }: PeerLink) =>
+      connection === null ? addresses.all : [addresses.advertised];
     const known = new Set([...this.#peers.values()].flatMap(inUse));
     return [...this.#seeds].filter((address) => !known.has(address));
   }
 
-  #connect(peer: Peer, address: string): Connection {
+  #connect(peer: PeerLink, address: string): Connection {
     let isWelcomed = false;
-    return dial(this.#env, address, this.#handlers.hello(peer.id), {
+    return dial(this.#env, address, this.#handlers.createHello(peer.id), {
       onReady: (connection, welcome) => {
-        if (!this.#handlers.welcomed(peer.id, welcome, connection)) return;
+        if (!this.#handlers.acceptWelcome(peer.id, welcome, connection)) return;
         isWelcomed = true;
         if (peer.hedge === connection) {
           peer.hedge = null;
@@ -365,30 +368,30 @@ export class Peers {
         peer.dialling = null;
         this.adopt(peer.id, welcome.address, connection, address);
       },
-      onMessage: (_, message) => this.#handlers.message(peer.id, message),
+      onMessage: (_, message) => this.#handlers.onMessage(peer.id, message),
       onClose: (connection, reason) => {
         const isCurrent = connection === peer.dialling || connection === peer.hedge;
-        if (isCurrent && !isWelcomed) this.#failed(peer, address, connection, reason);
-        this.closed(peer.id, connection, reason);
+        if (isCurrent && !isWelcomed) this.#onDialFailed(peer, address, connection, reason);
+        this.onClosed(peer.id, connection, reason);
       },
-      onDirty: (connection) => this.#handlers.dirty(connection),
+      onDirty: (connection) => this.#handlers.onOutputQueued(connection),
     });
   }
 
-  #failed(peer: Peer, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
-    if (this.#stopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
+  #onDialFailed(peer: PeerLink, address: string, { failureCause }: Connection, { error, message }: CloseReason): void {
+    if (this.#isStopped || peer.connection !== null || this.#peers.get(peer.id) !== peer) return;
     const cause = failureCause ?? (error === null ? 'network' : classifyRejection(error));
     // Only the first address is reported, or the cause would change with every attempt.
     if (address === peer.addresses.all[0])
       this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });
-    const actual = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;
-    if (typeof actual !== 'string') return;
+    const actualId = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;
+    if (typeof actualId !== 'string') return;
     this.#seeds.delete(address);
-    this.hint(actual, address);
+    this.addAddressHint(actualId, address);
   }
 
-  #dropSilent(peer: Peer, connection: Connection, silence_ms: number): void {
-    const message = `no data from ${peer.id} for ${silence_ms} ms`;
+  #closeIdleLink(peer: PeerLink, connection: Connection, idle_ms: number): void {
+    const message = `no data from ${peer.id} for ${idle_ms} ms`;
     this.#failures.record(peer.id, { cause: 'timeout', address: peer.addresses.all[0] ?? '', message });
     connection.destroy(new ConcordError('UNREACHABLE', message));
   }

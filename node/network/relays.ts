@@ -11,19 +11,19 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import { addMessage } from '../../protocol/wire.js';
 
 /** Longest wait for a member to answer, ms. After that, the client has to try again by itself. */
-const ANSWER_MS_MAX = 2000;
+const RESPONSE_TIMEOUT_MS = 2000;
 
-export class Relays {
+export class ClientProxy {
   readonly #network: Network;
   readonly #scheduler: Scheduler;
-  readonly #isCut: (member: string) => boolean;
+  readonly #isPartitioned: (member: string) => boolean;
   readonly #clients = new Set<Socket>();
 
   /** `isCut`: true while an injected fault cuts this node off from that member. */
-  constructor({ network, scheduler }: Env, isCut: (member: string) => boolean) {
+  constructor({ network, scheduler }: Env, isPartitioned: (member: string) => boolean) {
     this.#network = network;
     this.#scheduler = scheduler;
-    this.#isCut = isCut;
+    this.#isPartitioned = isPartitioned;
   }
 
   /** Number of clients that are being relayed. */
@@ -32,55 +32,56 @@ export class Relays {
   }
 
   /** Connects a client that has sent a hello to the member at `address`. The member judges the hello, and welcomes or refuses the client. */
-  lead(client: Connection, hello: MessageOf<'hello'>, address: string): void {
-    let answered = false;
+  forward(client: Connection, hello: MessageOf<'hello'>, address: string): void {
+    let hasResponded = false;
     // Reads no faster than the other side accepts.
-    const pass = (chunk: Buffer, from: Socket, to: Socket) => {
-      if (this.#isCut(hello.to)) from.destroy();
+    const pipe = (chunk: Buffer, from: Socket, to: Socket) => {
+      if (this.#isPartitioned(hello.to)) from.destroy();
       else if (!to.write(Buffer.from(chunk))) from.pause();
     };
-    const here = client.handOffSocket({
+    const downstream = client.handOffSocket({
       open() {},
-      data: (chunk) => pass(chunk, here, there),
-      drain: () => there.resume(),
+      data: (chunk) => pipe(chunk, downstream, upstream),
+      drain: () => upstream.resume(),
       close: () => {
-        this.#clients.delete(here);
-        late.cancel();
-        this.#leave(there);
+        this.#clients.delete(downstream);
+        timeout.cancel();
+        this.#closeGracefully(upstream);
       },
     });
     const handlers: SocketHandlers = {
-      open: () => void there.write(frameOf({ ...hello, to: '' })),
+      open: () => void upstream.write(encodeFrame({ ...hello, to: '' })),
       data: (chunk) => {
-        answered = true;
-        pass(chunk, there, here);
+        hasResponded = true;
+        pipe(chunk, upstream, downstream);
       },
-      drain: () => here.resume(),
+      drain: () => downstream.resume(),
       close: (error) => {
         const message = `cannot proxy the connection to ${hello.to} at ${address}: ${error?.message ?? 'no response'}`;
-        if (!answered) here.write(frameOf({ kind: 'refused', code: 'UNREACHABLE', message, details: {} }));
-        this.#leave(here);
+        if (!hasResponded)
+          downstream.write(encodeFrame({ kind: 'refused', code: 'UNREACHABLE', message, details: {} }));
+        this.#closeGracefully(downstream);
       },
     };
     // A client that has shown the certificate of the cluster is a node, so the relay may show its own.
-    const there = this.#network.connect(address, handlers, { asNobody: here.certified !== true });
-    const late = this.#scheduler.after(ANSWER_MS_MAX, () => answered || there.destroy());
-    this.#clients.add(here);
+    const upstream = this.#network.connect(address, handlers, { asNobody: downstream.certified !== true });
+    const timeout = this.#scheduler.after(RESPONSE_TIMEOUT_MS, () => hasResponded || upstream.destroy());
+    this.#clients.add(downstream);
   }
 
   /** Closes all relays. */
   close(): void {
-    for (const client of this.#clients) this.#leave(client);
+    for (const client of this.#clients) this.#closeGracefully(client);
   }
 
   /** Sends what is queued, then closes the socket, even if the other side does not. */
-  #leave(socket: Socket): void {
+  #closeGracefully(socket: Socket): void {
     socket.end();
     this.#scheduler.after(LIMITS.linger_ms_max, () => socket.destroy());
   }
 }
 
-function frameOf(message: Message): Buffer {
+function encodeFrame(message: Message): Buffer {
   const writer = new FrameWriter();
   addMessage(writer, message);
   return writer.take() ?? Buffer.alloc(0);

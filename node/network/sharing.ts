@@ -9,128 +9,130 @@
 import type { Scheduler, Timer } from '../../protocol/env.js';
 
 /** A user counts as there until this long after his last request has ended, ms. */
-const THERE_MS = 100;
+const ACTIVE_WINDOW_MS = 100;
 /**
  * Requests of one user that are carried out at a time, and their bytes: one may have more. The bytes decide how long a turn of a node takes, and a command of
  * somebody else waits for several turns.
  */
-const TOGETHER_MAX = 64;
-const BYTES_MAX = 32 << 10;
+const IN_FLIGHT_MAX = 64;
+const IN_FLIGHT_BYTES_MAX = 32 << 10;
 
 /** The guaranteed rate is TOGETHER_MAX requests or BYTES_MAX bytes in this time, ms. */
-const SHARE_MS = 10;
+const RATE_INTERVAL_MS = 10;
 /** Large requests postpone the next guaranteed start by at most this time, ms. */
 const DEBT_MS_MAX = 50;
 
 /** A request that waits until earlier ones have ended. */
-interface Waiting {
+interface QueuedRequest {
   readonly bytes: number;
   /** False when nobody wants it any more. */
-  readonly begin: () => boolean;
+  readonly start: () => boolean;
 }
 
 /** The users who ask this node for something. */
-export class Sharing {
+export class FairScheduler {
   readonly scheduler: Scheduler;
   /** Users with requests under way. */
-  readonly #busy = new Set<Share>();
+  readonly #busyUsers = new Set<UserShare>();
   /** Who of the others has ended last, and when. */
-  #last: Share | undefined;
-  #lastAt = Number.NEGATIVE_INFINITY;
+  #lastIdleUser: UserShare | undefined;
+  #lastIdleAt = Number.NEGATIVE_INFINITY;
   /** When somebody else than that one has ended. */
-  #otherAt = Number.NEGATIVE_INFINITY;
+  #otherUserIdleAt = Number.NEGATIVE_INFINITY;
 
   constructor(scheduler: Scheduler) {
     this.scheduler = scheduler;
   }
 
-  begins(user: Share): void {
-    this.#busy.add(user);
+  markBusy(user: UserShare): void {
+    this.#busyUsers.add(user);
   }
 
   /** The user has nothing under way any more. */
-  ends(user: Share): void {
-    this.#busy.delete(user);
-    if (user !== this.#last) {
-      this.#otherAt = this.#lastAt;
-      this.#last = user;
+  markIdle(user: UserShare): void {
+    this.#busyUsers.delete(user);
+    if (user !== this.#lastIdleUser) {
+      this.#otherUserIdleAt = this.#lastIdleAt;
+      this.#lastIdleUser = user;
     }
-    this.#lastAt = this.scheduler.now();
+    this.#lastIdleAt = this.scheduler.now();
   }
 
-  isAlone(user: Share): boolean {
-    if (this.#busy.size > (this.#busy.has(user) ? 1 : 0)) return false;
-    return this.scheduler.now() - (user === this.#last ? this.#otherAt : this.#lastAt) > THERE_MS;
+  isOnlyActiveUser(user: UserShare): boolean {
+    if (this.#busyUsers.size > (this.#busyUsers.has(user) ? 1 : 0)) return false;
+    return (
+      this.scheduler.now() - (user === this.#lastIdleUser ? this.#otherUserIdleAt : this.#lastIdleAt) > ACTIVE_WINDOW_MS
+    );
   }
 }
 
 /** What one user has under way. */
-export class Share {
-  readonly #sharing: Sharing;
+export class UserShare {
+  readonly #fairScheduler: FairScheduler;
   #requests = 0;
   #bytes = 0;
-  readonly #waiting: Waiting[] = [];
-  #isGoing = false;
+  readonly #queue: QueuedRequest[] = [];
+  #isDraining = false;
   /** After this time, monotonic ms, the guaranteed rate allows another request. Every request that starts counts. */
   #guaranteedAt = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
-  constructor(sharing: Sharing) {
-    this.#sharing = sharing;
+  constructor(fairScheduler: FairScheduler) {
+    this.#fairScheduler = fairScheduler;
   }
 
   /** True when a request may begin at once. Otherwise it has to wait. */
-  takes(bytes: number): boolean {
-    if (this.#waiting.length > 0 || !this.#hasRoom()) return false;
-    this.#begin(bytes);
+  tryAcquire(bytes: number): boolean {
+    if (this.#queue.length > 0 || !this.#hasCapacity()) return false;
+    this.#charge(bytes);
     return true;
   }
 
-  wait(bytes: number, begin: () => boolean): void {
-    this.#waiting.push({ bytes, begin });
-    this.#wakeLater();
+  enqueue(bytes: number, start: () => boolean): void {
+    this.#queue.push({ bytes, start });
+    this.#scheduleDrain();
   }
 
-  ended(requests: number, bytes: number): void {
+  release(requests: number, bytes: number): void {
     if (requests === 0) return;
     this.#requests -= requests;
     this.#bytes -= bytes;
-    if (this.#requests === 0) this.#sharing.ends(this);
-    if (this.#waiting.length > 0 && !this.#isGoing) this.#go();
+    if (this.#requests === 0) this.#fairScheduler.markIdle(this);
+    if (this.#queue.length > 0 && !this.#isDraining) this.#drainQueue();
   }
 
-  #go(): void {
-    this.#isGoing = true;
+  #drainQueue(): void {
+    this.#isDraining = true;
     let next = 0;
-    for (; next < this.#waiting.length && this.#hasRoom(); next++) {
-      const { bytes, begin } = this.#waiting[next] as Waiting;
-      this.#begin(bytes);
-      if (!begin()) this.ended(1, bytes);
+    for (; next < this.#queue.length && this.#hasCapacity(); next++) {
+      const { bytes, start } = this.#queue[next] as QueuedRequest;
+      this.#charge(bytes);
+      if (!start()) this.release(1, bytes);
     }
-    this.#waiting.splice(0, next);
-    this.#isGoing = false;
-    this.#wakeLater();
+    this.#queue.splice(0, next);
+    this.#isDraining = false;
+    this.#scheduleDrain();
   }
 
-  #wakeLater(): void {
-    if (this.#timer !== undefined || this.#waiting.length === 0) return;
-    this.#timer = this.#sharing.scheduler.after(SHARE_MS, () => {
+  #scheduleDrain(): void {
+    if (this.#timer !== undefined || this.#queue.length === 0) return;
+    this.#timer = this.#fairScheduler.scheduler.after(RATE_INTERVAL_MS, () => {
       this.#timer = undefined;
-      this.#go();
+      this.#drainQueue();
     });
   }
 
-  #begin(bytes: number): void {
-    if (this.#requests === 0) this.#sharing.begins(this);
+  #charge(bytes: number): void {
+    if (this.#requests === 0) this.#fairScheduler.markBusy(this);
     this.#requests++;
     this.#bytes += bytes;
-    const now = this.#sharing.scheduler.now();
-    const cost_ms = SHARE_MS * Math.max(1 / TOGETHER_MAX, bytes / BYTES_MAX);
-    this.#guaranteedAt = Math.min(Math.max(this.#guaranteedAt, now - SHARE_MS) + cost_ms, now + DEBT_MS_MAX);
+    const now = this.#fairScheduler.scheduler.now();
+    const cost_ms = RATE_INTERVAL_MS * Math.max(1 / IN_FLIGHT_MAX, bytes / IN_FLIGHT_BYTES_MAX);
+    this.#guaranteedAt = Math.min(Math.max(this.#guaranteedAt, now - RATE_INTERVAL_MS) + cost_ms, now + DEBT_MS_MAX);
   }
 
-  #hasRoom(): boolean {
-    if (this.#requests < TOGETHER_MAX && this.#bytes < BYTES_MAX) return true;
-    return this.#guaranteedAt < this.#sharing.scheduler.now() || this.#sharing.isAlone(this);
+  #hasCapacity(): boolean {
+    if (this.#requests < IN_FLIGHT_MAX && this.#bytes < IN_FLIGHT_BYTES_MAX) return true;
+    return this.#guaranteedAt < this.#fairScheduler.scheduler.now() || this.#fairScheduler.isOnlyActiveUser(this);
   }
 }

@@ -3,13 +3,13 @@ import type { Scheduler, Timer } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ClientConnection } from './clients.js';
 
-const LOOKS = 10;
+const CHECKS_PER_TIMEOUT = 10;
 
-export class Silence {
+export class IdleTimeout {
   readonly #scheduler: Scheduler;
   readonly #clients: () => Iterable<ClientConnection>;
   /** For each client, the number of bytes received, and since when it has not changed, monotonic ms. */
-  readonly #heard = new WeakMap<ClientConnection, { readonly bytes: number; readonly since: number }>();
+  readonly #activity = new WeakMap<ClientConnection, { readonly bytes: number; readonly since: number }>();
   #timer: Timer | null = null;
 
   constructor(scheduler: Scheduler, clients: () => Iterable<ClientConnection>) {
@@ -18,10 +18,10 @@ export class Silence {
   }
 
   /** Begins to check, unless checks are running. */
-  watch(): void {
-    this.#timer ??= this.#scheduler.after(LIMITS.silence_ms_max / LOOKS, () => {
+  start(): void {
+    this.#timer ??= this.#scheduler.after(LIMITS.silence_ms_max / CHECKS_PER_TIMEOUT, () => {
       this.#timer = null;
-      if (this.#look()) this.watch();
+      if (this.#closeIdleClients()) this.start();
     });
   }
 
@@ -30,21 +30,21 @@ export class Silence {
   }
 
   /** False when no client is left that has logged in: others were never asked to send anything. */
-  #look(): boolean {
+  #closeIdleClients(): boolean {
     const now = this.#scheduler.now();
-    let isLeft = false;
+    let hasClients = false;
     for (const client of this.#clients()) {
       if (client.login === null) continue;
-      isLeft = true;
+      hasClients = true;
       const { receivedBytes: bytes } = client.connection;
-      const heard = this.#heard.get(client);
-      if (heard?.bytes !== bytes) this.#heard.set(client, { bytes, since: now });
-      else if (now - heard.since >= LIMITS.silence_ms_max)
+      const last = this.#activity.get(client);
+      if (last?.bytes !== bytes) this.#activity.set(client, { bytes, since: now });
+      else if (now - last.since >= LIMITS.silence_ms_max)
         client.connection.refuse(
           'SILENT',
           `the connection was closed after being idle for ${LIMITS.silence_ms_max / 60_000} minutes`,
         );
     }
-    return isLeft;
+    return hasClients;
   }
 }

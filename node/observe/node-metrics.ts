@@ -99,7 +99,7 @@ function addRequests(metrics: Metrics, { groups, commands, reads, network }: Par
   metrics.each('cause', names).add('slowest_seconds', (cause) => (causes.get(cause) ?? 0) / 1000);
   metrics.add('keepalives_total', {}, () => reads.keepalives);
   metrics.add('requests_refused_total', {}, () => commands.misdirected + reads.misdirected);
-  metrics.limited('client_requests', {}, LIMITS.requests_max, () => network.clients.busiest);
+  metrics.limited('client_requests', {}, LIMITS.requests_max, () => network.clients.highestRequestCount);
   metrics.limited('commands_parked', {}, PARKED_MAX, () => commands.parked);
   metrics.limited('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
 }
@@ -273,29 +273,34 @@ function addClients(metrics: Metrics, network: Network): void {
   const { clients } = network;
   const { traffic } = clients;
   metrics.limited('client_connections', {}, network.clients_max, () => clients.size);
-  metrics.limited('user_connections', {}, Math.floor(network.clients_max / 2), () => clients.greediest.connections);
-  metrics.limited('user_request_bytes', {}, LIMITS.user_request_bytes_max, () => clients.greediest.bytes);
-  metrics.limited('client_request_bytes', {}, LIMITS.request_bytes_max, () => clients.heaviest);
-  metrics.limited('request_bytes', {}, LIMITS.node_request_bytes_max, () => clients.budget.held);
-  metrics.add('logins_failed_total', {}, () => network.loginsFailed);
-  metrics.add('connections_turned_away_total', {}, () => network.turnedAway);
-  metrics.add('client_connections_led', {}, () => network.relays.size);
-  metrics.add('client_connections_total', {}, () => clients.opened);
+  metrics.limited(
+    'user_connections',
+    {},
+    Math.floor(network.clients_max / 2),
+    () => clients.highestUserUsage.connections,
+  );
+  metrics.limited('user_request_bytes', {}, LIMITS.user_request_bytes_max, () => clients.highestUserUsage.bytes);
+  metrics.limited('client_request_bytes', {}, LIMITS.request_bytes_max, () => clients.highestRequestBytes);
+  metrics.limited('request_bytes', {}, LIMITS.node_request_bytes_max, () => clients.budget.used);
+  metrics.add('logins_failed_total', {}, () => network.failedLogins);
+  metrics.add('connections_turned_away_total', {}, () => network.rejectedConnections);
+  metrics.add('client_connections_led', {}, () => network.proxy.size);
+  metrics.add('client_connections_total', {}, () => clients.openedCount);
   metrics.add('client_received_bytes_total', {}, () => traffic.receivedBytes);
   metrics.add('client_received_frames_total', {}, () => traffic.receivedFrames);
   metrics.add('client_sent_bytes_total', {}, () => traffic.sentBytes);
   metrics.add('client_sent_frames_total', {}, () => traffic.sentFrames);
-  metrics.limited('client_outgoing_bytes', {}, LIMITS.outgoing_bytes_max, () => clients.outgoing);
-  metrics.limited('connections_silent', {}, network.silent_max, () => network.silent);
+  metrics.limited('client_outgoing_bytes', {}, LIMITS.outgoing_bytes_max, () => clients.highestOutgoingBytes);
+  metrics.limited('connections_silent', {}, network.handshakes_max, () => network.pendingHandshakes);
 }
 
 function addMembers(metrics: Metrics, { network: { peers } }: Parts): void {
   const members = metrics.each('peer', () => peers.ids());
   members.add('member_up', (peer) => Number(peers.isUp(peer)));
-  members.add('member_links_lost_total', (peer) => peers.lost(peer));
+  members.add('member_links_lost_total', (peer) => peers.disconnectCountOf(peer));
   members.add('member_received_bytes_total', (peer) => peers.trafficOf(peer).receivedBytes);
   members.add('member_received_frames_total', (peer) => peers.trafficOf(peer).receivedFrames);
   members.add('member_sent_bytes_total', (peer) => peers.trafficOf(peer).sentBytes);
   members.add('member_sent_frames_total', (peer) => peers.trafficOf(peer).sentFrames);
-  members.limited('member_outgoing_bytes', LIMITS.outgoing_bytes_max, (peer) => peers.outgoing(peer));
+  members.limited('member_outgoing_bytes', LIMITS.outgoing_bytes_max, (peer) => peers.outgoingBytesOf(peer));
 }

@@ -52,7 +52,7 @@ export class Layout {
       now,
       map,
       cluster: () => network.members.identity.cluster,
-      firstMembers: () => network.members.firstMembers(),
+      firstMembers: () => network.members.initialMembers(),
       isUp: (id) => id === self || network.peers.isUp(id),
       repairs: (id) => stateStorage.repairDuration_ms(id),
       hasFiles: (leaving, staying) => files.needed(leaving, staying),
@@ -118,7 +118,7 @@ export class Layout {
     this.touch();
     const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
     const own = clusterMap.member(this.#self)?.address;
-    return this.#network.members.learn(new Map(others.map((one) => [one.id, one])), clusterMap.changed, own);
+    return this.#network.members.updateMembers(new Map(others.map((one) => [one.id, one])), clusterMap.changed, own);
   }
 
   #tell(shards: readonly (readonly [GroupId, number])[]): void {

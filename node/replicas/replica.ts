@@ -324,7 +324,7 @@ export class Replica {
     const wall = this.#host.wall(this.raft) ?? 0;
     const spread = this.#host.spread?.(this.raft) ?? 0;
     const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
-    client.answer(this.#reply(request.correlation, this.#applied, this.raft.term, outcome));
+    client.respond(this.#reply(request.correlation, this.#applied, this.raft.term, outcome));
     if (outcome.form !== 'result') return false;
     if (request.operation === WATCH) this.#watch(client, request.body);
     return true;
@@ -494,7 +494,7 @@ export class Replica {
       }
     const waiter = applied.outcome && this.#waiters.take(at.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
-      waiter.client.answer(this.#reply(waiter.correlation, at.index, at.term, applied.outcome));
+      waiter.client.respond(this.#reply(waiter.correlation, at.index, at.term, applied.outcome));
       this.#gathering.answered(now);
       this.counts.commands.increment(waiter.operation, COUNTED_AS[applied.outcome.form]);
       this.#countFenced(applied.outcome);
@@ -508,7 +508,7 @@ export class Replica {
       this.#attached.delete(session);
       this.#watchers.delete(session);
     }
-    waiter?.client.letGo();
+    waiter?.client.flushIfIdle();
   }
 
   /** Applies an entry to the state machine. Returns undefined if that threw, which stops the replica. */

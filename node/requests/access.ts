@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { formatRequirement } from '../../protocol/rights.js';
 import { hashSecret, parseSecret } from '../../protocol/secret.js';
 import type { Groups } from '../groups/groups.js';
-import type { Asked, Login } from '../network/client.js';
+import type { Login, RequestDescription } from '../network/client.js';
 import type { Sessions } from '../services/sessions.js';
 import { missingOf } from '../services/users/rights.js';
 import type { User, Users } from '../services/users/users.js';
@@ -60,7 +60,7 @@ export function whyLoggedOut({ users, known }: AccessState, login: Login): Conco
 export function whyForbidden(
   { known, users, sessions }: AccessState,
   user: string,
-  { what, needs, principal }: Asked,
+  { description, needs, principal }: RequestDescription,
 ): ConcordError | null {
   const rights = users.find(user)?.rights;
   if (rights === undefined) return removed(user, known);
@@ -75,10 +75,14 @@ export function whyForbidden(
   const owns = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
   const missing = missingOf(rights, needs, owns);
   if (missing === undefined) return null;
-  const details = { user, operation: what, needs: formatRequirement(missing) };
-  return new ConcordError('FORBIDDEN', `${what}: user ${user} lacks the permission \`${formatRequirement(missing)}\``, {
-    details,
-  });
+  const details = { user, operation: description, needs: formatRequirement(missing) };
+  return new ConcordError(
+    'FORBIDDEN',
+    `${description}: user ${user} lacks the permission \`${formatRequirement(missing)}\``,
+    {
+      details,
+    },
+  );
 }
 
 function removed(user: string, known: number): ConcordError {

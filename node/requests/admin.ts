@@ -11,7 +11,7 @@ import type { RequestTimings } from '../../protocol/told.js';
 import { isCacheAdminRequest } from '../cache/orders.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileAdminRequest } from '../files/words.js';
-import { type Client, fail, Traced } from '../network/client.js';
+import { type Client, RequestTrace, sendFailure } from '../network/client.js';
 import { eachEntry, lastOf, type Run } from '../raft/run.js';
 import { CONFIGURATION, NOOP } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
@@ -118,8 +118,8 @@ export class Admin {
   ask(client: Client, message: MessageOf<'admin'>): void {
     const { word, correlation } = message;
     const respond: Respond = (error, value) => {
-      if (error === null) client.answer({ kind: 'answer', correlation, value });
-      else fail(client, correlation, this.#errorFor(word, error));
+      if (error === null) client.respond({ kind: 'answer', correlation, value });
+      else sendFailure(client, correlation, this.#errorFor(word, error));
     };
     try {
       // Status and metrics take milliseconds each, and a client can pipeline thousands of requests.
@@ -127,7 +127,7 @@ export class Admin {
         throw new ConcordError('OVERLOADED', 'too many concurrent admin requests: retry shortly');
       this.#budget.spend(() => this.#dispatch(client, message, respond));
     } catch (error) {
-      fail(client, correlation, this.#errorFor(word, error));
+      sendFailure(client, correlation, this.#errorFor(word, error));
     }
   }
 
@@ -271,11 +271,17 @@ export class Admin {
       return;
     }
     const arrived = now();
-    const traced = new Traced(() => {
-      const { by, stored, hops } = traced;
-      respond(null, { arrived, answered: now(), by, stored, hops: hops?.hops ?? [] } satisfies RequestTimings);
+    const traced = new RequestTrace(() => {
+      const { awaitedMember, wroteToDisk, hops } = traced;
+      respond(null, {
+        arrived,
+        answered: now(),
+        by: awaitedMember,
+        stored: wroteToDisk,
+        hops: hops?.hops ?? [],
+      } satisfies RequestTimings);
     });
-    client.trace(u53.check(argument['request']), traced);
+    client.startTrace(u53.check(argument['request']), traced);
   }
 }
 

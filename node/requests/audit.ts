@@ -6,7 +6,7 @@ import { clipText } from '../../protocol/fields.js';
 import type { Message } from '../../protocol/messages.js';
 import { parseSecret } from '../../protocol/secret.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { type Client, onAnswer } from '../network/client.js';
+import { type Client, observeResponse } from '../network/client.js';
 import { hostOf } from '../network/peers.js';
 import { type Action, actionOf, actionOfCommand } from './audit-actions.js';
 import { LineLimiter } from './line-limiter.js';
@@ -113,7 +113,7 @@ export class Audit {
     if (action === undefined) return client;
     // Read now, because the connection can close before the action ends.
     const { user = null, address = '' } = client;
-    return onAnswer(client, (response) => this.#log(user, address, action, outcomeOf(response)));
+    return observeResponse(client, (response) => this.#log(user, address, action, outcomeOf(response)));
   }
 
   #logLogin(user: string | null, address: string, outcome: string): void {

@@ -6,7 +6,7 @@ import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { validateArgument } from '../../protocol/validate.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
-import { type Client, fail } from '../network/client.js';
+import { type Client, sendFailure } from '../network/client.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
@@ -117,7 +117,11 @@ export class Commands {
       envelope = decodeEnvelope(bytes);
     } catch (error) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('INVALID', `invalid command envelope: ${(error as Error).message}`));
+      sendFailure(
+        client,
+        correlation,
+        new ConcordError('INVALID', `invalid command envelope: ${(error as Error).message}`),
+      );
       return;
     }
     if (!isVerified) client = this.#host.watch?.(client, envelope) ?? client;
@@ -125,20 +129,20 @@ export class Commands {
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
+      sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
     const elsewhere = this.#groups.checkRouting(envelope);
     if (elsewhere !== undefined) {
       this.misdirected++;
-      fail(client, correlation, elsewhere);
+      sendFailure(client, correlation, elsewhere);
       return;
     }
     const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
     if (invalid === undefined) {
       if (isVerified || !replica.raft.leads || !this.#verify(client, message, envelope))
         this.#enter(client, correlation, envelope, bytes, replica);
-    } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') fail(client, correlation, invalid);
+    } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') sendFailure(client, correlation, invalid);
     else {
       const voided = encodeVoidFor(envelope);
       this.#enter(
@@ -243,7 +247,7 @@ export class Commands {
     const isLater = this.#host.verify(command, (error) => {
       const refused = error ?? this.#whyRevoked(client, kept.envelope);
       if (refused === null) this.submit(client, kept, true);
-      else fail(client, message.correlation, refused);
+      else sendFailure(client, message.correlation, refused);
     });
     if (isLater) kept = { ...message, envelope: Buffer.from(message.envelope) };
     return isLater;
@@ -306,7 +310,7 @@ export class Commands {
       command;
     const { machine, raft } = replica;
     const notLeader = () => this.#host.notLeader(replica);
-    const givenUp = (error: ConcordError) => fail(client, correlation, withLeader(error, notLeader));
+    const givenUp = (error: ConcordError) => sendFailure(client, correlation, withLeader(error, notLeader));
     // The client of a rejected command is a wrapper, which must not become the connection of the session.
     const attaches = replaces === 0 ? session : 0;
     const waiter = { client, correlation, session: attaches, operation: replaces || operation, since, refuse: givenUp };
@@ -386,6 +390,6 @@ function backupIn({ operation, body }: Envelope): number {
 
 function refuse({ client, correlation, operation, replica }: Command, error: ConcordError): typeof REFUSED {
   replica.counts.commands.increment(operation, REQUEST_OUTCOMES.failed);
-  fail(client, correlation, error);
+  sendFailure(client, correlation, error);
   return REFUSED;
 }

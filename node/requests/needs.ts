@@ -11,7 +11,7 @@ import {
   readAccess,
   writeAccess,
 } from '../../protocol/rights.js';
-import type { Asked } from '../network/client.js';
+import type { RequestDescription } from '../network/client.js';
 
 /** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
 const READS_BYTES: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
@@ -21,11 +21,11 @@ const WRITES_BYTES: readonly AccessRequirement[] = [{ level: 'write', kind: 'fil
 const LOOKING: ReadonlySet<string> = new Set(['status', 'log', 'metrics', 'sessions', 'ring', 'lines', 'faults']);
 
 /** What cannot be read needs everything: nobody who may do less comes any further with it. */
-export function askedOf(message: Message): Asked {
+export function askedOf(message: Message): RequestDescription {
   try {
     return asked(message);
   } catch {
-    return { what: message.kind, needs: OPERATE_ACCESS, principal: null };
+    return { description: message.kind, needs: OPERATE_ACCESS, principal: null };
   }
 }
 
@@ -34,9 +34,9 @@ export function isMonitoring(message: Message): boolean {
   return message.kind === 'subscribe' || (message.kind === 'admin' && LOOKING.has(message.word));
 }
 
-function asked(message: Message): Asked {
-  const needs = (...some: readonly AccessRequirement[]): Asked => ({
-    what: message.kind,
+function asked(message: Message): RequestDescription {
+  const needs = (...some: readonly AccessRequirement[]): RequestDescription => ({
+    description: message.kind,
     needs: some,
     principal: null,
   });
@@ -66,20 +66,20 @@ function asked(message: Message): Asked {
     case 'subscribe':
       return needs(...READ_ALL_ACCESS);
     case 'admin':
-      return { what: message.word, needs: ofWord(message), principal: null };
+      return { description: message.word, needs: ofWord(message), principal: null };
     default:
       return needs(...OPERATE_ACCESS);
   }
 }
 
 /** A group remembers the greatest token that anybody sends it: one too high would keep all holders of that lock out. So whoever names one needs the lock. */
-function ofOperation(operation: number, body: Buffer, name: string, fence: string): Asked {
+function ofOperation(operation: number, body: Buffer, name: string, fence: string): RequestDescription {
   const declared = findOperation(operation);
-  if (declared === undefined) return { what: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
+  if (declared === undefined) return { description: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
   const needs = declared.operation.needs(body, name);
   const lock = fence === '' ? undefined : (parseFence(fence)?.lock ?? '');
   return {
-    what: declared.name,
+    description: declared.name,
     needs: lock === undefined ? needs : [...needs, writeAccess('lock', lock)],
     principal: null,
   };

@@ -8,7 +8,7 @@ import { findOperation, OPERATIONS } from '../../protocol/operations.js';
 import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
-import { type Client, fail } from '../network/client.js';
+import { type Client, sendFailure } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { withLeader } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
@@ -52,12 +52,12 @@ export class Reads {
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
       this.misdirected++;
-      fail(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
+      sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
     const refuse = (error: ConcordError) => {
       this.#groups.readCounts.increment(operation, REQUEST_OUTCOMES.failed);
-      fail(client, correlation, error);
+      sendFailure(client, correlation, error);
     };
     const refused = this.#whyNot(replica, message);
     if (refused !== undefined) {
@@ -66,9 +66,10 @@ export class Reads {
     }
     const since = this.#host.now();
     replica.confirm(since + message.deadline_ms, (error) => {
-      const traced = client.traced(correlation);
+      const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
-      if (traced !== undefined) traced.by = replica.raft.leads ? this.#groups.multiRaft.heard : replica.raft.leader;
+      if (traced !== undefined)
+        traced.awaitedMember = replica.raft.leads ? this.#groups.multiRaft.heard : replica.raft.leader;
       const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
       if (failure !== undefined) refuse(failure);
       replica.counts.readLatency.recordMs(this.#host.now() - since);
@@ -99,9 +100,9 @@ export class Reads {
     this.keepalives++;
     const { coordination, sessionWatch } = this.#groups;
     sessionWatch.keepalive(session, this.#host.now() + KEEPALIVE_MS_MAX, (error) => {
-      if (error === null) client.answer({ kind: 'answer', correlation, value: true });
+      if (error === null) client.respond({ kind: 'answer', correlation, value: true });
       else
-        fail(
+        sendFailure(
           client,
           correlation,
           withLeader(error, () => this.#host.notLeaderError(coordination)),

@@ -52,10 +52,10 @@ function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnect
     );
   client.cancel((request) => {
     if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS, { definite: false });
-    const { asked, kind } = request;
+    const { description, kind } = request;
     // The log decides the outcome of a command.
     if (kind === 'command') return null;
-    const error = whyForbidden(state, login.user, asked);
+    const error = whyForbidden(state, login.user, description);
     if (error === null || error.code === 'RETRY') return null;
     return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });
   });

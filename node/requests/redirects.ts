@@ -21,7 +21,7 @@ export class Redirects {
   members(): [id: string, address: string][] {
     const { clusterMap } = this.#groups;
     const members =
-      this.#asOf > 0 ? clusterMap.members() : this.#network.members.all().map((id) => ({ id, address: '' }));
+      this.#asOf > 0 ? clusterMap.members() : this.#network.members.allIds().map((id) => ({ id, address: '' }));
     return [...members].map(({ id, address }) => [id, this.#network.members.addressOf(id) || address]);
   }
 

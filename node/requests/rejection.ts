@@ -7,7 +7,7 @@ import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { Message } from '../../protocol/messages.js';
 import { ERROR_RESULT, OPERATIONS } from '../../protocol/operations.js';
-import { type Client, failureOf } from '../network/client.js';
+import { type Client, toFailureFields } from '../network/client.js';
 
 const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
@@ -26,18 +26,18 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
  * accepted the command, the `lane.void` returns the cached response.
  */
 export function reportingVoidAs(client: Client, error: ConcordError): Client {
-  const { code, message, details } = failureOf(error);
+  const { code, message, details } = toFailureFields(error);
   const result = encode([code, message, details]);
   return {
     number: client.number,
     user: client.user,
-    answer: (response) =>
-      client.answer(refusalCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
-    letGo: () => client.letGo(),
-    inTurn: (begin) => client.inTurn(begin),
+    respond: (response) =>
+      client.respond(refusalCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
+    flushIfIdle: () => client.flushIfIdle(),
+    queueLargeResponse: (begin) => client.queueLargeResponse(begin),
     push: (pushed) => client.push(pushed),
-    trace: (correlation, traced) => client.trace(correlation, traced),
-    traced: (correlation) => client.traced(correlation),
+    startTrace: (correlation, traced) => client.startTrace(correlation, traced),
+    traceOf: (correlation) => client.traceOf(correlation),
   };
 }
 

@@ -8,7 +8,7 @@ import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
-import { type Asked, fail, type Login } from '../network/client.js';
+import { type Login, type RequestDescription, sendFailure } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import { accessStateOf, whyForbidden, whyLoggedOut } from './access.js';
 import type { Admin } from './admin.js';
@@ -41,7 +41,7 @@ export interface Serving {
 }
 
 /** Who has logged in may have what his rights allow: those that the cluster has given him, as soon as this node knows them. */
-function refusalOf(groups: Groups, login: Login, message: Message, asked: Asked): ConcordError | null {
+function refusalOf(groups: Groups, login: Login, message: Message, asked: RequestDescription): ConcordError | null {
   // A restarted node begins with the users of its checkpoint, who can have permissions that were revoked since. Only
   // monitoring is allowed by those, because operators need it most while `c` has no leader. A stopped replica cannot
   // catch up, and must accept `skip`.
@@ -79,8 +79,8 @@ function bytesOf(message: Message): number {
 export function serve(serving: Serving, client: ClientConnection, message: Message): void {
   const correlation = 'correlation' in message ? message.correlation : 0;
   const bytes = weightOf(message);
-  client.begin(correlation, bytes);
-  if (client.mayRun(correlation, bytes)) {
+  client.beginRequest(correlation, bytes);
+  if (client.tryStart(correlation, bytes)) {
     carryOut(serving, client, message);
     return;
   }
@@ -88,14 +88,14 @@ export function serve(serving: Serving, client: ClientConnection, message: Messa
   const kept = Object.fromEntries(
     Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? Buffer.from(value) : value]),
   ) as unknown as Message;
-  client.later(correlation, bytes, () => carryOut(serving, client, kept));
+  client.enqueue(correlation, bytes, () => carryOut(serving, client, kept));
 }
 
 function carryOut(serving: Serving, client: ClientConnection, message: Message): void {
   try {
     dispatch(serving, client, message);
   } catch (error) {
-    fail(
+    sendFailure(
       client,
       'correlation' in message ? message.correlation : 0,
       serving.reportException(`a ${message.kind} request`, error),
@@ -115,20 +115,20 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       dispatch(serving, client, scoped);
       return;
     }
-    client.track(message.correlation, { kind: message.kind, asked });
+    client.track(message.correlation, { kind: message.kind, description: asked });
   }
   if (refused !== null && 'correlation' in message) {
     const isForbiddenCommand = refused.code === 'FORBIDDEN' && message.kind === 'command';
     if (isForbiddenCommand && serving.unfit() === null && commands.submitForbidden(client, message, refused)) return;
     serving.audit.rejected(client, message, refused);
-    fail(client, message.correlation, refused);
+    sendFailure(client, message.correlation, refused);
     return;
   }
   switch (message.kind) {
     case 'cache_read':
     case 'cache_write': {
       const unfit = serving.unfit();
-      if (unfit !== null) fail(client, message.correlation, unfit);
+      if (unfit !== null) sendFailure(client, message.correlation, unfit);
       else if (message.kind === 'cache_read') serving.cache.read(client, message);
       else serving.cache.write(client, message);
       break;
@@ -143,8 +143,8 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       const unfit = serving.unfitForFiles();
       // Whoever writes a chunk brings it to another node then. After NO_LEADER he would wait for this one.
       if (unfit?.code === 'NO_LEADER' && message.kind === 'chunk_write')
-        fail(client, message.correlation, new ConcordError('TOO_FEW_COPIES', unfit.message));
-      else if (unfit !== null) fail(client, message.correlation, unfit);
+        sendFailure(client, message.correlation, new ConcordError('TOO_FEW_COPIES', unfit.message));
+      else if (unfit !== null) sendFailure(client, message.correlation, unfit);
       else serving.files.serve(client, message);
       break;
     }
@@ -153,7 +153,7 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       const unfit = serving.unfit();
       if (unfit !== null) {
         reads.misdirected++;
-        fail(client, message.correlation, unfit);
+        sendFailure(client, message.correlation, unfit);
       } else if (message.kind === 'command') commands.submit(client, message);
       else reads.read(serving.audit.watch(client, message), message);
       break;
@@ -167,7 +167,7 @@ function dispatch(serving: Serving, client: ClientConnection, message: Message):
       break;
     case 'subscribe':
       status.subscribe(client.connection, message.interval_ms);
-      client.answer({ kind: 'answer', correlation: message.correlation, value: null });
+      client.respond({ kind: 'answer', correlation: message.correlation, value: null });
       break;
     default:
       break;

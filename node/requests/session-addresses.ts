@@ -3,7 +3,7 @@
  * from the session's next keepalive.
  */
 import { decode } from '../../protocol/codec.js';
-import { type Client, onAnswer } from '../network/client.js';
+import { type Client, observeResponse } from '../network/client.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Entries of ended sessions that are tolerated in addition to one per open session. */
@@ -23,7 +23,7 @@ export class SessionAddresses {
 
   /** Returns the client through which a `session.open` must be answered, so that its address is recorded. */
   watchOpen(client: Client): Client {
-    return onAnswer(client, (response) => {
+    return observeResponse(client, (response) => {
       if (response.kind === 'reply' && response.ok) this.record(Number(decode(response.result)), client);
     });
   }

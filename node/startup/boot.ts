@@ -16,7 +16,7 @@ import { openData } from './open-data.js';
 import { type Own, ownIdentity, startError } from './own-identity.js';
 
 /** Everything that a node is told when it starts. */
-export interface BootOptions extends Omit<NodeOptions, 'identity' | 'firstMembers'> {
+export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMembers'> {
   readonly cluster: string;
   /** The addresses of all initial members, including this node. Empty for a node that joins a cluster. */
   readonly members: ReadonlyMap<string, string>;
@@ -79,9 +79,9 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
       });
     const corruptions = [...(options.damaged ?? []), ...opened.corruptions];
     try {
-      const firstMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
+      const initialMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
-      const told = { ...options, identity, firstMembers, shards };
+      const told = { ...options, identity, initialMembers, shards };
       node = new Node(world, told, { ...opened, corruptions }, { event, fatal, saveIdentity, onStateLoaded: loaded });
     } catch (error) {
       // The data on the disk contradicts itself, so the core refuses to begin with it.

@@ -142,7 +142,7 @@ async function check(source: BackupSource): Promise<Summary> {
 /** The identity of a node that has just begun a cluster by itself. */
 function identityOf({ random }: World, { cluster, id }: RestoreOptions, shards: number): Identity {
   const bootstrap = new Bootstrap(newIdentity(cluster, id, drawIncarnation(random)), [id], shards);
-  bootstrap.begin();
+  bootstrap.start();
   return bootstrap.identity;
 }
 

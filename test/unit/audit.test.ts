@@ -14,7 +14,7 @@ import { FakeWorld } from './fake-world.js';
 const ADDRESS = '127.0.0.1:5000';
 const RANDOM = 'R'.repeat(43);
 const SECRET = `bob@concord/${RANDOM}`;
-const CLIENT = { number: 1, user: 'ann', address: ADDRESS, answer() {} } as unknown as Client;
+const CLIENT = { number: 1, user: 'ann', address: ADDRESS, respond() {} } as unknown as Client;
 const DONE: Message = { kind: 'answer', correlation: 1, value: null };
 const FORBIDDEN = new ConcordError('FORBIDDEN');
 
@@ -72,7 +72,7 @@ describe('the audit log', () => {
       );
     expect(lines.map(({ action }) => action)).to.deep.equal(privileged);
     lines.length = 0;
-    for (const name of privileged) audit.watchCommand(CLIENT, envelope(name, [])).answer(DONE);
+    for (const name of privileged) audit.watchCommand(CLIENT, envelope(name, [])).respond(DONE);
     const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
     expect(routine).to.have.members(['session.open', 'file.holds']);
   });
@@ -80,13 +80,13 @@ describe('the audit log', () => {
   it('covers admin requests that change something, but not monitoring', () => {
     const words = [...FAULT_COMMANDS.filter((word) => word !== 'faults'), 'transfer', 'skip', 'compare', 'invited'];
     for (const word of [...words, 'status', 'metrics', 'faults', 'cache'])
-      audit.watch(CLIENT, admin(word)).answer(DONE);
+      audit.watch(CLIENT, admin(word)).respond(DONE);
     expect(lines.map(({ action }) => action)).to.deep.equal(words);
   });
 
   it('logs the start of a backup, but not the requests that read its data', () => {
     for (const argument of [{ group: 's0' }, { reading: 1 }])
-      audit.watch(CLIENT, admin('backup', argument)).answer(DONE);
+      audit.watch(CLIENT, admin('backup', argument)).respond(DONE);
     expect(lines.map(({ action, target }) => [action, target])).to.deep.equal([['backup', 's0']]);
   });
 
@@ -98,20 +98,20 @@ describe('the audit log', () => {
 
   it('logs a retried command once', () => {
     for (const response of [failure('NOT_LEADER', true), DONE, DONE])
-      audit.watchCommand(CLIENT, envelope('queue.clear', ['dead', 0], 'jobs')).answer(response);
+      audit.watchCommand(CLIENT, envelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
     const what = { action: 'queue.clear', target: 'jobs', detail: 'jobs: purge dead', request: 'c/7/1' };
     expect(lines).to.deep.equal([{ user: 'ann', address: ADDRESS, ...what, outcome: 'ok', suppressed: 0 }]);
   });
 
   it('logs an indefinite error as an unknown outcome', () => {
-    audit.watchCommand(CLIENT, envelope('lock.revoke', ['k', 0])).answer(failure('NOT_LEADER', false));
+    audit.watchCommand(CLIENT, envelope('lock.revoke', ['k', 0])).respond(failure('NOT_LEADER', false));
     expect(lines.map(({ outcome }) => outcome)).to.deep.equal(['unknown']);
   });
 
   it('never logs a secret, hash or private key', () => {
     const hash = hashSecret(SECRET);
-    audit.watchCommand(CLIENT, envelope('user.set', [SECRET, null, 1, hash, 0])).answer(DONE);
-    audit.watch(CLIENT, admin('certificate', { cert: RANDOM, key: RANDOM, ca: RANDOM })).answer(DONE);
+    audit.watchCommand(CLIENT, envelope('user.set', [SECRET, null, 1, hash, 0])).respond(DONE);
+    audit.watch(CLIENT, admin('certificate', { cert: RANDOM, key: RANDOM, ca: RANDOM })).respond(DONE);
     for (const shown of [SECRET, RANDOM])
       audit.loginFailed(ADDRESS, Buffer.from(shown), new ConcordError('LOGIN_FAILED'));
     expect(lines.map(({ user }) => user)).to.deep.equal(['ann', 'ann', 'bob', null]);
@@ -132,7 +132,7 @@ describe('the audit log', () => {
 
   it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
     for (let i = 0; i < 150; i++) audit.rejected(CLIENT, admin('fill'), FORBIDDEN);
-    audit.watch(CLIENT, admin('heal')).answer(DONE);
+    audit.watch(CLIENT, admin('heal')).respond(DONE);
     audit.close();
     expect(lines.slice(100).map(({ outcome, suppressed }) => [outcome, suppressed])).to.deep.equal([
       ['ok', 0],

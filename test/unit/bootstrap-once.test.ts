@@ -58,8 +58,8 @@ describe('a node with an empty data directory', () => {
   it('stops if a member that joined later has recorded another incarnation for its ID', () => {
     const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
     const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
-    expect(bootstrap.meet({ ...peer, cluster: 'other#1' }).verdict).to.equal('refuse');
-    expect(bootstrap.meet(peer).verdict).to.equal('stop');
+    expect(bootstrap.admitPeer({ ...peer, cluster: 'other#1' }).action).to.equal('refuse');
+    expect(bootstrap.admitPeer(peer).action).to.equal('stop');
   });
 
   it('attributes a peer to its former cluster only if the peer has recorded another incarnation for its ID', () => {

@@ -1,5 +1,5 @@
 /** Stories of first starts: three nodes that meet in any order, are stopped between any two steps, and may lose a folder. */
-import { Bootstrap, type Introduction, isComplete } from '../../node/network/bootstrap.js';
+import { Bootstrap, isComplete, type PeerIntroduction } from '../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../node/storage/identity.js';
 import type { Random } from '../../protocol/env.js';
 
@@ -9,7 +9,7 @@ interface Letter {
   readonly to: Player;
   readonly lives: number;
   readonly kind: 'hello' | 'welcome' | 'introduction';
-  readonly content: Introduction;
+  readonly content: PeerIntroduction;
 }
 
 /** A node as far as its bootstrap goes: what is on its disk, and what its process knows. */
@@ -36,12 +36,12 @@ class Player {
     this.writing = [];
     this.stopped = false;
     this.bootstrap = new Bootstrap(this.disk, this.#members, 1);
-    if (this.bootstrap.begin().verdict === 'remember') this.writing.push(this.bootstrap.identity);
+    if (this.bootstrap.start().action === 'remember') this.writing.push(this.bootstrap.identity);
   }
 
   /** What it says of itself to `to`. */
-  says(to: string): Introduction {
-    const { cluster, incarnation, bootstrapped, members } = this.bootstrap.kept;
+  says(to: string): PeerIntroduction {
+    const { cluster, incarnation, bootstrapped, members } = this.bootstrap.durableIdentity;
     return { id: this.id, cluster, incarnation, bootstrapped, recorded: members[to] ?? '' };
   }
 }
@@ -86,7 +86,9 @@ export class Story {
   }
 
   get bootstrapped(): readonly string[] {
-    return this.players.filter((player) => player.bootstrap.kept.bootstrapped && !player.stopped).map(({ id }) => id);
+    return this.players
+      .filter((player) => player.bootstrap.durableIdentity.bootstrapped && !player.stopped)
+      .map(({ id }) => id);
   }
 
   /** Who is a member by what is on its disk. */
@@ -141,14 +143,18 @@ export class Story {
     if (letter === undefined) return;
     const { from, to, kind, content } = letter;
     if (letter.lives !== from.lives + to.lives || from.stopped || to.stopped) return;
-    const meeting = to.bootstrap.meet(content);
-    this.told.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${meeting.verdict}`);
-    if (meeting.verdict === 'stop') to.stopped = true;
+    const meeting = to.bootstrap.admitPeer(content);
+    this.told.push(`${to.id} receives ${kind} from ${from.id} ${content.cluster}: ${meeting.action}`);
+    if (meeting.action === 'stop') to.stopped = true;
     // Whoever is refused as somebody else and is no member stops.
-    if (meeting.verdict === 'refuse' && meeting.error.code === 'UNKNOWN_MEMBER' && !from.bootstrap.kept.bootstrapped)
+    if (
+      meeting.action === 'refuse' &&
+      meeting.error.code === 'UNKNOWN_MEMBER' &&
+      !from.bootstrap.durableIdentity.bootstrapped
+    )
       from.stopped = true;
-    if (meeting.verdict === 'remember') to.writing.push(to.bootstrap.identity);
-    if (meeting.verdict === 'refuse' || meeting.verdict === 'stop') return;
+    if (meeting.action === 'remember') to.writing.push(to.bootstrap.identity);
+    if (meeting.action === 'refuse' || meeting.action === 'stop') return;
     if (kind === 'hello') this.#post(to, from, 'welcome');
     if (kind !== 'introduction') this.#introduce(to, from);
   }
@@ -157,7 +163,7 @@ export class Story {
     const identity = player.writing.shift();
     if (identity === undefined) return;
     player.disk = identity;
-    player.bootstrap.keep(identity);
+    player.bootstrap.markDurable(identity);
     this.told.push(`${player.id} has persisted ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
     this.#judge(player);
     for (const other of this.players) if (other !== player) this.#introduce(player, other);
@@ -181,7 +187,7 @@ export class Story {
   }
 
   #introduce(from: Player, to: Player): void {
-    if (isComplete(from.bootstrap.kept)) this.#post(from, to, 'introduction');
+    if (isComplete(from.bootstrap.durableIdentity)) this.#post(from, to, 'introduction');
   }
 
   #post(from: Player, to: Player, kind: Letter['kind']): void {

@@ -1,6 +1,6 @@
 /** A node's client connections: read no faster than they are answered, and no answer that cannot be sent ends anything else. */
 import { expect } from 'chai';
-import { type ClientConnection, Clients } from '../../node/network/clients.js';
+import { type ClientConnection, ClientRegistry } from '../../node/network/clients.js';
 import { encode } from '../../protocol/codec.js';
 import { accept, type Connection, dial } from '../../protocol/connection.js';
 import type { Socket } from '../../protocol/env.js';
@@ -11,7 +11,7 @@ import { Loopback } from './loopback.js';
 
 describe('client connections on a node', () => {
   let world: Loopback;
-  let clients: Clients;
+  let clients: ClientRegistry;
   let client: ClientConnection;
   let far: Connection;
   /** Correlations of requests as they came in, and messages as the client got them. */
@@ -20,7 +20,7 @@ describe('client connections on a node', () => {
 
   beforeEach(() => {
     world = new Loopback();
-    clients = new Clients(world.scheduler);
+    clients = new ClientRegistry(world.scheduler);
     asked = [];
     heard = [];
     const met = (socket: Socket) => {
@@ -34,7 +34,7 @@ describe('client connections on a node', () => {
             own = client = clients.add(connection, said.id);
           },
           onMessage: (_, message) => {
-            own.begin();
+            own.beginRequest();
             asked.push((message as MessageOf<'keepalive'>).correlation);
           },
           onClose: () => clients.remove(own),
@@ -60,7 +60,7 @@ describe('client connections on a node', () => {
   }
 
   function answer(count: number): void {
-    for (let i = 0; i < count; i++) client.answer({ kind: 'answer', correlation: i, value: true });
+    for (let i = 0; i < count; i++) client.respond({ kind: 'answer', correlation: i, value: true });
     world.settle();
   }
 
@@ -71,7 +71,7 @@ describe('client connections on a node', () => {
     for (let left = ids, rounds = 0; left.length > 0; rounds++) {
       expect(rounds).to.be.below(5);
       heard = [];
-      for (const correlation of left) client.answer({ ...reply, correlation });
+      for (const correlation of left) client.respond({ ...reply, correlation });
       world.settle();
       const refused = heard.filter((message) => message.kind === 'failure');
       for (const { code, definite } of refused) expect([code, definite]).to.deep.equal(['OVERLOADED', false]);
@@ -91,8 +91,8 @@ describe('client connections on a node', () => {
     ask(2);
     const { writeCount } = client.connection;
     const answered = (correlation: number) => {
-      client.answer({ kind: 'answer', correlation, value: true });
-      client.letGo();
+      client.respond({ kind: 'answer', correlation, value: true });
+      client.flushIfIdle();
       return client.connection.writeCount - writeCount;
     };
     expect([answered(0), answered(1)]).to.deep.equal([0, 1]);
@@ -103,9 +103,9 @@ describe('client connections on a node', () => {
   it('keeps reading any number of requests as long as they are being served', () => {
     for (let round = 0; round < 5; round++) {
       ask(LIMITS.requests_max - 1);
-      expect(client.underWay).to.equal(LIMITS.requests_max - 1);
+      expect(client.inFlight).to.equal(LIMITS.requests_max - 1);
       answer(LIMITS.requests_max - 1);
-      expect([asked.length, client.underWay]).to.deep.equal([(round + 1) * (LIMITS.requests_max - 1), 0]);
+      expect([asked.length, client.inFlight]).to.deep.equal([(round + 1) * (LIMITS.requests_max - 1), 0]);
     }
   });
 
@@ -121,48 +121,48 @@ describe('client connections on a node', () => {
     expect(asked).to.have.length(before);
     answer(LIMITS.requests_max / 2);
     expect(asked.length).to.be.above(before);
-    for (let round = 0; round < 20; round++) answer(client.underWay);
+    for (let round = 0; round < 20; round++) answer(client.inFlight);
     expect(asked).to.deep.equal(Array.from({ length: 4 * LIMITS.requests_max }, (_, i) => i));
   });
 
   it('stops reading at the byte limit for requests in flight, and resumes once half is freed', () => {
     const heavy = LIMITS.request_bytes_max / 4;
-    for (let i = 0; i < 4; i++) client.begin(1000 + i, heavy);
+    for (let i = 0; i < 4; i++) client.beginRequest(1000 + i, heavy);
     ask(10);
     expect(asked).to.have.length(0);
     for (const [i, isRead] of [false, true].entries()) {
-      client.answer({ kind: 'answer', correlation: 1000 + i, value: true });
+      client.respond({ kind: 'answer', correlation: 1000 + i, value: true });
       world.settle();
       expect(asked.length > 0, `after ${i + 1} answers`).to.equal(isRead);
     }
-    expect(clients.budget.held).to.equal(2 * heavy);
+    expect(clients.budget.used).to.equal(2 * heavy);
     clients.remove(client);
-    expect(clients.budget.held).to.equal(0);
+    expect(clients.budget.used).to.equal(0);
   });
 
   it('sends a push without counting it as a response', () => {
     ask(3);
     client.push({ kind: 'outcome', group: 's0', session: 1, lane: 1, term: 1, index: 1, ok: true, result: encode(1) });
     world.settle();
-    expect(client.underWay).to.equal(3);
+    expect(client.inFlight).to.equal(3);
     expect(heard.at(-1)?.kind).to.equal('outcome');
   });
 
   it('sends FRAME_TOO_BIG in place of an oversized response, and keeps the connection open', () => {
     ask(2);
-    client.answer({ kind: 'answer', correlation: 0, value: Buffer.alloc(LIMITS.frame_bytes_max) });
-    client.answer({ kind: 'answer', correlation: 1, value: 'small' });
+    client.respond({ kind: 'answer', correlation: 0, value: Buffer.alloc(LIMITS.frame_bytes_max) });
+    client.respond({ kind: 'answer', correlation: 1, value: 'small' });
     world.settle();
     expect(heard).to.have.length(2);
     expect(heard[0]).to.deep.include({ kind: 'failure', correlation: 0, code: 'FRAME_TOO_BIG' });
     expect(heard[1]).to.deep.equal({ kind: 'answer', correlation: 1, value: 'small' });
-    expect(client.underWay).to.equal(0);
+    expect(client.inFlight).to.equal(0);
   });
 
   it('reports an indefinite error if a command ran but its reply is too big', () => {
     const result = Buffer.alloc(LIMITS.frame_bytes_max);
     const place = { group: 's0', term: 1, index: 1, ok: true, result };
-    client.answer({ kind: 'reply', correlation: 0, ...place });
+    client.respond({ kind: 'reply', correlation: 0, ...place });
     world.settle();
     expect(heard[0]).to.deep.include({ kind: 'failure', code: 'FRAME_TOO_BIG', definite: false });
   });
@@ -171,7 +171,7 @@ describe('client connections on a node', () => {
     ask(1);
     far.destroy();
     world.settle();
-    client.answer({ kind: 'answer', correlation: 0, value: true });
+    client.respond({ kind: 'answer', correlation: 0, value: true });
     client.push({ kind: 'status', sequence: 1, whole: true, state: {} });
     world.settle();
     expect(heard).to.deep.equal([]);
@@ -182,12 +182,12 @@ describe('client connections on a node', () => {
     const cache = dial(world, ADDRESS, hello({ id: 'cache:n1' }), none);
     const program = dial(world, ADDRESS, hello({ id: 'cli-2' }), none);
     world.settle();
-    expect(clients).to.include({ size: 3, programs: 2 });
+    expect(clients).to.include({ size: 3, applicationCount: 2 });
     program.end();
     world.settle();
-    expect(clients).to.include({ size: 2, programs: 1 });
+    expect(clients).to.include({ size: 2, applicationCount: 1 });
     cache.end();
     world.settle();
-    expect(clients).to.include({ size: 1, programs: 1 });
+    expect(clients).to.include({ size: 1, applicationCount: 1 });
   });
 });

@@ -1,7 +1,7 @@
 /** What time it is, by clocks of which some are wrong. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Clocks } from '../../node/network/clocks.js';
+import { MemberClocks } from '../../node/network/clocks.js';
 import { agreedTime } from '../../node/raft/quorum.js';
 import type { Configuration } from '../../node/raft/types.js';
 
@@ -68,7 +68,7 @@ describe('tracking of member clocks', () => {
   let set: number;
   let asked: [string, number][];
   let moved: number;
-  let clocks: Clocks;
+  let clocks: MemberClocks;
   const all = among(['n1', 'n2', 'n3']);
 
   beforeEach(() => {
@@ -76,26 +76,26 @@ describe('tracking of member clocks', () => {
     set = 0;
     asked = [];
     moved = 0;
-    clocks = new Clocks('n1', {
+    clocks = new MemberClocks('n1', {
       now: () => now,
       wall: () => NOON + Math.floor(now - 1000.5) + set,
-      ask: (member, sent) => asked.push([member, sent]),
-      moved: () => moved++,
+      requestTime: (member, sent) => asked.push([member, sent]),
+      onClockJump: () => moved++,
     });
-    clocks.turn(now);
+    clocks.onIterationEnd(now);
   });
 
   const pass = (ms: number) => {
-    for (const end = now + ms; now < end; clocks.turn(now)) {
+    for (const end = now + ms; now < end; clocks.onIterationEnd(now)) {
       now = Math.min(end, Math.max(now + 1, clocks.deadline()));
     }
   };
 
   it('queries a member when its link comes up, and then every five seconds', () => {
-    clocks.up('n2');
+    clocks.onLinkUp('n2');
     expect(asked).to.deep.equal([['n2', 1000]]);
     now += 100;
-    clocks.heard('n2', 1000, NOON + 100);
+    clocks.onTimeResponse('n2', 1000, NOON + 100);
     expect(clocks.time(all)).to.equal(NOON + 100);
     pass(4999);
     expect(asked).to.have.length(1);
@@ -105,9 +105,9 @@ describe('tracking of member clocks', () => {
   });
 
   it('extrapolates a clock between queries and while its link is down', () => {
-    clocks.up('n2');
-    clocks.heard('n2', 1000, NOON);
-    clocks.down('n2');
+    clocks.onLinkUp('n2');
+    clocks.onTimeResponse('n2', 1000, NOON);
+    clocks.onLinkDown('n2');
     pass(HOUR);
     expect(clocks.time(all)).to.equal(NOON + HOUR);
     expect(asked).to.have.length(1);
@@ -115,8 +115,8 @@ describe('tracking of member clocks', () => {
 
   it('waits briefly after startup for unknown clocks if the known clocks disagree', () => {
     expect(clocks.time(all)).to.equal(undefined);
-    clocks.up('n2');
-    clocks.heard('n2', 1000, NOON + YEAR);
+    clocks.onLinkUp('n2');
+    clocks.onTimeResponse('n2', 1000, NOON + YEAR);
     expect(clocks.time(all)).to.equal(undefined);
     expect(clocks.time(among(['n1', 'n2'])), 'no other voter can break the tie').to.equal(0);
     pass(3000);
@@ -125,31 +125,31 @@ describe('tracking of member clocks', () => {
 
   for (const wrong of [-50_000, -1000, 1000, 50_000])
     it(`reports a spread until a third clock outvotes a clock that is wrong by ${wrong} ms`, () => {
-      for (const id of ['n2', 'n3']) clocks.up(id);
-      clocks.heard('n2', 1000, NOON + wrong);
+      for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
+      clocks.onTimeResponse('n2', 1000, NOON + wrong);
       expect(clocks.time(all), 'the third clock may still be reported').to.equal(undefined);
       pass(3000);
       expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000 + Math.min(0, wrong), Math.abs(wrong)]);
-      clocks.heard('n3', 4000, NOON + 3000);
+      clocks.onTimeResponse('n3', 4000, NOON + 3000);
       expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000, 0]);
     });
 
   it('reports no spread if four of five clocks are known and one is wrong', () => {
     const five = among(['n1', 'n2', 'n3', 'n4', 'n5']);
-    clocks.heard('n2', 1000, NOON - 50_000);
-    clocks.heard('n3', 1000, NOON);
+    clocks.onTimeResponse('n2', 1000, NOON - 50_000);
+    clocks.onTimeResponse('n3', 1000, NOON);
     expect(clocks.spread(five)).to.equal(50_000);
-    clocks.heard('n4', 1000, NOON);
+    clocks.onTimeResponse('n4', 1000, NOON);
     expect([clocks.time(five), clocks.spread(five)]).to.deep.equal([NOON, 0]);
   });
 
   it('discards a late response as stale, and queries the member again', () => {
-    clocks.up('n2');
+    clocks.onLinkUp('n2');
     pass(600);
-    clocks.heard('n2', 1000, NOON);
+    clocks.onTimeResponse('n2', 1000, NOON);
     expect(clocks.time(all), 'one clock is not a majority').to.equal(undefined);
     expect(asked).to.have.length(2);
-    clocks.heard('n2', asked[1]?.[1] ?? 0, NOON + 600);
+    clocks.onTimeResponse('n2', asked[1]?.[1] ?? 0, NOON + 600);
     expect(clocks.time(all)).to.equal(NOON + 600);
   });
 
@@ -161,22 +161,22 @@ describe('tracking of member clocks', () => {
 
   it('reports wrong clocks relative to the majority, or to the local clock if there is no majority', () => {
     const ids = ['n1', 'n2', 'n3'];
-    for (const id of ['n2', 'n3']) clocks.up(id);
-    clocks.heard('n2', 1000, NOON + 59_000);
-    expect(clocks.wrong(ids)).to.equal(null);
-    clocks.heard('n2', 1000, NOON + HOUR + 500);
-    expect(clocks.wrong(ids)).to.deep.equal({ agreed: false, ahead_ms: { n2: HOUR } });
-    clocks.heard('n3', 1000, NOON + HOUR);
-    expect(clocks.wrong(ids)).to.deep.equal({ agreed: true, ahead_ms: { n1: -HOUR } });
+    for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
+    clocks.onTimeResponse('n2', 1000, NOON + 59_000);
+    expect(clocks.findWrongClocks(ids)).to.equal(null);
+    clocks.onTimeResponse('n2', 1000, NOON + HOUR + 500);
+    expect(clocks.findWrongClocks(ids)).to.deep.equal({ agreed: false, ahead_ms: { n2: HOUR } });
+    clocks.onTimeResponse('n3', 1000, NOON + HOUR);
+    expect(clocks.findWrongClocks(ids)).to.deep.equal({ agreed: true, ahead_ms: { n1: -HOUR } });
   });
 
   it('changes the agreed time only after a majority of clocks has changed', () => {
-    for (const id of ['n2', 'n3']) clocks.up(id);
-    for (const id of ['n2', 'n3']) clocks.heard(id, 1000, NOON);
+    for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
+    for (const id of ['n2', 'n3']) clocks.onTimeResponse(id, 1000, NOON);
     moved = 0;
-    clocks.heard('n2', 1000, NOON + YEAR);
+    clocks.onTimeResponse('n2', 1000, NOON + YEAR);
     expect([clocks.time(all), moved]).to.deep.equal([NOON, 1]);
-    clocks.heard('n3', 1000, NOON + YEAR);
+    clocks.onTimeResponse('n3', 1000, NOON + YEAR);
     expect([clocks.time(all), moved]).to.deep.equal([NOON + YEAR, 2]);
   });
 });

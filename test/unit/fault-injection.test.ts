@@ -104,9 +104,9 @@ describe('fault injection', () => {
 
   it('partitions links in one or both directions, and combines successive partitions', () => {
     expect(inForce('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([cut('n2', 'out')]);
-    expect(injection.links.of('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
+    expect(injection.peerHandlers.faultsOf('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
     expect(inForce('partition', { peers: ['n3'], way: 'in' })).to.deep.equal([cut('n2', 'out'), cut('n3', 'in')]);
-    expect(injection.links.of('n3')).to.include({ dropsOutgoing: false, dropsIncoming: true });
+    expect(injection.peerHandlers.faultsOf('n3')).to.include({ dropsOutgoing: false, dropsIncoming: true });
     expect(inForce('partition', { peers: ['n2'], way: 'in' })).to.deep.equal([cut('n2', 'both'), cut('n3', 'in')]);
     expect(inForce('partition', { peers: null, way: 'both' })).to.deep.equal([cut('n2', 'both'), cut('n3', 'both')]);
   });
@@ -139,7 +139,7 @@ describe('fault injection', () => {
       ['slow', null],
     ]);
     expect(inForce('heal', { peers: null })).to.deep.equal([]);
-    expect(injection.links.isCut('n3')).to.equal(false);
+    expect(injection.peerHandlers.isCut('n3')).to.equal(false);
   });
 
   it('rejects invalid arguments without changing the active faults', () => {

@@ -1,6 +1,6 @@
 /** The links of a node, broken on order: what passes at once, late or never, and that order is kept. */
 import { expect } from 'chai';
-import { FaultyLinks, WAITING_MAX } from '../../node/network/faulty-links.js';
+import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../node/network/faulty-links.js';
 import type { Message } from '../../protocol/messages.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
@@ -15,17 +15,17 @@ const INTRODUCTION: Message = {
 
 describe('link fault injection', () => {
   let time: VirtualTime;
-  let links: FaultyLinks;
+  let links: LinkFaultInjector;
   let sent: string[];
 
   beforeEach(() => {
     time = new VirtualTime();
-    links = new FaultyLinks(time, seeded(1), ['n2', 'n3']);
+    links = new LinkFaultInjector(time, seeded(1), ['n2', 'n3']);
     sent = [];
   });
 
   function say(text: string, peer = 'n2', message = NEWS): void {
-    links.pass(peer, message, () => sent.push(text));
+    links.sendWithFaults(peer, message, () => sent.push(text));
   }
 
   it('sends every message immediately while no fault is active', () => {
@@ -33,7 +33,7 @@ describe('link fault injection', () => {
     say('b', 'n3');
     say('c', 'unknown peer');
     expect(sent).to.deep.equal(['a', 'b', 'c']);
-    expect([links.isCut('n2'), links.hears('n2')]).to.deep.equal([false, true]);
+    expect([links.isCut('n2'), links.canReceiveFrom('n2')]).to.deep.equal([false, true]);
   });
 
   it('drops outgoing messages only to the partitioned peer, until its link is healed', () => {
@@ -41,7 +41,7 @@ describe('link fault injection', () => {
     say('a');
     say('b', 'n3');
     expect(sent).to.deep.equal(['b']);
-    expect([links.isCut('n2'), links.hears('n2'), links.isCut('n3')]).to.deep.equal([true, true, false]);
+    expect([links.isCut('n2'), links.canReceiveFrom('n2'), links.isCut('n3')]).to.deep.equal([true, true, false]);
     links.heal('n2');
     say('c');
     expect(sent).to.deep.equal(['b', 'c']);
@@ -51,7 +51,11 @@ describe('link fault injection', () => {
     links.set('n2', { dropsIncoming: true });
     say('a');
     expect(sent).to.deep.equal(['a']);
-    expect([links.isCut('n2'), links.hears('n2'), links.hears('n3')]).to.deep.equal([true, false, true]);
+    expect([links.isCut('n2'), links.canReceiveFrom('n2'), links.canReceiveFrom('n3')]).to.deep.equal([
+      true,
+      false,
+      true,
+    ]);
   });
 
   it('delays messages on a slow link, and keeps their order', () => {
@@ -116,9 +120,9 @@ describe('link fault injection', () => {
 
   it('limits the number of delayed messages, and drops the excess', () => {
     links.set('n2', { delay_ms: 100 });
-    for (let i = 0; i < WAITING_MAX + 10; i++) say(String(i));
+    for (let i = 0; i < DELAYED_MESSAGES_MAX + 10; i++) say(String(i));
     time.pass(100);
-    expect(sent.length).to.equal(WAITING_MAX);
-    expect(sent.at(-1)).to.equal(String(WAITING_MAX - 1));
+    expect(sent.length).to.equal(DELAYED_MESSAGES_MAX);
+    expect(sent.at(-1)).to.equal(String(DELAYED_MESSAGES_MAX - 1));
   });
 });

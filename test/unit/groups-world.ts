@@ -2,7 +2,7 @@
 
 import type { RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
-import { type Client, fail } from '../../node/network/client.js';
+import { type Client, sendFailure } from '../../node/network/client.js';
 import type { Run } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
 import { proposalOf, type Replica, type Waiter } from '../../node/replicas/replica.js';
@@ -27,23 +27,23 @@ export class Listener implements Client {
   readonly answers: Message[] = [];
   readonly pushes: Message[] = [];
 
-  answer(message: Message): void {
+  respond(message: Message): void {
     this.answers.push(message);
   }
 
-  letGo(): void {}
+  flushIfIdle(): void {}
 
   push(message: Message): void {
     this.pushes.push(message);
   }
 
-  inTurn(begin: (over: () => void) => void): void {
+  queueLargeResponse(begin: (over: () => void) => void): void {
     begin(() => {});
   }
 
-  trace(): void {}
+  startTrace(): void {}
 
-  traced(): undefined {}
+  traceOf(): undefined {}
 
   /** The answers by correlation: 'pending', a code, or the value. */
   get said(): Record<number, unknown> {
@@ -195,7 +195,7 @@ export class GroupsWorld {
 
   /** Who waits for what is proposed now. */
   waiter(client: Client, correlation: number, session: number): Waiter {
-    const refuse = (error: ConcordError) => fail(client, correlation, error);
+    const refuse = (error: ConcordError) => sendFailure(client, correlation, error);
     return { client, correlation, session, operation: 0, since: this.now, refuse };
   }
 

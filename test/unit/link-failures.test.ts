@@ -9,8 +9,8 @@ describe('logging of peer link failures', () => {
     let now = 0;
     const causes: string[] = [];
     const failures = new LinkFailures({ now: () => now } as Scheduler, {
-      linkFailureChanged() {},
-      unreachable: (_, { cause }) => causes.push(cause),
+      onLinkFailureChanged() {},
+      onUnreachable: (_, { cause }) => causes.push(cause),
     });
     for (const [at_ms, cause] of events) {
       now = at_ms;

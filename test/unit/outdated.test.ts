@@ -1,11 +1,14 @@
 /** Which members hold up what the first release does not know. */
 import { expect } from 'chai';
-import { outdatedAmong } from '../../node/network/outdated.js';
+import { findOutdatedMember } from '../../node/network/outdated.js';
 
 describe('detection of members that run an older release', () => {
-  const outdated = (said: Record<string, number>, met: Record<string, string>, ...votes: string[]) =>
-    outdatedAmong(['n2', 'n3'], { said: new Map(Object.entries(said)), met, heard: new Map() }, 2, (id) =>
-      votes.includes(id),
+  const outdated = (said: Record<string, number>, bootIds: Record<string, string>, ...votes: string[]) =>
+    findOutdatedMember(
+      ['n2', 'n3'],
+      { announced: new Map(Object.entries(said)), bootIds, relayed: new Map() },
+      2,
+      (id) => votes.includes(id),
     );
 
   it('reports an outdated non-voter, because any Raft group can move to it', () => {
@@ -25,14 +28,14 @@ describe('detection of members that run an older release', () => {
 
   it('reports a member whose recorded boot ID predates the required version', () => {
     const outdated = (start: string) =>
-      outdatedAmong(['n3'], { said: new Map(), met: { n3: start }, heard: new Map() }, 3, () => true);
+      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: start }, relayed: new Map() }, 3, () => true);
     expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);
   });
 
   it('accepts the version that other nodes report for a member, unless the member itself reported an older one', () => {
-    const heard = new Map([['n3', 2]]);
+    const relayed = new Map([['n3', 2]]);
     const outdated = (said: [string, number][]) =>
-      outdatedAmong(['n3'], { said: new Map(said), met: {}, heard }, 2, () => true);
+      findOutdatedMember(['n3'], { announced: new Map(said), bootIds: {}, relayed }, 2, () => true);
     expect([outdated([]), outdated([['n3', 1]])]).to.deep.equal(['', 'n3']);
   });
 });

@@ -11,7 +11,7 @@ describe('member list that a node reports to clients', () => {
     const clusterMap =
       applied < 30 ? { changed: 20, members: () => old } : { changed: 30, members: () => old.slice(1) };
     const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
-    const members = { identity: { asOf: 30 }, all: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
+    const members = { identity: { asOf: 30 }, allIds: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
     const redirects = new Redirects('n2', groups as unknown as Groups, { members, shards: 1 } as unknown as Network);
     return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leaders()).map };
   }

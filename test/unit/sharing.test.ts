@@ -1,14 +1,14 @@
 /** How the users of a node share it. */
 import { expect } from 'chai';
-import { Share, Sharing } from '../../node/network/sharing.js';
+import { FairScheduler, UserShare } from '../../node/network/sharing.js';
 
 /** Most requests that one of several users has under way. */
 const MOST = 64;
 
 describe('fair scheduling of requests among users', () => {
   let now: number;
-  let greedy: Share;
-  let modest: Share;
+  let greedy: UserShare;
+  let modest: UserShare;
   let begun: number;
   let timers: { readonly at: number; readonly task: () => void }[];
 
@@ -19,16 +19,16 @@ describe('fair scheduling of requests among users', () => {
       timers.push({ at: now + delay_ms, task });
       return { cancel() {} };
     };
-    const sharing = new Sharing({ now: () => now, after, defer: (task) => task() });
-    greedy = new Share(sharing);
-    modest = new Share(sharing);
+    const sharing = new FairScheduler({ now: () => now, after, defer: (task) => task() });
+    greedy = new UserShare(sharing);
+    modest = new UserShare(sharing);
     begun = 0;
   });
 
   function ask(count: number, bytes = 0): void {
     for (let i = 0; i < count; i++)
-      if (greedy.takes(bytes)) begun++;
-      else greedy.wait(bytes, () => ++begun > 0);
+      if (greedy.tryAcquire(bytes)) begun++;
+      else greedy.enqueue(bytes, () => ++begun > 0);
   }
 
   function pass(ms: number): void {
@@ -46,56 +46,56 @@ describe('fair scheduling of requests among users', () => {
   });
 
   it('limits a user while another user has a request in flight, however long that request takes', () => {
-    expect(modest.takes(0)).to.equal(true);
+    expect(modest.tryAcquire(0)).to.equal(true);
     now += 60_000;
     ask(5000);
     expect(begun).to.equal(MOST);
-    greedy.ended(10, 0);
+    greedy.release(10, 0);
     expect(begun).to.equal(MOST + 10);
   });
 
   it('limits a user while another user was recently active', () => {
-    modest.takes(0);
-    modest.ended(1, 0);
+    modest.tryAcquire(0);
+    modest.release(1, 0);
     now += 50;
     ask(100);
     expect(begun).to.equal(MOST);
     now += 100;
-    greedy.ended(1, 0);
+    greedy.release(1, 0);
     expect(begun, 'alone again').to.equal(100);
   });
 
   it('limits the bytes in flight, and runs an oversized request on its own', () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(3, 300_000);
     expect(begun).to.equal(1);
-    greedy.ended(1, 300_000);
+    greedy.release(1, 300_000);
     expect(begun).to.equal(2);
   });
 
   it("starts a user's requests in FIFO order, even if a later request would fit", () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(MOST);
     const order: string[] = [];
-    greedy.wait(0, () => order.push('first') > 0);
-    greedy.ended(1, 0);
-    greedy.wait(0, () => order.push('second') > 0);
-    expect(greedy.takes(0), 'a new request does not overtake the second request').to.equal(false);
-    greedy.ended(1, 0);
+    greedy.enqueue(0, () => order.push('first') > 0);
+    greedy.release(1, 0);
+    greedy.enqueue(0, () => order.push('second') > 0);
+    expect(greedy.tryAcquire(0), 'a new request does not overtake the second request').to.equal(false);
+    greedy.release(1, 0);
     expect(order).to.deep.equal(['first', 'second']);
   });
 
   it('reserves no capacity for cancelled requests', () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(MOST);
-    for (let i = 0; i < 10; i++) greedy.wait(0, () => false);
+    for (let i = 0; i < 10; i++) greedy.enqueue(0, () => false);
     ask(1);
-    greedy.ended(1, 0);
+    greedy.release(1, 0);
     expect(begun).to.equal(MOST + 1);
   });
 
   it("starts a request after a short delay even if the user's large request in flight never ends", () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(1, 1_000_000);
     ask(1);
     expect(begun).to.equal(1);
@@ -104,7 +104,7 @@ describe('fair scheduling of requests among users', () => {
   });
 
   it('does not delay a user with a light load because of their own stalled requests', () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     for (let i = 1; i <= 1000; i++) {
       pass(1);
       ask(1);
@@ -113,18 +113,18 @@ describe('fair scheduling of requests among users', () => {
   });
 
   it("grants only the guaranteed rate while none of the user's requests ends", () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(5000);
     pass(100);
     expect(begun).to.equal(11 * MOST);
   });
 
   it("grants nothing extra while the user's requests end faster than the guaranteed rate", () => {
-    modest.takes(0);
+    modest.tryAcquire(0);
     ask(50_000);
     for (let i = 0; i < 100; i++) {
       pass(1);
-      greedy.ended(MOST / 2, 0);
+      greedy.release(MOST / 2, 0);
     }
     expect(begun).to.equal(MOST + (100 * MOST) / 2);
   });

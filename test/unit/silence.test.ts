@@ -1,7 +1,7 @@
 /** Clients that have logged in and say nothing any more. */
 import { expect } from 'chai';
-import { Clients } from '../../node/network/clients.js';
-import { Silence } from '../../node/network/silence.js';
+import { ClientRegistry } from '../../node/network/clients.js';
+import { IdleTimeout } from '../../node/network/silence.js';
 import { accept, dial } from '../../protocol/connection.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { ADDRESS, hello, welcome } from './greetings.js';
@@ -11,12 +11,12 @@ describe('idle timeout of client connections', () => {
   /** Whether such a client is still there after so many minutes, one of which it may speak in. */
   function isLeft(minutes: number, login: boolean, speaks = -1): boolean {
     const world = new Loopback();
-    const clients = new Clients(world.scheduler);
-    const silence = new Silence(world.scheduler, () => clients.all());
+    const clients = new ClientRegistry(world.scheduler);
+    const silence = new IdleTimeout(world.scheduler, () => clients.all());
     const handlers = {
-      onReady(connection: Parameters<Clients['add']>[0]) {
+      onReady(connection: Parameters<ClientRegistry['add']>[0]) {
         clients.add(connection, 'silent', login ? { user: 'ann', hash: Buffer.alloc(32) } : null);
-        silence.watch();
+        silence.start();
       },
       onMessage() {},
       onClose() {},

@@ -25,8 +25,8 @@ describe('a node that has just started', () => {
 
   /** What it answers to a request for files. */
   function asked(message: typeof READ | typeof WRITE, unfit: ConcordError | null): unknown {
-    const client = Object.assign(new Listener(), { login: null, begin() {}, mayRun: () => true });
-    const files = { serve: () => client.answer({ kind: 'answer', correlation: 1, value: 'served' }) };
+    const client = Object.assign(new Listener(), { login: null, beginRequest() {}, tryStart: () => true });
+    const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
     serve({ unfitForFiles: () => unfit, files } as unknown as Serving, client as unknown as ClientConnection, message);
     return client.said[1];
   }
