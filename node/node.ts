@@ -11,8 +11,8 @@ import type { Groups } from './groups/groups.js';
 import type { IntegrityManager } from './integrity/integrity.js';
 import type { ClientConnection } from './network/clients.js';
 import type { NodeHandlers, NodeOptions } from './node-options.js';
-import type { Metrics } from './observe/metrics.js';
-import { catchUpStatus, nodeState } from './observe/state.js';
+import type { MetricsRegistry } from './observe/metrics.js';
+import { buildNodeState, catchUpStatus } from './observe/state.js';
 import { RunError } from './raft/run.js';
 import { ForgottenError, type PeerMessage } from './raft/types.js';
 import { stoppedError } from './replicas/stop.js';
@@ -37,7 +37,7 @@ export class Node {
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   readonly files: NodeFiles;
-  readonly metrics: Metrics;
+  readonly metrics: MetricsRegistry;
   readonly #subsystems: Subsystems;
   readonly #requestContext: Serving;
   #unflushed: Connection[] = [];
@@ -174,7 +174,7 @@ export class Node {
   #routeToReplicas(peer: string, message: Message): void {
     const { status, stateStorage, network, now, fatal } = this.#subsystems;
     // The leader's status shows the progress of the other members.
-    if (message.kind === 'append_reply') status.touch();
+    if (message.kind === 'append_reply') status.markChanged();
     try {
       if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
         this.groups.multiRaft.receive(peer, message as PeerMessage, now());
@@ -221,7 +221,7 @@ export class Node {
 
   #onClientDown(client: ClientConnection): void {
     this.#subsystems.status.unsubscribe(client.connection);
-    this.#subsystems.status.touch();
+    this.#subsystems.status.markChanged();
     for (const replica of this.groups.replicas()) replica.detach(client);
   }
 
@@ -246,12 +246,12 @@ export class Node {
   #endIteration(now: number, responsesOnly = false): number {
     const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
-    if (this.cache.serveReads(now)) status.touch();
+    if (this.cache.serveReads(now)) status.markChanged();
     if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
       diskGuard.poll(now);
       this.#deadline = this.#advance(now);
     }
-    status.turn(now);
+    status.onIterationEnd(now);
     this.#isEndingIteration = false;
     this.#flush();
     return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.earliestWakeTime(now));
@@ -287,7 +287,7 @@ export class Node {
     commands.retry();
     admin.turn(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
-    if (hasProgress) this.#subsystems.status.touch();
+    if (hasProgress) this.#subsystems.status.markChanged();
     const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
     const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
     return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
@@ -314,7 +314,7 @@ export class Node {
 
   /** The state of the node as it is now: for whoever watches it, also from outside in the simulator. */
   state(): NodeState {
-    return nodeState(this.#subsystems);
+    return buildNodeState(this.#subsystems);
   }
 
   /** Reports an exception in code outside of the node that reads its state, such as a metrics scrape. */

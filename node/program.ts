@@ -10,7 +10,7 @@ import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig }
 import { createFaultyEnvironment } from './faults/injection.js';
 import { watchHeap } from './heap.js';
 import { type NodeLog, openNodeLog } from './observe/log.js';
-import { checkDestination } from './observe/log-destination.js';
+import { validateLogDestination } from './observe/log-destination.js';
 import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { CertificateKeeper, describeLockout, readCertificates } from './startup/certificate-files.js';
@@ -41,7 +41,7 @@ async function main(args: readonly string[]): Promise<void> {
     credentials = await readCertificates(resolved.config);
     // Before the log is opened, which would create the data directory. With `rejoin`, the cluster is asked first.
     if (!resolved.check && !resolved.config.rejoin) checkBootstrap(resolved);
-    if (resolved.check) checkDestination(resolved.config.log_file, resolved.config.data);
+    if (resolved.check) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);

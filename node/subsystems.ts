@@ -20,10 +20,10 @@ import { AddressReporter } from './network/address-reporter.js';
 import type { Membership } from './network/members.js';
 import { Network, type NetworkHandlers } from './network/network.js';
 import type { NodeHandlers, NodeOptions } from './node-options.js';
-import type { Metrics } from './observe/metrics.js';
-import { nodeMetrics } from './observe/node-metrics.js';
-import { ringAnswer } from './observe/ring.js';
-import { nodeState, sessionRows } from './observe/state.js';
+import type { MetricsRegistry } from './observe/metrics.js';
+import { createNodeMetrics } from './observe/node-metrics.js';
+import { buildRingReport } from './observe/ring.js';
+import { buildNodeState, listSessions } from './observe/state.js';
 import { StatusFeed } from './observe/status.js';
 import { Layout } from './placement/layout.js';
 import type { Replica } from './replicas/replica.js';
@@ -96,7 +96,7 @@ export class Subsystems {
   readonly addressReporter: AddressReporter;
   readonly layout: Layout;
   readonly redirects: Redirects;
-  readonly metrics: Metrics;
+  readonly metrics: MetricsRegistry;
   /** True once the node has stopped. It then ignores all input. */
   isHalted = false;
 
@@ -137,7 +137,7 @@ export class Subsystems {
     this.reads = new Reads(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(
-      () => nodeState(this),
+      () => buildNodeState(this),
       (error) => this.reportException('status', error),
     );
     this.cache = this.#createCache();
@@ -147,7 +147,7 @@ export class Subsystems {
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
     this.layout = new Layout(options, this);
     this.redirects = new Redirects(id, this.groups, this.network);
-    this.metrics = nodeMetrics(this);
+    this.metrics = createNodeMetrics(this);
   }
 
   readonly now = (): number => this.env.scheduler.now();
@@ -165,7 +165,7 @@ export class Subsystems {
 
   /** Schedules a loop iteration that also checks the node's status for changes. */
   readonly notifyChanged = (): void => {
-    this.status.touch();
+    this.status.markChanged();
     this.loop.wake();
   };
 
@@ -224,7 +224,7 @@ export class Subsystems {
       wake: this.wake,
       fatal: this.fatal,
       event: this.handlers.event,
-      onStatusChanged: () => this.status.touch(),
+      onStatusChanged: () => this.status.markChanged(),
       send: (to, message) => this.network.peers.send(to, message),
       ensureConnected: (to) => this.network.peers.dialNow(to),
       peers: () => this.#members.peerIds(),
@@ -282,10 +282,10 @@ export class Subsystems {
       checkpoint: (group) => stateStorage.checkpoints.indexOf(group),
       compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
-      status: () => nodeState(this),
-      sessions: (after) => sessionRows(groups, options.id, after, this.sessionAddresses),
+      status: () => buildNodeState(this),
+      sessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
-      ring: (name) => ringAnswer(groups.clusterMap, name),
+      ring: (name) => buildRingReport(groups.clusterMap, name),
       cache: (command, argument, deadline_ms, done) => this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
       files: (command, argument, done) =>

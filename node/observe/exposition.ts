@@ -1,46 +1,48 @@
 /** Metrics as Prometheus reads them: its text format, version 0.0.4. */
 import { METRIC_PREFIX, METRICS, type MetricName, type MetricRow } from '../../protocol/metrics.js';
-import type { Series } from './metrics.js';
+import type { MetricSeries } from './metrics.js';
 
 export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
 /** All values as they are when their part is asked for, one metric a part; but for those that go by names of users. */
-export function* exposition(series: readonly Series[]): Generator<string> {
+export function* formatPrometheus(series: readonly MetricSeries[]): Generator<string> {
   // All lines of a name have to stand together, whatever was added between them.
-  const byName = new Map<MetricName, Series[]>();
-  for (const one of series) {
-    if (one.isPrivate) continue;
-    const others = byName.get(one.name);
-    if (others === undefined) byName.set(one.name, [one]);
-    else others.push(one);
+  const byName = new Map<MetricName, MetricSeries[]>();
+  for (const item of series) {
+    if (item.isPrivate) continue;
+    const sameName = byName.get(item.name);
+    if (sameName === undefined) byName.set(item.name, [item]);
+    else sameName.push(item);
   }
-  for (const [name, some] of byName) {
+  for (const [name, familySeries] of byName) {
     const { kind, help } = METRICS[name];
-    const own = METRIC_PREFIX + name;
-    const rows = some.flatMap((one) => (one.buckets ?? one.rows)());
-    if (kind !== 'limited') yield family(own, kind, help, rows);
+    const fullName = METRIC_PREFIX + name;
+    const rows = familySeries.flatMap((item) => (item.buckets ?? item.rows)());
+    if (kind !== 'limited') yield formatFamily(fullName, kind, help, rows);
     else {
-      const isValue = ([rowName]: MetricRow) => rowName === own;
-      yield family(own, 'gauge', help, rows.filter(isValue));
+      const isValue = ([rowName]: MetricRow) => rowName === fullName;
+      yield formatFamily(fullName, 'gauge', help, rows.filter(isValue));
       const limits = rows.filter((row) => !isValue(row));
-      yield family(`${own}_limit`, 'gauge', `Limit of ${own}.`, limits);
+      yield formatFamily(`${fullName}_limit`, 'gauge', `Limit of ${fullName}.`, limits);
     }
   }
 }
 
-function family(name: string, kind: string, help: string, rows: readonly MetricRow[]): string {
-  let text = `# HELP ${name} ${escaped(help)}\n# TYPE ${name} ${kind}\n`;
+function formatFamily(name: string, kind: string, help: string, rows: readonly MetricRow[]): string {
+  let text = `# HELP ${name} ${escapeText(help)}\n# TYPE ${name} ${kind}\n`;
   for (const [rowName, labels, value] of rows) {
-    const pairs = Object.entries(labels).map(([label, is]) => `${label}="${escaped(is).replaceAll('"', '\\"')}"`);
-    text += `${rowName}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${numberText(value)}\n`;
+    const pairs = Object.entries(labels).map(
+      ([label, labelValue]) => `${label}="${escapeText(labelValue).replaceAll('"', '\\"')}"`,
+    );
+    text += `${rowName}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${formatNumber(value)}\n`;
   }
   return text;
 }
 
-function escaped(text: string): string {
+function escapeText(text: string): string {
   return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
 }
 
-function numberText(value: number): string {
+function formatNumber(value: number): string {
   return String(value).replace('Infinity', 'Inf');
 }

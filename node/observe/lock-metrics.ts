@@ -3,24 +3,24 @@ import { lockModeName } from '../../protocol/services/locks.js';
 import type { Groups } from '../groups/groups.js';
 import { ACQUIRE_RESULTS } from '../services/locks/counts.js';
 import { MODES } from '../services/locks/modes.js';
-import type { Metrics } from './metrics.js';
+import type { MetricsRegistry } from './metrics.js';
 
-export function addLocks(metrics: Metrics, groups: Groups): void {
+export function addLockMetrics(metrics: MetricsRegistry, groups: Groups): void {
   const counts = groups.counts.locks;
-  for (const number of MODES) {
-    const mode = lockModeName(number);
+  for (const modeNumber of MODES) {
+    const mode = lockModeName(modeNumber);
     for (const result of ACQUIRE_RESULTS)
-      metrics.add('lock_acquires_total', { mode, result }, () => counts.acquiresIn(number, result));
-    metrics.add('lock_held', { mode }, () => groups.locks.heldIn(number));
+      metrics.add('lock_acquires_total', { mode, result }, () => counts.acquiresIn(modeNumber, result));
+    metrics.add('lock_held', { mode }, () => groups.locks.heldIn(modeNumber));
   }
-  metrics.histogram('lock_wait_seconds', {}, counts.waits);
-  metrics.histogram('lock_hold_seconds', {}, counts.holds);
+  metrics.addHistogram('lock_wait_seconds', {}, counts.waits);
+  metrics.addHistogram('lock_hold_seconds', {}, counts.holds);
   metrics.add('lock_deadlocks_total', {}, () => counts.deadlocks);
   metrics.add('lock_timeouts_total', {}, () => counts.timeouts);
   metrics.add('lock_revoked_total', {}, () => counts.revoked);
   metrics.add('lock_held_too_long_total', {}, () => counts.heldTooLong);
   metrics.add('lock_holders_lost_total', {}, () => counts.holdersLost);
   const top = () => counts.contention.top();
-  metrics.named('lock_contended_seconds', 'lock', () => top().map(({ lock, wait_ms }) => [wait_ms / 1000, lock]));
-  metrics.named('lock_contended_requests', 'lock', () => top().map(({ lock, waits }) => [waits, lock]));
+  metrics.addNamed('lock_contended_seconds', 'lock', () => top().map(({ lock, wait_ms }) => [wait_ms / 1000, lock]));
+  metrics.addNamed('lock_contended_requests', 'lock', () => top().map(({ lock, waits }) => [waits, lock]));
 }

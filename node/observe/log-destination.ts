@@ -7,16 +7,16 @@ import { describeSystemError } from '../../protocol/system-message.js';
 import { LOG_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** Errors that end when space is freed. The node starts, and the log is opened later. */
-const DISK_FULL: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
+const DISK_FULL_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
 
 /** `path` is the setting `log_file`. @throws ConcordError BAD_CONFIG if the file cannot be opened */
-export function openDestination(path: string, data: string, bytes_max: number): LogFile {
+export function openLogDestination(path: string, dataDirectory: string, bytes_max: number): LogFile {
   if (path === LOG_TO_STDOUT || (path === '' && isSupervised())) return new LogFile(openStandardOutput());
-  const rotation = { path: path || join(data, 'node.log'), bytes_max };
+  const rotation = { path: path || join(dataDirectory, 'node.log'), bytes_max };
   try {
     return new LogFile(openSync(rotation.path, LOG_OPEN_FLAGS, LOG_MODE), rotation);
   } catch (error) {
-    if (DISK_FULL.has((error as NodeJS.ErrnoException).code)) return new LogFile(null, rotation);
+    if (DISK_FULL_CODES.has((error as NodeJS.ErrnoException).code)) return new LogFile(null, rotation);
     throw openError(rotation.path, (error as NodeJS.ErrnoException).code, describeSystemError(error));
   }
 }
@@ -25,14 +25,14 @@ export function openDestination(path: string, data: string, bytes_max: number): 
  * Checks the setting `log_file` without creating a file. It ignores permissions, because the node can run as another user.
  * @throws ConcordError BAD_CONFIG
  */
-export function checkDestination(path: string, data: string): void {
+export function validateLogDestination(path: string, dataDirectory: string): void {
   if (path === '' || path === LOG_TO_STDOUT) return;
   // The node creates the data directory and its parents before it opens the log.
-  const isCreated = (directory: string) => `${data}/`.startsWith(join(directory, '/'));
-  let isDirectory = isCreated(path);
+  const willBeCreated = (directory: string) => `${dataDirectory}/`.startsWith(join(directory, '/'));
+  let isDirectory = willBeCreated(path);
   try {
     isDirectory ||= statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
-    if (!isCreated(dirname(path))) statSync(`${dirname(path)}/`);
+    if (!willBeCreated(dirname(path))) statSync(`${dirname(path)}/`);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code !== 'EACCES') throw openError(path, code, describeSystemError(error));
@@ -41,9 +41,9 @@ export function checkDestination(path: string, data: string): void {
 }
 
 function openError(path: string, code: string | undefined, reason: string): ConcordError {
-  const other = `set log_file to another file or to ${LOG_TO_STDOUT}`;
+  const alternative = `set log_file to another file or to ${LOG_TO_STDOUT}`;
   const remedy = code === 'ENOENT' ? `create the directory ${dirname(path)}` : 'make its directory writable';
-  const advice = code === 'EISDIR' || code === 'ENOTDIR' ? other : `${remedy}, or ${other}`;
+  const advice = code === 'EISDIR' || code === 'ENOTDIR' ? alternative : `${remedy}, or ${alternative}`;
   return new ConcordError('BAD_CONFIG', `cannot open the log ${path}: ${reason}; ${advice}`);
 }
 

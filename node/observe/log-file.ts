@@ -6,9 +6,9 @@ import fs from 'node:fs';
 import { promisify } from 'node:util';
 
 /** Bytes of lines that may wait for the disk; beyond it lines are dropped and counted. */
-const WAITING_BYTES_MAX = 1 << 20;
+const BUFFER_BYTES_MAX = 1 << 20;
 /** Time for which a line waits, so that others are written with it. */
-const FLUSH_MS = 250;
+const FLUSH_DELAY_MS = 250;
 const EXIT_RETRIES_MAX = 20;
 const EXIT_RETRY_MS = 10;
 const NEWLINE = 0x0a;
@@ -23,28 +23,28 @@ const fstat = promisify(fs.fstat);
 const ftruncate = promisify(fs.ftruncate);
 
 /** Where a log is reopened, and the size at which it is renamed to `<path>.old`. */
-export interface Rotation {
+export interface LogRotation {
   readonly path: string;
   readonly bytes_max: number;
 }
 
 export class LogFile {
   #fd: number | null;
-  readonly #rotation: Rotation | null;
-  #waiting: Buffer[] = [];
+  readonly #rotation: LogRotation | null;
+  #buffered: Buffer[] = [];
   /** Of all that is not written yet. */
-  #bytes = 0;
-  #writing = false;
+  #unwrittenBytes = 0;
+  #isWriting = false;
   #timer: NodeJS.Timeout | null = null;
   #mustReopen: boolean;
   #onReopenFailure: ((error: Error) => void) | null = null;
   /** The file ends with the first part of a line, and the rest is waiting. */
   #isMidLine = false;
   /** Lines that found no room. */
-  dropped = 0;
+  droppedLines = 0;
 
   /** `fd` is open for appending, and this log's alone. If it is null, the log opens the path as soon as it can. */
-  constructor(fd: number | null, rotation: Rotation | null = null) {
+  constructor(fd: number | null, rotation: LogRotation | null = null) {
     this.#fd = fd;
     this.#rotation = rotation;
     this.#mustReopen = fd === null;
@@ -52,13 +52,13 @@ export class LogFile {
 
   write(line: string): void {
     const bytes = Buffer.from(line);
-    if (this.#bytes + bytes.length > WAITING_BYTES_MAX) {
-      this.dropped++;
+    if (this.#unwrittenBytes + bytes.length > BUFFER_BYTES_MAX) {
+      this.droppedLines++;
       return;
     }
-    this.#bytes += bytes.length;
-    this.#waiting.push(bytes);
-    this.#arm();
+    this.#unwrittenBytes += bytes.length;
+    this.#buffered.push(bytes);
+    this.#scheduleWrite();
   }
 
   /**
@@ -68,21 +68,21 @@ export class LogFile {
   reopen(onFailure?: (error: Error) => void): void {
     this.#onReopenFailure = onFailure ?? null;
     this.#mustReopen = true;
-    this.#arm();
+    this.#scheduleWrite();
   }
 
   /** Writes now what waits, as far as there is room: the process is about to end. */
   flush(): void {
-    const bytes = this.#takeWaiting();
+    const bytes = this.#takeBuffered();
     try {
       if (this.#mustReopen && this.#rotation !== null)
         this.#fd = fs.openSync(this.#rotation.path, LOG_OPEN_FLAGS, LOG_MODE);
     } catch {
       // The previous file gets the lines.
     }
-    for (let at = 0, retries = 0; this.#fd !== null && at < bytes.length; )
+    for (let offset = 0, retries = 0; this.#fd !== null && offset < bytes.length; )
       try {
-        at += fs.writeSync(this.#fd, bytes, at);
+        offset += fs.writeSync(this.#fd, bytes, offset);
       } catch (error) {
         // The last lines explain the exit, so the reader of a full pipe gets a moment to catch up.
         if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_RETRIES_MAX) return;
@@ -90,13 +90,13 @@ export class LogFile {
       }
   }
 
-  #arm(): void {
-    if (!this.#writing) this.#timer ??= setTimeout(() => void this.#write(), FLUSH_MS).unref();
+  #scheduleWrite(): void {
+    if (!this.#isWriting) this.#timer ??= setTimeout(() => void this.#writeBuffered(), FLUSH_DELAY_MS).unref();
   }
 
-  async #write(): Promise<void> {
+  async #writeBuffered(): Promise<void> {
     this.#timer = null;
-    this.#writing = true;
+    this.#isWriting = true;
     if (this.#rotation !== null) {
       const onFailure = this.#onReopenFailure;
       this.#onReopenFailure = null;
@@ -105,29 +105,29 @@ export class LogFile {
     }
     // A pipe takes 64 KiB at a time, so the loop continues for as long as the reader keeps up.
     for (let isPartial = true; isPartial; ) isPartial = await this.#append();
-    this.#writing = false;
-    if (this.#waiting.length > 0) this.#arm();
+    this.#isWriting = false;
+    if (this.#buffered.length > 0) this.#scheduleWrite();
   }
 
   /** Resolves to true if the destination took some of the waiting bytes, but not all. */
   #append(): Promise<boolean> {
     const fd = this.#fd;
-    if (fd === null || this.#waiting.length === 0) return Promise.resolve(false);
-    const bytes = this.#takeWaiting();
+    if (fd === null || this.#buffered.length === 0) return Promise.resolve(false);
+    const bytes = this.#takeBuffered();
     return new Promise((resolve) =>
       fs.write(fd, bytes, (error, written) => {
-        const done = error ? 0 : written;
-        this.#bytes -= done;
-        if (done > 0) this.#isMidLine = bytes[done - 1] !== NEWLINE;
+        const accepted = error ? 0 : written;
+        this.#unwrittenBytes -= accepted;
+        if (accepted > 0) this.#isMidLine = bytes[accepted - 1] !== NEWLINE;
         // The rest goes first: nothing may come between the two parts of a line.
-        if (done < bytes.length) this.#waiting.unshift(bytes.subarray(done));
-        resolve(done > 0 && done < bytes.length);
+        if (accepted < bytes.length) this.#buffered.unshift(bytes.subarray(accepted));
+        resolve(accepted > 0 && accepted < bytes.length);
       }),
     );
   }
 
-  #takeWaiting(): Buffer {
-    const parts = this.#waiting.splice(0);
+  #takeBuffered(): Buffer {
+    const parts = this.#buffered.splice(0);
     return parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts);
   }
 
@@ -143,26 +143,26 @@ export class LogFile {
   }
 
   #dropRestOfLine(): void {
-    const bytes = this.#takeWaiting();
+    const bytes = this.#takeBuffered();
     const end = bytes.indexOf(NEWLINE) + 1;
-    if (end < bytes.length) this.#waiting.push(bytes.subarray(end));
-    this.#bytes -= end;
+    if (end < bytes.length) this.#buffered.push(bytes.subarray(end));
+    this.#unwrittenBytes -= end;
     this.#isMidLine = false;
-    this.dropped++;
+    this.droppedLines++;
   }
 
   /** Asks the file for its size each time, because logrotate can truncate it without a signal. */
-  async #rotateIfFull({ path, bytes_max }: Rotation): Promise<void> {
+  async #rotateIfFull({ path, bytes_max }: LogRotation): Promise<void> {
     const fd = this.#fd;
     if (fd === null) return;
     const stats = await fstat(fd);
-    if (!stats.isFile() || stats.size === 0 || stats.size + this.#bytes <= bytes_max) return;
+    if (!stats.isFile() || stats.size === 0 || stats.size + this.#unwrittenBytes <= bytes_max) return;
     try {
       // If the file was moved without a signal, the path is missing or names a newer file.
       const atPath = await fs.promises.stat(path).catch(() => null);
       if (atPath?.ino === stats.ino) {
-        const real = await fs.promises.realpath(path);
-        await fs.promises.rename(real, `${real}.old`);
+        const realPath = await fs.promises.realpath(path);
+        await fs.promises.rename(realPath, `${realPath}.old`);
       }
     } catch {
       // The directory is not writable. The bound matters more than the old lines.

@@ -5,11 +5,11 @@ import { type Logger, pino } from 'pino';
 import { createDirectory } from '../../protocol/durable-folder.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { SETTINGS, type SettingValues } from '../../protocol/settings.js';
-import { openDestination } from './log-destination.js';
+import { openLogDestination } from './log-destination.js';
 
 /** A log that can be flushed before the process ends. */
 export interface NodeLog {
-  event(event: string, facts: Readonly<Record<string, unknown>>): void;
+  event(event: string, fields: Readonly<Record<string, unknown>>): void;
   error(error: Error, message: string): void;
   /** Opens the log file again, after a program such as logrotate has moved it. */
   reopen(): void;
@@ -19,10 +19,10 @@ export interface NodeLog {
 export type LogSettings = Partial<Pick<SettingValues, 'log_level' | 'log_file' | 'log_file_bytes'>>;
 
 /** Events that mean a bug in Concord. They are logged at the error level. */
-const FAULTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
+const ERROR_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
 /** Events that can need an operator's action. They are logged at the warn level. */
-const WARNINGS: ReadonlySet<string> = new Set([
+const WARNING_EVENTS: ReadonlySet<string> = new Set([
   'certificate locks users out',
   'certificate not taken',
   'damaged',
@@ -39,28 +39,29 @@ const WARNINGS: ReadonlySet<string> = new Set([
 ]);
 
 /** Creates the data directory `folder` and opens the log. @throws ConcordError BAD_CONFIG if the log cannot be opened */
-export function openNodeLog(folder: string, node: string, settings: LogSettings = {}): NodeLog {
+export function openNodeLog(directory: string, node: string, settings: LogSettings = {}): NodeLog {
   const { log_level = 'info', log_file = '', log_file_bytes = SETTINGS.log_file_bytes.default } = settings;
-  createDirectory(dirname(resolve(folder)));
+  createDirectory(dirname(resolve(directory)));
   // Its own name becomes durable with the identity in it.
-  mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const file = openDestination(log_file, folder, log_file_bytes);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const file = openLogDestination(log_file, directory, log_file_bytes);
   // A secret can be pasted by mistake wherever a name belongs.
   const redacting = { write: (line: string) => file.write(redactSecrets(line)) };
   const options = { base: { node }, timestamp: pino.stdTimeFunctions.isoTime, level: log_level };
   const logger: Logger = pino(options, redacting);
   // Reducing noise must not disable the audit trail.
   const audit = logger.child({}, { level: 'info' });
-  const count = () => (file.dropped === 0 ? {} : { dropped: file.dropped });
+  const droppedField = () => (file.droppedLines === 0 ? {} : { dropped: file.droppedLines });
   return {
-    event: (event, facts) => (event === 'audit' ? audit : logger)[levelOf(event)]({ ...facts, ...count() }, event),
-    error: (error, message) => logger.error({ err: error, ...count() }, message),
-    reopen: () => file.reopen((error) => logger.warn({ error: error.message, ...count() }, 'log not reopened')),
+    event: (event, fields) =>
+      (event === 'audit' ? audit : logger)[levelOf(event)]({ ...fields, ...droppedField() }, event),
+    error: (error, message) => logger.error({ err: error, ...droppedField() }, message),
+    reopen: () => file.reopen((error) => logger.warn({ error: error.message, ...droppedField() }, 'log not reopened')),
     flush: () => file.flush(),
   };
 }
 
 function levelOf(event: string): 'error' | 'warn' | 'info' {
-  if (FAULTS.has(event)) return 'error';
-  return WARNINGS.has(event) ? 'warn' : 'info';
+  if (ERROR_EVENTS.has(event)) return 'error';
+  return WARNING_EVENTS.has(event) ? 'warn' : 'info';
 }

@@ -28,7 +28,7 @@ const ROW_BYTES = 200;
 const NAMES_MAX = 32;
 
 /** A value, and the name of what it is the value of. */
-export type Named = readonly [value: number, name: string];
+export type NamedValue = readonly [value: number, name: string];
 
 /** Quantiles that are told of a distribution; 1 is the greatest. */
 const QUANTILES = [0.5, 0.99, 1];
@@ -36,7 +36,7 @@ const QUANTILES = [0.5, 0.99, 1];
 type Labels = Readonly<Record<string, string>>;
 
 /** A metric with one set of labels. */
-export interface Series {
+export interface MetricSeries {
   readonly name: MetricName;
   readonly labels: Labels;
   /** The rows as they are now. */
@@ -50,79 +50,89 @@ export interface Series {
 }
 
 /** Adds metrics that have a row for each of several things. */
-interface Each<L extends string> {
-  add(name: By<L> & MetricNameOfKind<'counter' | 'gauge'>, read: (id: string) => number): void;
-  limited(name: By<L> & MetricNameOfKind<'limited'>, limit: number, read: (id: string) => number): void;
+interface LabelledMetrics<L extends string> {
+  add(name: MetricLabelledBy<L> & MetricNameOfKind<'counter' | 'gauge'>, read: (id: string) => number): void;
+  addWithLimit(
+    name: MetricLabelledBy<L> & MetricNameOfKind<'limited'>,
+    limit: number,
+    read: (id: string) => number,
+  ): void;
 }
 
 /** The metrics whose only label is `L`. */
-type By<L extends string> = { [N in MetricName]: keyof MetricLabels<N> extends L ? N : never }[MetricName];
+type MetricLabelledBy<L extends string> = {
+  [N in MetricName]: keyof MetricLabels<N> extends L ? N : never;
+}[MetricName];
 
-export class Metrics {
-  readonly #series: Series[] = [];
+export class MetricsRegistry {
+  readonly #series: MetricSeries[] = [];
 
   /** In the order in which they were added. */
-  get series(): readonly Series[] {
+  get series(): readonly MetricSeries[] {
     return this.#series;
   }
 
   /** A counter or a gauge, read when it is asked for. */
   add<N extends MetricNameOfKind<'counter' | 'gauge'>>(name: N, labels: MetricLabels<N>, read: () => number): void {
-    this.#add({ name, labels, rows: () => [row(name, '', labels, read())] });
+    this.#register({ name, labels, rows: () => [row(name, '', labels, read())] });
   }
 
   /** A gauge beside its limit. */
-  limited<N extends MetricNameOfKind<'limited'>>(
+  addWithLimit<N extends MetricNameOfKind<'limited'>>(
     name: N,
     labels: MetricLabels<N>,
     limit: number,
     read: () => number,
   ): void {
-    this.#add({ name, labels, rows: () => [row(name, '', labels, read()), row(name, '_limit', labels, limit)] });
+    this.#register({ name, labels, rows: () => [row(name, '', labels, read()), row(name, '_limit', labels, limit)] });
   }
 
-  histogram<N extends MetricNameOfKind<'histogram'>>(name: N, labels: MetricLabels<N>, histogram: Histogram): void {
+  addHistogram<N extends MetricNameOfKind<'histogram'>>(name: N, labels: MetricLabels<N>, histogram: Histogram): void {
     const buckets = () => [
       ...histogram.buckets().map(([bound, count]) => {
         const le = bound === Number.POSITIVE_INFINITY ? '+Inf' : String(bound);
         return row(name, '_bucket', { ...labels, le }, count);
       }),
-      ...totals(name, labels, histogram),
+      ...sumAndCountRows(name, labels, histogram),
     ];
-    this.#add({ name, labels, rows: () => spread(name, labels, histogram), buckets });
+    this.#register({ name, labels, rows: () => quantileRows(name, labels, histogram), buckets });
   }
 
-  summary<N extends MetricNameOfKind<'summary'>>(name: N, labels: MetricLabels<N>, distribution: Distribution): void {
-    this.#add({ name, labels, rows: () => spread(name, labels, distribution) });
+  addSummary<N extends MetricNameOfKind<'summary'>>(
+    name: N,
+    labels: MetricLabels<N>,
+    distribution: Distribution,
+  ): void {
+    this.#register({ name, labels, rows: () => quantileRows(name, labels, distribution) });
   }
 
   /** A counter for each operation and outcome; those that have counted nothing are not told. */
-  tally(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
+  addTally(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
     const rows = () =>
       tally.rows().map(({ operation, outcome, count }) => row(name, '', { operation, outcome }, count));
-    this.#add({ name, labels: {}, rows });
+    this.#register({ name, labels: {}, rows });
   }
 
   /** A gauge for each of a few names that are not known before they are told: at most `NAMES_MAX` of them. */
-  named<N extends MetricNameOfKind<'gauge'>>(
+  addNamed<N extends MetricNameOfKind<'gauge'>>(
     name: N,
     label: keyof MetricLabels<N> & string,
-    read: () => readonly Named[],
+    read: () => readonly NamedValue[],
   ): void {
     const rows = () =>
       read()
         .slice(0, NAMES_MAX)
-        .map(([value, what]) => row(name, '', { [label]: what }, value));
-    this.#add({ name, labels: {}, rows, isPrivate: true });
+        .map(([value, labelValue]) => row(name, '', { [label]: labelValue }, value));
+    this.#register({ name, labels: {}, rows, isPrivate: true });
   }
 
   /** A gauge whose rows come and go. `read` must return few enough for one answer. */
-  varying<N extends MetricNameOfKind<'gauge'>>(
+  addDynamic<N extends MetricNameOfKind<'gauge'>>(
     name: N,
     read: () => readonly (readonly [labels: MetricLabels<N>, value: number])[],
-    traits: Pick<Series, 'isPrivate' | 'isPerQueue'> = {},
+    traits: Pick<MetricSeries, 'isPrivate' | 'isPerQueue'> = {},
   ): void {
-    this.#add({
+    this.#register({
       name,
       labels: {},
       rows: () => read().map(([labels, value]) => row(name, '', labels, value)),
@@ -131,13 +141,17 @@ export class Metrics {
   }
 
   /** What is measured of each of several things: a row for each that is there when somebody asks, with its name as `label`. */
-  each<L extends string>(label: L, there: () => readonly string[]): Each<L> {
-    const one = (name: MetricName, ending: string, read: (id: string) => number) =>
-      there().map((id) => row(name, ending, { [label]: id }, read(id)));
+  perLabel<L extends string>(label: L, listIds: () => readonly string[]): LabelledMetrics<L> {
+    const rowsFor = (name: MetricName, suffix: string, read: (id: string) => number) =>
+      listIds().map((id) => row(name, suffix, { [label]: id }, read(id)));
     return {
-      add: (name, read) => this.#add({ name, labels: {}, rows: () => one(name, '', read) }),
-      limited: (name, limit, read) =>
-        this.#add({ name, labels: {}, rows: () => [...one(name, '', read), ...one(name, '_limit', () => limit)] }),
+      add: (name, read) => this.#register({ name, labels: {}, rows: () => rowsFor(name, '', read) }),
+      addWithLimit: (name, limit, read) =>
+        this.#register({
+          name,
+          labels: {},
+          rows: () => [...rowsFor(name, '', read), ...rowsFor(name, '_limit', () => limit)],
+        }),
     };
   }
 
@@ -146,84 +160,84 @@ export class Metrics {
    * @throws ConcordError INVALID when they are too many for one answer
    */
   rows(pattern = ''): MetricRow[] {
-    const isMeant = matcherOf(pattern);
-    const parts = inOrder(this.#series).map((series) => ({
+    const matches = createNameMatcher(pattern);
+    const parts = sortBySchema(this.#series).map((series) => ({
       series,
-      rows: rowsOf(series, isMeant, pattern.includes('bucket')),
+      rows: matchingRows(series, matches, pattern.includes('bucket')),
     }));
-    const found = parts.flatMap(({ rows }) => rows);
-    if (weightOf(found) <= ROWS_MAX) return found;
+    const matching = parts.flatMap(({ rows }) => rows);
+    if (weightOf(matching) <= ROWS_MAX) return matching;
     // The number of queues must not break a client that cannot ask for pages.
-    const others = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
-    if (others.length > 0 && others.length <= ROWS_MAX) return others;
-    const message = `${found.length} metric values do not fit in one response (maximum: ${ROWS_MAX}): select fewer with a pattern`;
+    const withoutQueues = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
+    if (withoutQueues.length > 0 && withoutQueues.length <= ROWS_MAX) return withoutQueues;
+    const message = `${matching.length} metric values do not fit in one response (maximum: ${ROWS_MAX}): select fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }
 
   /** As many of these rows as one answer holds, from the series at `from` on, which is 0 or the `next` of the page before. */
   page(pattern: string, from: number): MetricPage {
-    const isMeant = matcherOf(pattern);
-    const series = inOrder(this.#series);
+    const matches = createNameMatcher(pattern);
+    const series = sortBySchema(this.#series);
     const rows: MetricRow[] = [];
     let weight = 0;
-    for (let at = from; at < series.length; at++) {
-      const more = rowsOf(series[at] as Series, isMeant, pattern.includes('bucket'));
+    for (let index = from; index < series.length; index++) {
+      const seriesRows = matchingRows(series[index] as MetricSeries, matches, pattern.includes('bucket'));
       // One series always fits: its rows are bounded by the catalogue.
-      weight += weightOf(more);
-      if (rows.length > 0 && weight > ROWS_MAX) return { rows, next: at };
-      rows.push(...more);
+      weight += weightOf(seriesRows);
+      if (rows.length > 0 && weight > ROWS_MAX) return { rows, next: index };
+      rows.push(...seriesRows);
     }
     return { rows, next: null };
   }
 
-  #add(series: Series): void {
+  #register(series: MetricSeries): void {
     if (this.#series.length === SERIES_MAX) throw new Error(`more than ${SERIES_MAX} metric series`);
     this.#series.push(series);
   }
 }
 
-const ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
+const SCHEMA_ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
 
 /** The number of rows, where one with a long queue name counts as several. */
 function weightOf(rows: readonly MetricRow[]): number {
   return rows.reduce((sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / ROW_BYTES), 0);
 }
 
-function inOrder(series: readonly Series[]): Series[] {
-  return [...series].sort((a, b) => (ORDER.get(a.name) ?? 0) - (ORDER.get(b.name) ?? 0));
+function sortBySchema(series: readonly MetricSeries[]): MetricSeries[] {
+  return [...series].sort((a, b) => (SCHEMA_ORDER.get(a.name) ?? 0) - (SCHEMA_ORDER.get(b.name) ?? 0));
 }
 
-function rowsOf(series: Series, isMeant: Matcher, withBuckets: boolean): MetricRow[] {
+function matchingRows(series: MetricSeries, matches: NameMatcher, withBuckets: boolean): MetricRow[] {
   const isBucket = ([name]: MetricRow) => name.endsWith('_bucket');
   const buckets = withBuckets ? (series.buckets?.().filter(isBucket) ?? []) : [];
-  return [...series.rows(), ...buckets].filter(([name]) => isMeant(name));
+  return [...series.rows(), ...buckets].filter(([name]) => matches(name));
 }
 
-function spread(name: MetricName, labels: Labels, distribution: Distribution): MetricRow[] {
+function quantileRows(name: MetricName, labels: Labels, distribution: Distribution): MetricRow[] {
   const quantiles = distribution.count === 0 ? [] : QUANTILES;
   return [
     ...quantiles.map((q) => row(name, '', { ...labels, quantile: String(q) }, distribution.quantile(q))),
-    ...totals(name, labels, distribution),
+    ...sumAndCountRows(name, labels, distribution),
   ];
 }
 
-function totals(name: MetricName, labels: Labels, { sum, count }: Distribution): MetricRow[] {
+function sumAndCountRows(name: MetricName, labels: Labels, { sum, count }: Distribution): MetricRow[] {
   return [row(name, '_sum', labels, sum), row(name, '_count', labels, count)];
 }
 
-function row(name: MetricName, ending: string, labels: Labels, value: number): MetricRow {
-  return [`${METRIC_PREFIX}${name}${ending}`, labels, value];
+function row(name: MetricName, suffix: string, labels: Labels, value: number): MetricRow {
+  return [`${METRIC_PREFIX}${name}${suffix}`, labels, value];
 }
 
 /** Tells whether a name is meant. */
-type Matcher = (name: string) => boolean;
+type NameMatcher = (name: string) => boolean;
 
 /**
  * With `*` (any text) or `?` (any character) a pattern has to fit a whole name, with its prefix or without; another one is looked for
  * anywhere in it. The empty pattern means every name. Patterns come from clients: the work is bounded by the lengths
  * of pattern and name.
  */
-export function matcherOf(pattern: string): Matcher {
+export function createNameMatcher(pattern: string): NameMatcher {
   if (!/[*?]/.test(pattern)) return (name) => name.includes(pattern);
   return (name) =>
     fitsGlob(name, pattern) || (name.startsWith(METRIC_PREFIX) && fitsGlob(name.slice(METRIC_PREFIX.length), pattern));

@@ -7,24 +7,24 @@ import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { Messages } from '../services/messages/messages.js';
 import { FAILURE_CAUSES } from '../services/queues/counts.js';
 import { SHOWN } from '../services/queues/state-names.js';
-import type { Metrics } from './metrics.js';
+import type { MetricsRegistry } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 
-export function addQueues(metrics: Metrics, groups: Groups): void {
+export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void {
   const counts = groups.counts.queues;
   for (const state of MESSAGE_STATES)
     metrics.add('queue_states', { state }, () => {
       let messages = 0;
-      for (const [stock] of led(groups)) messages += stock.within(SHOWN[state]);
+      for (const [store] of ledShards(groups)) messages += store.within(SHOWN[state]);
       return messages;
     });
   metrics.add('queue_oldest_seconds', {}, () => {
     let age = 0;
-    for (const [stock, time] of led(groups)) age = Math.max(age, stock.age(time));
+    for (const [store, time] of ledShards(groups)) age = Math.max(age, store.age(time));
     return age / 1000;
   });
-  metrics.histogram('queue_wait_seconds', {}, counts.times.waits);
-  metrics.histogram('queue_process_seconds', {}, counts.times.works);
+  metrics.addHistogram('queue_wait_seconds', {}, counts.times.waits);
+  metrics.addHistogram('queue_process_seconds', {}, counts.times.works);
   metrics.add('queue_produced_total', {}, () => counts.produced);
   metrics.add('queue_duplicates_total', {}, () => counts.duplicates);
   metrics.add('queue_deliveries_total', {}, () => counts.deliveries);
@@ -38,14 +38,19 @@ export function addQueues(metrics: Metrics, groups: Groups): void {
 }
 
 /** Metrics by queue name. Only the leader of a shard reports its queues, so a sum over nodes counts each queue once. */
-export function addEachQueue(metrics: Metrics, groups: Groups, options: NodeOptions, now: () => number): void {
+export function addPerQueueMetrics(
+  metrics: MetricsRegistry,
+  groups: Groups,
+  options: NodeOptions,
+  now: () => number,
+): void {
   const selection = new QueueSelection(options.queue_metrics ?? SETTINGS.queue_metrics.default);
   const traits = { isPrivate: options.public_queue_metrics !== true, isPerQueue: true };
   const select = () => {
-    const times = new Map(led(groups));
+    const times = new Map(ledShards(groups));
     return { times, ...selection.update(new Set(times.keys()), now()) };
   };
-  const each =
+  const perQueue =
     <L>(labels: L, read: (queue: MessageQueue, time: number) => number) =>
     () => {
       const { queues, times } = select();
@@ -55,26 +60,26 @@ export function addEachQueue(metrics: Metrics, groups: Groups, options: NodeOpti
       });
     };
   for (const state of MESSAGE_STATES.filter((state) => state !== 'dead'))
-    metrics.varying(
+    metrics.addDynamic(
       'queue_depth',
-      each({ state }, (queue) => queue.within(SHOWN[state])),
+      perQueue({ state }, (queue) => queue.within(SHOWN[state])),
       traits,
     );
-  metrics.varying(
+  metrics.addDynamic(
     'queue_oldest_message_seconds',
-    each({}, (queue, time) => queue.age(time) / 1000),
+    perQueue({}, (queue, time) => queue.age(time) / 1000),
     traits,
   );
-  metrics.varying(
+  metrics.addDynamic(
     'queue_dead_letters',
-    each({}, (queue) => queue.within(SHOWN.dead)),
+    perQueue({}, (queue) => queue.within(SHOWN.dead)),
     traits,
   );
   metrics.add('queues_omitted', {}, () => select().omitted);
 }
 
 /** The messages of shards that this node leads, with their cluster time. */
-function* led(groups: Groups): IterableIterator<readonly [Messages, number]> {
+function* ledShards(groups: Groups): IterableIterator<readonly [Messages, number]> {
   for (const { raft, suspended, time } of groups.shards()) {
     const [messages] = groups.messageStoresOf(raft.id);
     if (raft.leads && !suspended && messages !== undefined) yield [messages, time];

@@ -22,7 +22,7 @@ interface Candidate extends SelectedQueue {
 
 export class QueueSelection {
   readonly #limit: number;
-  readonly #selected = new Map<string, SelectedQueue & { filledAt: number }>();
+  readonly #selected = new Map<string, SelectedQueue & { lastNonEmptyAt: number }>();
 
   constructor(limit: number) {
     this.#limit = limit;
@@ -38,14 +38,14 @@ export class QueueSelection {
     for (const [name, queue] of this.#selected) {
       const isLed = shards.has(queue.shard);
       if (isLed && (queue.shard.find(name)?.size ?? 0) > 0) {
-        queue.filledAt = now;
+        queue.lastNonEmptyAt = now;
         omitted--;
-      } else if (!isLed || now - queue.filledAt >= EMPTY_RETENTION_MS) this.#selected.delete(name);
+      } else if (!isLed || now - queue.lastNonEmptyAt >= EMPTY_RETENTION_MS) this.#selected.delete(name);
     }
-    const free = this.#limit - this.#selected.size;
-    if (free > 0 && omitted > 0)
-      for (const { name, shard } of this.#findLargest(shards, free)) {
-        this.#selected.set(name, { name, shard, filledAt: now });
+    const freeSlots = this.#limit - this.#selected.size;
+    if (freeSlots > 0 && omitted > 0)
+      for (const { name, shard } of this.#findLargest(shards, freeSlots)) {
+        this.#selected.set(name, { name, shard, lastNonEmptyAt: now });
         omitted--;
       }
     return { queues: [...this.#selected.values()].sort((a, b) => compareStrings(a.name, b.name)), omitted };
@@ -53,16 +53,16 @@ export class QueueSelection {
 
   #findLargest(shards: ReadonlySet<Messages>, count: number): Candidate[] {
     let best: Candidate[] = [];
-    let last: Candidate | undefined;
+    let cutoff: Candidate | undefined;
     for (const shard of shards)
       for (const queue of shard.filled()) {
-        if (last !== undefined && compareCandidates(queue, last) > 0) continue;
+        if (cutoff !== undefined && compareCandidates(queue, cutoff) > 0) continue;
         const { name, size } = queue;
         // A secret that was pasted as a name by mistake must not reach a monitoring system.
         if (this.#selected.has(name) || redactSecrets(name) !== name) continue;
         if (best.push({ name, size, shard }) < 2 * count) continue;
         best = best.sort(compareCandidates).slice(0, count);
-        last = best.at(-1);
+        cutoff = best.at(-1);
       }
     return best.sort(compareCandidates).slice(0, count);
   }

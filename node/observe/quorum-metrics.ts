@@ -2,17 +2,17 @@
 import { majorityOf } from '../../protocol/replication.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
-import type { Metrics } from './metrics.js';
+import type { MetricsRegistry } from './metrics.js';
 
 /** `isUp` returns true if this node has a link to the member. */
-export function addQuorum(metrics: Metrics, groups: Groups, isUp: (id: string) => boolean): void {
-  metrics.varying('has_leader', () =>
+export function addQuorumMetrics(metrics: MetricsRegistry, groups: Groups, isConnected: (id: string) => boolean): void {
+  metrics.addDynamic('has_leader', () =>
     [...groups.replicas()].flatMap((replica) => {
-      const known = hasLeader(replica, groups, isUp);
+      const known = hasLeader(replica, groups, isConnected);
       return known === null ? [] : [[{ group: replica.raft.id }, Number(known)] as const];
     }),
   );
-  metrics.varying('voters', () =>
+  metrics.addDynamic('voters', () =>
     [...groups.replicas()]
       .filter(({ raft }) => raft.leads)
       .map(({ raft }) => [{ group: raft.id }, raft.view().configuration.voters.length]),
@@ -20,7 +20,7 @@ export function addQuorum(metrics: Metrics, groups: Groups, isUp: (id: string) =
 }
 
 /** Returns null if this node cannot know. */
-function hasLeader({ raft }: Replica, groups: Groups, isUp: (id: string) => boolean): boolean | null {
+function hasLeader({ raft }: Replica, groups: Groups, isConnected: (id: string) => boolean): boolean | null {
   const { self } = groups.multiRaft;
   const { voters } = raft.view().configuration;
   if (raft.leads || (voters.includes(self) && raft.leader !== '')) return true;
@@ -28,6 +28,6 @@ function hasLeader({ raft }: Replica, groups: Groups, isUp: (id: string) => bool
   const replicas = groups.clusterMap.placement(raft.id)?.replicas ?? voters;
   if (voters.includes(self) && replicas.includes(self)) return false;
   // If all replicas of a shard are down, only the other nodes can report it.
-  const reachable = replicas.filter((id) => id === self || isUp(id)).length;
+  const reachable = replicas.filter((id) => id === self || isConnected(id)).length;
   return replicas.length > 0 && reachable < majorityOf(replicas.length) ? false : null;
 }

@@ -5,7 +5,7 @@ import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import { explain, whyInWords } from '../shards/explain.js';
 
 /** What it answers to `ring`. */
-export type RingAnswer =
+export type RingReport =
   /** share: of all replicas of shards, 0 to 1. */
   | { readonly nodes: readonly { readonly id: string; readonly share: number; readonly replicas: number }[] }
   | {
@@ -19,24 +19,24 @@ export type RingAnswer =
     };
 
 /** About the queue or key of that name, or about all members when it is ''. @throws ConcordError NOT_FOUNDED */
-export function ringAnswer(map: ClusterMap, name: string): RingAnswer {
+export function buildRingReport(map: ClusterMap, name: string): RingReport {
   const { facts } = map;
   if (facts === undefined) throw new ConcordError('NOT_FOUNDED');
   const placements = shardGroupNames(facts.shards).flatMap((group) => map.placement(group) ?? []);
   const members = [...map.members()];
   if (name === '') {
-    const all = placements.reduce((sum, { replicas }) => sum + replicas.length, 0);
+    const totalReplicas = placements.reduce((sum, { replicas }) => sum + replicas.length, 0);
     const nodes = members.map(({ id }) => {
       const count = placements.filter(({ replicas }) => replicas.includes(id)).length;
-      return { id, share: Math.round((1000 * count) / all) / 1000, replicas: count };
+      return { id, share: Math.round((1000 * count) / totalReplicas) / 1000, replicas: count };
     });
     return { nodes };
   }
-  const staying = members.filter(({ state }) => state === 'member').map(({ id }) => id);
+  const activeMembers = members.filter(({ state }) => state === 'member').map(({ id }) => id);
   const explanation = explain(
     name,
     placements.map(({ replicas, leader }) => ({ replicas, leader: leader || null })),
-    staying,
+    activeMembers,
     (id) => map.zoneOf(id),
   );
   const { group } = explanation;

@@ -27,14 +27,14 @@ import type { Log } from '../storage/log.js';
 import type { World } from '../world/world.js';
 
 /** Queues that a node tells of, and workers of each that it names. */
-const QUEUES_MAX = 8;
-const CLIENTS_MAX = 3;
+const LISTED_QUEUES_MAX = 8;
+const LISTED_WORKERS_MAX = 3;
 
 /** The node's state reports its certificate if that expires within this time, ms. */
 const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
 
 /** The subsystems from which the state of a node is read. */
-export interface StateSources {
+export interface StatusSources {
   readonly env: World;
   readonly options: NodeOptions;
   readonly groups: Groups;
@@ -71,19 +71,19 @@ export interface SessionRow {
 }
 
 /** The state of a node as it is now. */
-export function nodeState(sources: StateSources): NodeState {
+export function buildNodeState(sources: StatusSources): NodeState {
   const { env, options, groups, network, log, stateStorage, cache } = sources;
   const members = sources.redirects.members();
   const now = sources.now();
   const expiresAt = env.certificate?.ends_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
-  const led: GroupMachine[] = [];
+  const ledMachines: GroupMachine[] = [];
   let leads = 0;
   for (const replica of groups.replicas()) {
     if (!groups.isMemberOf(replica)) continue;
     const { group, role, term, leader, commit, first, last, configuration, aim, repairing } = replica.raft.view();
     if (role === 'leader') leads++;
-    if (role === 'leader' && !replica.suspended) led.push(replica.machine);
+    if (role === 'leader' && !replica.suspended) ledMachines.push(replica.machine);
     states[group] = {
       role,
       term,
@@ -105,7 +105,7 @@ export function nodeState(sources: StateSources): NodeState {
       ...sources.integrity.statusOf(replica),
     };
   }
-  const leadsC = groups.coordination.raft.leads;
+  const leadsCoordination = groups.coordination.raft.leads;
   const isResponsive = (id: string) =>
     (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
   return {
@@ -121,10 +121,10 @@ export function nodeState(sources: StateSources): NodeState {
       address,
       connected: id === options.id || network.peers.isUp(id),
       leaving: groups.clusterMap.member(id)?.state === 'leaving',
-      ...unreachable(network, id),
+      ...linkFailureField(network, id),
       ...(groups.clusterMap.zoneOf(id) !== '' && { zone: groups.clusterMap.zoneOf(id) }),
     })),
-    responsive: leadsC ? members.map(([id]) => id).filter(isResponsive) : [],
+    responsive: leadsCoordination ? members.map(([id]) => id).filter(isResponsive) : [],
     shards: network.members.identity.shards,
     ...(groups.clusterMap.facts && { replicas: groups.clusterMap.replicas }),
     groups: states,
@@ -134,9 +134,9 @@ export function nodeState(sources: StateSources): NodeState {
     bytes: { log: log.bytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
-    queues: busiestQueues(led, groups.sessions),
-    locks: leadsC ? recentLocks(groups) : [],
-    files: leadsC ? groups.files.recent() : [],
+    queues: busiestQueues(ledMachines, groups.sessions),
+    locks: leadsCoordination ? recentLocks(groups) : [],
+    files: leadsCoordination ? groups.files.recent() : [],
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
@@ -145,56 +145,56 @@ export function nodeState(sources: StateSources): NodeState {
   };
 }
 
-function unreachable({ peers }: Network, id: string): Pick<MemberState, 'unreachable'> {
-  const failure = peers.failureOf(id);
-  return failure === undefined ? {} : { unreachable: failure };
+function linkFailureField({ peers }: Network, id: string): Pick<MemberState, 'unreachable'> {
+  const linkFailure = peers.failureOf(id);
+  return linkFailure === undefined ? {} : { unreachable: linkFailure };
 }
 
 function slowestCommands(groups: Groups): SlowState[] {
   return groups.slowCommands().map(({ session, since_ms, ms, waits, ...rest }) => ({
     ...rest,
     client: groups.sessions.find(session)?.client ?? '',
-    ms: rounded(ms),
+    ms: roundToTenth(ms),
     since_ms: Math.round(since_ms),
-    waits: waits.map((wait) => ({ ...wait, ms: rounded(wait.ms) })),
+    waits: waits.map((wait) => ({ ...wait, ms: roundToTenth(wait.ms) })),
   }));
 }
 
 /** To the tenth of a millisecond. */
-function rounded(ms: number): number {
+function roundToTenth(ms: number): number {
   return Math.round(ms * 10) / 10;
 }
 
 /** Of the shards that it leads: those that had something to do last, the fullest first. */
-function busiestQueues(led: readonly GroupMachine[], clients: Sessions): QueueState[] {
-  const views = led.flatMap((machine) => machine.service(Queues)?.recentQueues() ?? []);
-  const held = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
+function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: Sessions): QueueState[] {
+  const views = ledMachines.flatMap((machine) => machine.service(Queues)?.recentQueues() ?? []);
+  const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
   return views
-    .sort((a, b) => held(b) - held(a) || (a.name < b.name ? -1 : 1))
-    .slice(0, QUEUES_MAX)
+    .sort((a, b) => messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1))
+    .slice(0, LISTED_QUEUES_MAX)
     .map(({ sessions, ...view }) => ({
       ...view,
-      left: view.came - held({ ...view, sessions }),
+      left: view.came - messageCount({ ...view, sessions }),
       workers: sessions.length,
-      clients: sessions.slice(0, CLIENTS_MAX).map((id) => clients.find(id)?.client ?? ''),
+      clients: sessions.slice(0, LISTED_WORKERS_MAX).map((id) => allSessions.find(id)?.client ?? ''),
     }));
 }
 
 function recentLocks(groups: Groups): LockState[] {
   const { time } = groups.coordination;
-  const named = (sessions: readonly number[]) =>
+  const withClientNames = (sessions: readonly number[]) =>
     sessions.map((session) => ({ session, client: groups.sessions.find(session)?.client ?? '' }));
   return groups.locks.recentLocks().map(({ mode, since, holders, queue, ...lock }) => ({
     ...lock,
     mode: lockModeName(mode) ?? null,
     since_ms: since === 0 ? 0 : Math.max(0, time - since),
-    holders: named(holders),
-    queue: named(queue),
+    holders: withClientNames(holders),
+    queue: withClientNames(queue),
   }));
 }
 
 /** The sessions with ids greater than `after`, by id: as many as one answer holds. */
-export function sessionRows(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
+export function listSessions(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
   const rows: SessionRow[] = [];
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
@@ -211,26 +211,28 @@ export function sessionRows(groups: Groups, node: string, after = 0, addresses?:
 }
 
 /** How far a replica is. */
-export interface Reached {
+export interface ReplicaProgress {
   readonly group: string;
   readonly applied: number;
   /** The highest commit index that it has heard of since its start; 0 before. */
-  readonly told: number;
+  readonly leaderCommit: number;
   /** It is being filled, from its own checkpoint or with a snapshot. */
-  readonly installing: boolean;
+  readonly isInstalling: boolean;
 }
 
 /** What a node still lacks, in words; null when it is nothing. */
-export function behind(isRepairing: boolean, replicas: readonly Reached[]): string | null {
+export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProgress[]): string | null {
   if (isRepairing) return 'the node is rebuilding corrupt data from its peers';
-  const lacking = replicas.filter(({ applied, told, installing }) => installing || told === 0 || applied < told);
-  const [first, ...others] = lacking.map(({ group }) => group);
+  const lagging = replicas.filter(
+    ({ applied, leaderCommit, isInstalling }) => isInstalling || leaderCommit === 0 || applied < leaderCommit,
+  );
+  const [first, ...others] = lagging.map(({ group }) => group);
   if (first === undefined) return null;
   return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
 }
 
 /** Returns what the node must still catch up on, or null. */
-export function catchUpStatus({ options, groups, stateStorage }: StateSources): string | null {
+export function catchUpStatus({ options, groups, stateStorage }: StatusSources): string | null {
   // A replica that was removed while it was down never learns of it if that part of the log is compacted.
   const hasLeft = ({ raft }: Replica) => {
     const placement = groups.clusterMap.placement(raft.id);
@@ -238,13 +240,13 @@ export function catchUpStatus({ options, groups, stateStorage }: StateSources): 
   };
   // Stopped replicas are ignored: an unready node would receive no clients, although its other Raft groups work.
   const replicas = [...groups.replicas()].filter(
-    (one) => groups.isMemberOf(one) && !hasLeft(one) && one.stopped === null,
+    (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
   );
   const progress = replicas.map(({ raft: { id, told }, applied, suspended }) => ({
     group: id,
     applied,
-    told,
-    installing: stateStorage.isInstalling(id) || suspended,
+    leaderCommit: told,
+    isInstalling: stateStorage.isInstalling(id) || suspended,
   }));
-  return behind(stateStorage.repair !== null, progress);
+  return describeLag(stateStorage.repair !== null, progress);
 }

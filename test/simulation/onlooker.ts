@@ -1,7 +1,7 @@
 /** Watches a simulated cluster from outside, as a screen would watch a real one, and sees the messages besides. It changes nothing in it. */
 
 import type { Node } from '../../node/node.js';
-import { StatusFeed, type Watcher } from '../../node/observe/status.js';
+import { StatusFeed, type StatusSink } from '../../node/observe/status.js';
 import { decodeRun, lastOf } from '../../node/raft/run.js';
 import { explainEntry } from '../../node/services/explain.js';
 import { routeQueue } from '../../protocol/groups.js';
@@ -118,14 +118,14 @@ export class Onlooker {
     }
     if (node === null || process?.paused) return;
     const { feed } = this.#feeds.get(id) ?? this.#met(id, node, address);
-    feed.touch();
-    feed.turn(this.#cluster.time.now());
+    feed.markChanged();
+    feed.onIterationEnd(this.#cluster.time.now());
   }
 
   #met(id: string, node: Node, address: string): { readonly feed: StatusFeed } {
     this.#tell({ kind: 'observation', news: { kind: 'up', node: id, address } });
     const feed = new StatusFeed(() => node.state());
-    const watcher: Watcher = {
+    const watcher: StatusSink = {
       send: (message) => {
         if (message.kind !== 'status') return;
         // As it is now: the node goes on with it.

@@ -2,19 +2,19 @@
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
-import { exposition } from '../../node/observe/exposition.js';
-import { serveHttp, type Watched } from '../../node/observe/http.js';
-import { Metrics } from '../../node/observe/metrics.js';
-import { behind } from '../../node/observe/state.js';
+import { formatPrometheus } from '../../node/observe/exposition.js';
+import { type MonitoredNode, serveHttp } from '../../node/observe/http.js';
+import { MetricsRegistry } from '../../node/observe/metrics.js';
+import { describeLag } from '../../node/observe/state.js';
 import { DurationHistogram } from '../../protocol/histogram.js';
 import { METRICS } from '../../protocol/metrics.js';
 
 describe('Prometheus text format', () => {
-  let metrics: Metrics;
-  const text = () => [...exposition(metrics.series)].join('');
+  let metrics: MetricsRegistry;
+  const text = () => [...formatPrometheus(metrics.series)].join('');
 
   beforeEach(() => {
-    metrics = new Metrics();
+    metrics = new MetricsRegistry();
   });
 
   it('emits HELP and TYPE once per metric, even if its series were not added consecutively', () => {
@@ -32,7 +32,7 @@ describe('Prometheus text format', () => {
     const times = new DurationHistogram();
     times.recordMs(1);
     times.recordMs(300);
-    metrics.histogram('read_seconds', { group: 'c' }, times);
+    metrics.addHistogram('read_seconds', { group: 'c' }, times);
     const lines = text().trimEnd().split('\n');
     expect(lines[1]).to.equal('# TYPE concord_read_seconds histogram');
     expect(lines).to.include('concord_read_seconds_bucket{group="c",le="0.001024"} 1');
@@ -45,8 +45,8 @@ describe('Prometheus text format', () => {
   });
 
   it('emits a limit as a separate `_limit` metric', () => {
-    metrics.limited('reads_waiting', { group: 'c' }, 100, () => 7);
-    metrics.limited('reads_waiting', { group: 's0' }, 100, () => 8);
+    metrics.addWithLimit('reads_waiting', { group: 'c' }, 100, () => 7);
+    metrics.addWithLimit('reads_waiting', { group: 's0' }, 100, () => 8);
     const kinds = text().match(/^# TYPE .*$/gm);
     expect(kinds).to.deep.equal(['# TYPE concord_reads_waiting gauge', '# TYPE concord_reads_waiting_limit gauge']);
     expect(text()).to.match(/_limit\{group="c"\} 100\nconcord_reads_waiting_limit\{group="s0"\} 100\n$/);
@@ -58,34 +58,34 @@ describe('Prometheus text format', () => {
   });
 
   it('omits series that are labelled with user-chosen names', () => {
-    metrics.named('lock_contended_seconds', 'lock', () => [[1, 'invoice-of-ann']]);
+    metrics.addNamed('lock_contended_seconds', 'lock', () => [[1, 'invoice-of-ann']]);
     metrics.add('up', {}, () => 1);
     expect(text()).to.contain('concord_up 1').and.not.contain('ann');
   });
 });
 
 describe('node readiness', () => {
-  const caughtUp = { group: 'c', applied: 7, told: 7, installing: false };
+  const caughtUp = { group: 'c', applied: 7, leaderCommit: 7, isInstalling: false };
 
   it('reports ready once the node has applied every entry that it knows to be committed', () => {
-    expect(behind(false, [caughtUp])).to.equal(null);
-    expect(behind(false, [caughtUp, { ...caughtUp, group: 's1', told: 8 }])).to.equal(
+    expect(describeLag(false, [caughtUp])).to.equal(null);
+    expect(describeLag(false, [caughtUp, { ...caughtUp, group: 's1', leaderCommit: 8 }])).to.equal(
       'the node is catching up in Raft group s1',
     );
   });
 
   it('reports not ready before the node learns a commit index, during a repair, or during a snapshot install', () => {
-    expect(behind(false, [{ ...caughtUp, applied: 0, told: 0 }, caughtUp])).to.equal(
+    expect(describeLag(false, [{ ...caughtUp, applied: 0, leaderCommit: 0 }, caughtUp])).to.equal(
       'the node is catching up in Raft group c',
     );
-    expect(behind(true, [caughtUp])).to.contain('corrupt');
-    const installing = { ...caughtUp, installing: true };
-    expect(behind(false, [installing, installing])).to.equal('the node is catching up in Raft group c and 1 more');
+    expect(describeLag(true, [caughtUp])).to.contain('corrupt');
+    const installing = { ...caughtUp, isInstalling: true };
+    expect(describeLag(false, [installing, installing])).to.equal('the node is catching up in Raft group c and 1 more');
   });
 });
 
 describe('HTTP endpoints of a node', () => {
-  let node: Watched | null;
+  let node: MonitoredNode | null;
   let unready: string | null;
   let failures: unknown[];
   let server: ReturnType<typeof serveHttp>;
@@ -95,7 +95,7 @@ describe('HTTP endpoints of a node', () => {
   };
 
   beforeEach(async () => {
-    const metrics = new Metrics();
+    const metrics = new MetricsRegistry();
     metrics.add('up', {}, () => 1);
     node = { metrics, notReadyReason: () => unready, reportException: (_, error) => failures.push(error) };
     failures = [];
@@ -120,7 +120,7 @@ describe('HTTP endpoints of a node', () => {
 
   it('fails only the scrape if reading a metric throws', async () => {
     const bug = new Error('a bug');
-    const metrics = new Metrics();
+    const metrics = new MetricsRegistry();
     metrics.add('up', {}, () => {
       throw bug;
     });

@@ -64,7 +64,7 @@ describe('diagnostic log file', () => {
       // The log may not have heard yet that some of the first line is written: all of it counts.
       log.write(`${'x'.repeat((1 << 20) - 'first line\n'.length - 1)}\n`);
       log.write('one too many\n');
-      expect(log.dropped).to.equal(1);
+      expect(log.droppedLines).to.equal(1);
       room = Number.POSITIVE_INFINITY;
       await until('the rest is written', () => /^first line\nx+\n$/.test(text()));
     });

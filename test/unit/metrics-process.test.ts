@@ -1,8 +1,8 @@
 /** What a process tells of itself, from the process that runs these tests. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { Metrics } from '../../node/observe/metrics.js';
-import { addProcess } from '../../node/observe/node-metrics.js';
+import { MetricsRegistry } from '../../node/observe/metrics.js';
+import { addProcessMetrics } from '../../node/observe/node-metrics.js';
 import { realProcess } from '../../node/world/process.js';
 import { METRIC_PREFIX } from '../../protocol/metrics.js';
 import type { PROCESS_METRICS } from './process-metrics.js';
@@ -13,12 +13,12 @@ type ProcessMetric = (typeof PROCESS_METRICS)[number];
 const ATTEMPTS_MAX = 100;
 
 describe('process metrics', () => {
-  let metrics: Metrics;
+  let metrics: MetricsRegistry;
   let waste: unknown[];
 
   beforeEach(() => {
-    metrics = new Metrics();
-    addProcess(metrics, realProcess());
+    metrics = new MetricsRegistry();
+    addProcessMetrics(metrics, realProcess());
     waste = [];
   });
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { ElectionCounts } from '../../node/counts/leadership.js';
 import { REQUEST_OUTCOMES, RequestCounts } from '../../node/counts/tally.js';
-import { Metrics, matcherOf } from '../../node/observe/metrics.js';
+import { createNameMatcher, MetricsRegistry } from '../../node/observe/metrics.js';
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import { METRIC_PREFIX, METRICS, type MetricRow } from '../../protocol/metrics.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -27,10 +27,10 @@ describe('metric definitions', () => {
 });
 
 describe('metrics registry', () => {
-  let metrics: Metrics;
+  let metrics: MetricsRegistry;
 
   beforeEach(() => {
-    metrics = new Metrics();
+    metrics = new MetricsRegistry();
   });
 
   /** Rows as text: `name{label=value} value`, without the prefix. */
@@ -49,13 +49,13 @@ describe('metrics registry', () => {
   });
 
   it('reports a bounded gauge together with its limit', () => {
-    metrics.limited('reads_waiting', { group: 's0' }, 100, () => 7);
+    metrics.addWithLimit('reads_waiting', { group: 's0' }, 100, () => 7);
     expect(told()).to.deep.equal(['reads_waiting{group=s0} 7', 'reads_waiting_limit{group=s0} 100']);
   });
 
   it("reports a histogram's quantiles, sum and count, and its buckets only on request", () => {
     const times = new DurationHistogram();
-    metrics.histogram('read_seconds', { group: 'c' }, times);
+    metrics.addHistogram('read_seconds', { group: 'c' }, times);
     expect(told(), 'empty histogram').to.deep.equal(['read_seconds_sum{group=c} 0', 'read_seconds_count{group=c} 0']);
     for (const ms of [1, 1, 1, 50]) times.recordMs(ms);
     expect(told()).to.deep.equal([
@@ -76,7 +76,7 @@ describe('metrics registry', () => {
 
   it("reports a tally's counts by operation and outcome", () => {
     const tally = new RequestCounts();
-    metrics.tally('commands_total', tally);
+    metrics.addTally('commands_total', tally);
     expect(told()).to.deep.equal([]);
     const { number } = OPERATIONS['queue.enqueue'];
     for (const outcome of [REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.unknown])
@@ -91,7 +91,7 @@ describe('metrics registry', () => {
 
   it('reports series for user-chosen names, up to a maximum number of names', () => {
     const names = ['build', 'a lock'];
-    metrics.named('lock_contended_seconds', 'lock', () => names.map((name, i) => [i + 0.5, name]));
+    metrics.addNamed('lock_contended_seconds', 'lock', () => names.map((name, i) => [i + 0.5, name]));
     expect(told()).to.deep.equal(['lock_contended_seconds{lock=build} 0.5', 'lock_contended_seconds{lock=a lock} 1.5']);
     for (let i = 0; i < 1000; i++) names.push(`k${i}`);
     expect(told()).to.have.length(32);
@@ -99,9 +99,9 @@ describe('metrics registry', () => {
 
   it('reports series for the current members, including members that joined later', () => {
     const there = ['n2', 'n3'];
-    const members = metrics.each('peer', () => there);
+    const members = metrics.perLabel('peer', () => there);
     members.add('member_up', (peer) => Number(peer !== 'n3'));
-    members.limited('member_outgoing_bytes', 100, () => 7);
+    members.addWithLimit('member_outgoing_bytes', 100, () => 7);
     expect(told('member_up')).to.deep.equal(['member_up{peer=n2} 1', 'member_up{peer=n3} 0']);
     there.splice(0, 2, 'n3', 'n4');
     expect(told('member_up')).to.deep.equal(['member_up{peer=n3} 0', 'member_up{peer=n4} 1']);
@@ -114,7 +114,7 @@ describe('metrics registry', () => {
   });
 
   it('lists metrics in definition order, regardless of registration order', () => {
-    metrics.histogram('disk_batch_bytes', {}, new Histogram());
+    metrics.addHistogram('disk_batch_bytes', {}, new Histogram());
     metrics.add('member_up', { peer: 'n2' }, () => 1);
     metrics.add('term', { group: 's0' }, () => 3);
     metrics.add('up', {}, () => 1);
@@ -148,7 +148,7 @@ describe('metrics registry', () => {
 });
 
 describe('metric name pattern', () => {
-  const meant = (pattern: string, name: string) => matcherOf(pattern)(METRIC_PREFIX + name);
+  const meant = (pattern: string, name: string) => createNameMatcher(pattern)(METRIC_PREFIX + name);
 
   it('matches a substring if the pattern has no wildcard', () => {
     expect(meant('', 'up')).to.equal(true);
@@ -175,7 +175,7 @@ describe('metric name pattern', () => {
       fc.property(letters, patterns, (name, pattern) => {
         fc.pre(/[*?]/.test(pattern));
         const source = pattern.replaceAll('*', '.*').replaceAll('?', '.');
-        expect(matcherOf(pattern)(name)).to.equal(new RegExp(`^${source}$`).test(name));
+        expect(createNameMatcher(pattern)(name)).to.equal(new RegExp(`^${source}$`).test(name));
       }),
     );
   });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { openNodeLog } from '../../node/observe/log.js';
-import { checkDestination } from '../../node/observe/log-destination.js';
+import { validateLogDestination } from '../../node/observe/log-destination.js';
 import { until } from '../integration/until.js';
 
 describe('node log output', () => {
@@ -39,10 +39,10 @@ describe('node log output', () => {
   it('rejects a destination that is a directory, or is in a missing directory other than the data directory', () => {
     const data = join(folder, 'data');
     const missing = join(folder, 'no/such.log');
-    expect(() => checkDestination(tmpdir(), '/var/lib/concord')).to.throw(/is a directory/);
-    expect(() => checkDestination(missing, data)).to.throw(/create the directory/);
+    expect(() => validateLogDestination(tmpdir(), '/var/lib/concord')).to.throw(/is a directory/);
+    expect(() => validateLogDestination(missing, data)).to.throw(/create the directory/);
     expect(() => openNodeLog(folder, 'n1', { log_file: missing })).to.throw(/create the directory/);
-    checkDestination(join(data, 'my.log'), data);
+    validateLogDestination(join(data, 'my.log'), data);
   });
 
   it('logs a warning to the old file if reopening the path fails', async () => {

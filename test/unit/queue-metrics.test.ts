@@ -1,8 +1,8 @@
 /** Metrics by queue name: which queues have them, which node reports them, and who can read the names. */
 import { expect } from 'chai';
 import { readConfig } from '../../node/config.js';
-import { exposition } from '../../node/observe/exposition.js';
-import { Metrics } from '../../node/observe/metrics.js';
+import { formatPrometheus } from '../../node/observe/exposition.js';
+import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/observe/queue-selection.js';
 import { Messages } from '../../node/services/messages/messages.js';
 import { encode } from '../../protocol/codec.js';
@@ -69,7 +69,7 @@ describe('per-queue metrics', () => {
     await lead(cluster, 'n2', 's0');
     await cluster.result(queue.size());
     expect(ready()).to.deep.equal(['n2 payroll 2']);
-    expect([...exposition(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');
+    expect([...formatPrometheus(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');
   });
 
   it('exposes them only if the client port is as open as /metrics, or with --public-queue-metrics', () => {
@@ -82,16 +82,16 @@ describe('per-queue metrics', () => {
   });
 
   it('escapes the queue name for Prometheus', () => {
-    const metrics = new Metrics();
-    metrics.varying('queue_dead_letters', () => [[{ queue: 'a"} 1\n\\' }, 2]]);
-    expect([...exposition(metrics.series)].join('')).to.contain('{queue="a\\"} 1\\n\\\\"} 2\n');
+    const metrics = new MetricsRegistry();
+    metrics.addDynamic('queue_dead_letters', () => [[{ queue: 'a"} 1\n\\' }, 2]]);
+    expect([...formatPrometheus(metrics.series)].join('')).to.contain('{queue="a\\"} 1\\n\\\\"} 2\n');
   });
 
   it('fits each page into a frame with the longest queue names, and omits them from an unpaginated response', () => {
-    const metrics = new Metrics();
+    const metrics = new MetricsRegistry();
     metrics.add('up', {}, () => 1);
     const rows = Array.from({ length: 500 }, () => [{ queue: '€'.repeat(LIMITS.name_length_max) }, 1] as const);
-    for (let i = 0; i < 6; i++) metrics.varying('queue_dead_letters', () => rows, { isPerQueue: true });
+    for (let i = 0; i < 6; i++) metrics.addDynamic('queue_dead_letters', () => rows, { isPerQueue: true });
     expect(metrics.rows()).to.deep.equal([['concord_up', {}, 1]]);
     let total = 0;
     for (let from: number | null = 0; from !== null; ) {

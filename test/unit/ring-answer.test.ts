@@ -1,12 +1,12 @@
 /** What a node says to `ring`: who has how much of the shards, and why a queue lives where it does. */
 import { expect } from 'chai';
-import { ringAnswer } from '../../node/observe/ring.js';
+import { buildRingReport } from '../../node/observe/ring.js';
 import { shardGroupName, shardOf } from '../../protocol/shards.js';
 import { MapGroup } from './map-words.js';
 
 describe('response to the `ring` admin request', () => {
   it('fails with NOT_FOUNDED before the cluster is bootstrapped', () => {
-    expect(() => ringAnswer(new MapGroup().map, ''))
+    expect(() => buildRingReport(new MapGroup().map, ''))
       .to.throw()
       .with.property('code', 'NOT_FOUNDED');
   });
@@ -16,7 +16,7 @@ describe('response to the `ring` admin request', () => {
     c.join('n4');
     c.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
     c.leave('n3');
-    expect(ringAnswer(c.map, '')).to.deep.equal({
+    expect(buildRingReport(c.map, '')).to.deep.equal({
       nodes: [
         { id: 'n1', share: 0.333, replicas: 4 },
         { id: 'n2', share: 0.333, replicas: 4 },
@@ -29,13 +29,13 @@ describe('response to the `ring` admin request', () => {
   it("names a queue's shard and replicas, and explains the placement", () => {
     const c = new MapGroup().found(4);
     const group = shardGroupName(shardOf('jobs', 4));
-    const told = ringAnswer(c.map, 'jobs{7}');
+    const told = buildRingReport(c.map, 'jobs{7}');
     expect(told).to.deep.include({ name: 'jobs{7}', group: shardGroupName(shardOf('7', 4)), leader: null, epoch: 1 });
     expect(told)
       .to.have.property('why')
       .that.matches(/^the hash of 7 selects shard s\d, which the hash ring places on n\d n\d n\d$/);
     c.place([group, 1, ['n1'], 'n1']);
-    const moved = ringAnswer(c.map, 'jobs');
+    const moved = buildRingReport(c.map, 'jobs');
     expect(moved).to.deep.include({ name: 'jobs', group, replicas: ['n1'], leader: 'n1', epoch: 2 });
     expect(moved)
       .to.have.property('why')

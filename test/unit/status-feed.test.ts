@@ -1,7 +1,7 @@
 /** State as pushed: everything first, then what changed, never because of a clock, never faster than asked, never work for nothing. */
 import assert from 'node:assert';
 import { expect } from 'chai';
-import { PUSH_MS_MIN, StatusFeed, type Watcher } from '../../node/observe/status.js';
+import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../node/observe/status.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 
@@ -46,7 +46,7 @@ const FIRST: NodeState = {
   repair: null,
 };
 
-class Screen implements Watcher {
+class Screen implements StatusSink {
   readonly received: MessageOf<'status'>[] = [];
 
   send(message: Message): void {
@@ -74,16 +74,16 @@ describe('status feed', () => {
       return state;
     });
     screen = new Screen();
-    feed.subscribe(screen, PUSH_MS_MIN);
-    feed.turn(now);
+    feed.subscribe(screen, PUSH_INTERVAL_MS_MIN);
+    feed.onIterationEnd(now);
   });
 
   /** The state changes, and a turn ends `ms` later. */
-  function change(to: Partial<NodeState>, ms = PUSH_MS_MIN): void {
+  function change(to: Partial<NodeState>, ms = PUSH_INTERVAL_MS_MIN): void {
     state = { ...state, ...to };
-    feed.touch();
+    feed.markChanged();
     now += ms;
-    feed.turn(now);
+    feed.onIterationEnd(now);
   }
 
   it('sends the full state first', () => {
@@ -120,7 +120,7 @@ describe('status feed', () => {
   });
 
   it("does not read the node's state while nothing has changed", () => {
-    for (let later = 1000; later < 10_000; later += 1000) feed.turn(later);
+    for (let later = 1000; later < 10_000; later += 1000) feed.onIterationEnd(later);
     expect(snapshots).to.equal(1);
   });
 
@@ -128,8 +128,8 @@ describe('status feed', () => {
     change({ sessions: 2 }, 10);
     change({ sessions: 3 }, 10);
     expect(screen.received).to.have.length(1);
-    expect(feed.deadline()).to.equal(PUSH_MS_MIN);
-    feed.turn(PUSH_MS_MIN);
+    expect(feed.deadline()).to.equal(PUSH_INTERVAL_MS_MIN);
+    feed.onIterationEnd(PUSH_INTERVAL_MS_MIN);
     expect(screen.last?.state).to.deep.equal({ sessions: 3 });
     expect(feed.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
@@ -142,39 +142,39 @@ describe('status feed', () => {
 
   it('raises a requested interval to the minimum push interval', () => {
     feed.subscribe(screen, 1);
-    feed.turn(now);
+    feed.onIterationEnd(now);
     change({ sessions: 7 }, 1);
     expect(screen.last?.whole).to.equal(true);
-    expect(feed.deadline()).to.equal(now - 1 + PUSH_MS_MIN);
+    expect(feed.deadline()).to.equal(now - 1 + PUSH_INTERVAL_MS_MIN);
   });
 
   it('sends each subscriber its own unseen changes at its own interval', () => {
     const slow = new Screen();
     feed.subscribe(slow, 1000);
-    feed.turn(now);
+    feed.onIterationEnd(now);
     change({ sessions: 2 });
     change({ clients: 5 });
     expect(screen.received.map((one) => one.state)).to.deep.equal([FIRST, { sessions: 2 }, { clients: 5 }]);
     expect(slow.received).to.have.length(1);
-    feed.turn(1000);
+    feed.onIterationEnd(1000);
     expect(slow.last?.state).to.deep.equal({ sessions: 2, clients: 5 });
   });
 
   it('does no work for an up-to-date subscriber while another subscriber waits for its interval', () => {
     feed.subscribe(new Screen(), 1000);
-    feed.turn(now);
+    feed.onIterationEnd(now);
     change({ sessions: 2 });
     // From here on only the slow one has something to wait for.
     expect(feed.deadline()).to.equal(1000);
     const before = snapshots;
-    feed.turn(now + 500);
+    feed.onIterationEnd(now + 500);
     expect(snapshots).to.equal(before);
   });
 
   it('restarts with the full state if a client subscribes again', () => {
     change({ sessions: 2 });
-    feed.subscribe(screen, PUSH_MS_MIN);
-    feed.turn(now);
+    feed.subscribe(screen, PUSH_INTERVAL_MS_MIN);
+    feed.onIterationEnd(now);
     expect(screen.last).to.deep.include({ sequence: 1, whole: true });
     expect(screen.last?.state).to.have.all.keys(Object.keys(FIRST));
   });
@@ -188,8 +188,8 @@ describe('status feed', () => {
       () => state,
       (error) => failures.push(error),
     );
-    feed.subscribe(watcher, PUSH_MS_MIN);
-    feed.turn(now);
+    feed.subscribe(watcher, PUSH_INTERVAL_MS_MIN);
+    feed.onIterationEnd(now);
     isBroken = true;
     change({ sessions: 9 });
     isBroken = false;
@@ -201,8 +201,8 @@ describe('status feed', () => {
 
   it('stops pushing after a subscription with interval 0 or an unsubscribe', () => {
     const other = new Screen();
-    feed.subscribe(other, PUSH_MS_MIN);
-    feed.turn(now);
+    feed.subscribe(other, PUSH_INTERVAL_MS_MIN);
+    feed.onIterationEnd(now);
     feed.subscribe(screen, 0);
     feed.unsubscribe(other);
     change({ sessions: 9 });
