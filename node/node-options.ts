@@ -4,13 +4,13 @@ import type { StorageBudgets } from './checkpoints/checkpoints.js';
 import type { FaultInjection } from './faults/injection.js';
 import type { FileSettings } from './files/settings.js';
 import type { NetworkOptions } from './network/network.js';
-import type { MapPlan } from './placement/map-keeper.js';
+import type { PlacementSettings } from './placement/map-keeper.js';
 import type { RaftSettings } from './raft/types.js';
 import type { MachineLimits } from './services/machines.js';
 import type { Identity } from './storage/identity.js';
 
 /** The options of a node. */
-export interface NodeOptions extends NetworkOptions, MapPlan {
+export interface NodeOptions extends NetworkOptions, PlacementSettings {
   /** Absolute path of the data folder. */
   readonly data: string;
   /** The failure domain of this node. Default, also for '': none. */

@@ -154,7 +154,7 @@ export class Node {
 
   #onPeersChanged(): void {
     this.cache.onPeersChanged();
-    this.#subsystems.layout.touch();
+    this.#subsystems.layout.requestCheck();
     this.#subsystems.notifyChanged();
   }
 
@@ -163,9 +163,9 @@ export class Node {
     // A member introduces itself first, and that bootstraps this node.
     if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
     if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
-    else if (message.kind === 'room' || message.kind === 'behind') layout.touch();
+    else if (message.kind === 'room' || message.kind === 'behind') layout.requestCheck();
     else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());
-    else if (message.kind === 'settled') layout.settled(message.shards);
+    else if (message.kind === 'settled') layout.onShardsSettled(message.shards);
     else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
     else wake();
@@ -262,12 +262,12 @@ export class Node {
     const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
     const { clocks, gossip } = network.members;
     clocks.onIterationEnd(now);
-    const haveMembersChanged = layout.turn(now);
+    const haveMembersChanged = layout.onIterationEnd(now);
     const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
     this.groups.propose(now);
     const output = this.groups.takeOutput();
     const { messages, changes, hasProgress } = output;
-    layout.take(output);
+    layout.onRaftOutput(output);
     for (const { to, message } of messages) network.peers.send(to, message);
     stateStorage.handleOutput(output);
     this.#flush();

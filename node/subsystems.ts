@@ -25,7 +25,7 @@ import { createNodeMetrics } from './observe/node-metrics.js';
 import { buildRingReport } from './observe/ring.js';
 import { buildNodeState, listSessions } from './observe/state.js';
 import { StatusFeed } from './observe/status.js';
-import { Layout } from './placement/layout.js';
+import { PlacementManager } from './placement/layout.js';
 import type { Replica } from './replicas/replica.js';
 import { accessStateOf, logIn, whyForbidden } from './requests/access.js';
 import { Admin } from './requests/admin.js';
@@ -94,7 +94,7 @@ export class Subsystems {
   readonly files: NodeFiles;
   readonly network: Network;
   readonly addressReporter: AddressReporter;
-  readonly layout: Layout;
+  readonly layout: PlacementManager;
   readonly redirects: Redirects;
   readonly metrics: MetricsRegistry;
   /** True once the node has stopped. It then ignores all input. */
@@ -145,7 +145,7 @@ export class Subsystems {
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
-    this.layout = new Layout(options, this);
+    this.layout = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network);
     this.metrics = createNodeMetrics(this);
   }

@@ -5,37 +5,37 @@
 import type { Files } from '../services/files/files.js';
 
 /** Versions that are checked at a time, and the pause before the next ones, ms. */
-const LOOKS_MAX = 1000;
-const NEXT_MS = 20;
+const VERSIONS_PER_CHECK_MAX = 1000;
+const NEXT_CHECK_DELAY_MS = 20;
 /** Delay before the next question while other members are getting the files, ms. */
-const WAIT_MS = 1000;
+const REPLICATION_POLL_MS = 1000;
 
-export class LastCopies {
+export class LastCopyGuard {
   readonly #files: () => Files;
   /** For each leaving member, the version up to which all files are safe without it, as long as the same other members stay. */
-  readonly #safe = new Map<string, { readonly staying: string; readonly upTo: number }>();
+  readonly #progress = new Map<string, { readonly staying: string; readonly upTo: number }>();
 
   constructor(files: () => Files) {
     this.#files = files;
   }
 
   /** How long the member has to stay at least, ms; 0: it can leave. */
-  needed(leaving: string, staying: readonly string[]): number {
+  requiredStay(leaving: string, staying: readonly string[]): number {
     const files = this.#files();
     const quorum = files.quorumOf(staying);
     const key = [quorum.nodes, quorum.zones, ...staying].join();
-    const known = this.#safe.get(leaving);
-    let upTo = known?.staying === key ? known.upTo : 0;
-    let left = LOOKS_MAX;
-    let needed_ms = 0;
+    const previous = this.#progress.get(leaving);
+    let upTo = previous?.staying === key ? previous.upTo : 0;
+    let budget = VERSIONS_PER_CHECK_MAX;
+    let stay_ms = 0;
     for (const version of files.behind(upTo)) {
       const isSafe = () => quorum.isMetBy(staying.filter((id) => files.has(id, version)));
-      if (left-- === 0) needed_ms = NEXT_MS;
-      else if (files.has(leaving, version) && !isSafe()) needed_ms = WAIT_MS;
-      if (needed_ms > 0) break;
+      if (budget-- === 0) stay_ms = NEXT_CHECK_DELAY_MS;
+      else if (files.has(leaving, version) && !isSafe()) stay_ms = REPLICATION_POLL_MS;
+      if (stay_ms > 0) break;
       upTo = version.number;
     }
-    this.#safe.set(leaving, { staying: key, upTo });
-    return needed_ms;
+    this.#progress.set(leaving, { staying: key, upTo });
+    return stay_ms;
   }
 }

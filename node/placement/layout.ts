@@ -10,18 +10,18 @@ import type { Network } from '../network/network.js';
 import type { NodeOptions } from '../node-options.js';
 import type { GroupId } from '../raft/types.js';
 import { RULES_V4 } from '../services/rules.js';
-import { GroupMover } from './group-mover.js';
-import { LastCopies } from './last-copies.js';
-import { MapKeeper } from './map-keeper.js';
+import { ShardMover } from './group-mover.js';
+import { LastCopyGuard } from './last-copies.js';
+import { PlacementController } from './map-keeper.js';
 import { ZoneReporter } from './zone-reporter.js';
 
 /** Longest wait for confirmation that the map is up to date, ms. */
-const REFRESH_MS = 1000;
+const MAP_REFRESH_TIMEOUT_MS = 1000;
 
 const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
 
 /** What the layout needs from the other parts of its node. */
-export interface LayoutHost {
+export interface PlacementManagerHost {
   readonly groups: Groups;
   readonly network: Network;
   readonly stateStorage: StateStorage;
@@ -30,49 +30,50 @@ export interface LayoutHost {
   readonly now: () => number;
 }
 
-export class Layout {
+export class PlacementManager {
   readonly #self: string;
   readonly #groups: Groups;
   readonly #network: Network;
-  readonly #keeper: MapKeeper;
-  readonly #mover: GroupMover;
-  readonly #zone: ZoneReporter;
+  readonly #controller: PlacementController;
+  readonly #mover: ShardMover;
+  readonly #zoneReporter: ZoneReporter;
   /** The last change of the map that was looked at (ClusterMap.changed). */
-  #seen = 0;
+  #lastMapIndex = 0;
 
-  constructor(plan: NodeOptions, host: LayoutHost) {
+  constructor(options: NodeOptions, host: PlacementManagerHost) {
     const { groups, network, stateStorage, cache, integrity, now } = host;
-    const { id: self, zone = '' } = plan;
+    const { id: self, zone = '' } = options;
     this.#self = self;
     this.#groups = groups;
     this.#network = network;
     const map = () => groups.clusterMap;
-    const files = new LastCopies(() => groups.files);
-    this.#keeper = new MapKeeper(groups.coordination, plan, {
+    const lastCopies = new LastCopyGuard(() => groups.files);
+    this.#controller = new PlacementController(groups.coordination, options, {
       now,
       map,
-      cluster: () => network.members.identity.cluster,
-      firstMembers: () => network.members.initialMembers(),
-      isUp: (id) => id === self || network.peers.isUp(id),
-      repairs: (id) => stateStorage.repairDuration_ms(id),
-      hasFiles: (leaving, staying) => files.needed(leaving, staying),
+      clusterName: () => network.members.identity.cluster,
+      initialMembers: () => network.members.initialMembers(),
+      isConnected: (id) => id === self || network.peers.isUp(id),
+      repairDuration: (id) => stateStorage.repairDuration_ms(id),
+      requiredStay: (leaving, staying) => lastCopies.requiredStay(leaving, staying),
     });
-    this.#mover = new GroupMover({
+    this.#mover = new ShardMover({
       self,
       now,
       map,
-      mayLead: (id) =>
+      canLead: (id) =>
         id === self ||
         (network.members.gossip.readyPeers().includes(id) &&
           !cache.isStopping(id) &&
           !integrity.recovery.hasStoppedReplica(id) &&
           !groups.coordination.raft.isCutOff(id, now())),
       shards: () => groups.shards(),
-      since: (group) => groups.roleDuration_ms(group),
-      refresh: (done) => groups.coordination.confirm(now() + REFRESH_MS, (refused) => done(refused === null)),
-      settled: (shards) => this.#tell(shards),
+      timeInRole: (group) => groups.roleDuration_ms(group),
+      refreshMap: (done) =>
+        groups.coordination.confirm(now() + MAP_REFRESH_TIMEOUT_MS, (error) => done(error === null)),
+      reportSettled: (shards) => this.#reportSettled(shards),
     });
-    this.#zone = new ZoneReporter(self, zone, {
+    this.#zoneReporter = new ZoneReporter(self, zone, {
       map() {
         const { suspended, machine, raft } = groups.coordination;
         return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.clusterMap;
@@ -82,48 +83,52 @@ export class Layout {
   }
 
   /** A link has come up or gone down. */
-  touch(): void {
-    this.#keeper.touch();
-    this.#mover.touch();
+  requestCheck(): void {
+    this.#controller.requestCheck();
+    this.#mover.requestCheck();
   }
 
   /** Takes from the cores' output what concerns the map. */
-  take({ changes }: GroupsOutput): void {
-    if (changes.length > 0) this.touch();
+  onRaftOutput({ changes }: GroupsOutput): void {
+    if (changes.length > 0) this.requestCheck();
   }
 
   /** Another node reports that shards which it leads have the wanted replicas. */
-  settled(shards: readonly (readonly [group: GroupId, epoch: number])[]): void {
-    this.#keeper.settled(shards);
+  onShardsSettled(shards: readonly (readonly [group: GroupId, epoch: number])[]): void {
+    this.#controller.onShardsSettled(shards);
   }
 
   /** Called at the end of each turn, before proposals are sent. True when the members have changed. */
-  turn(now: number): boolean {
-    const isNews = this.#look();
-    this.#mover.turn(now);
-    this.#keeper.turn(now);
-    this.#zone.turn(now);
-    return isNews;
+  onIterationEnd(now: number): boolean {
+    const membersChanged = this.#applyMapChanges();
+    this.#mover.onIterationEnd(now);
+    this.#controller.onIterationEnd(now);
+    this.#zoneReporter.onIterationEnd(now);
+    return membersChanged;
   }
 
   deadline(): number {
-    return Math.min(this.#keeper.deadline(), this.#mover.deadline());
+    return Math.min(this.#controller.deadline(), this.#mover.deadline());
   }
 
-  #look(): boolean {
+  #applyMapChanges(): boolean {
     const { clusterMap, coordination } = this.#groups;
-    if (coordination.suspended || clusterMap.changed === this.#seen) return false;
-    this.#seen = clusterMap.changed;
-    this.#zone.touch();
-    this.touch();
+    if (coordination.suspended || clusterMap.changed === this.#lastMapIndex) return false;
+    this.#lastMapIndex = clusterMap.changed;
+    this.#zoneReporter.requestCheck();
+    this.requestCheck();
     const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
-    const own = clusterMap.member(this.#self)?.address;
-    return this.#network.members.updateMembers(new Map(others.map((one) => [one.id, one])), clusterMap.changed, own);
+    const ownAddress = clusterMap.member(this.#self)?.address;
+    return this.#network.members.updateMembers(
+      new Map(others.map((member) => [member.id, member])),
+      clusterMap.changed,
+      ownAddress,
+    );
   }
 
-  #tell(shards: readonly (readonly [GroupId, number])[]): void {
+  #reportSettled(shards: readonly (readonly [GroupId, number])[]): void {
     const { leader, leads } = this.#groups.coordination.raft;
-    if (leads) this.#keeper.settled(shards);
+    if (leads) this.#controller.onShardsSettled(shards);
     else if (leader !== '')
       this.#network.peers.send(leader, { kind: 'settled', shards: shards.map(([id, epoch]) => [id, epoch]) });
   }

@@ -15,7 +15,7 @@ export class ZoneReporter {
   readonly #self: string;
   readonly #zone: string;
   readonly #host: ZoneReporterHost;
-  #isStale = true;
+  #needsCheck = true;
   #isInFlight = false;
   #retryAt = Number.NEGATIVE_INFINITY;
 
@@ -26,17 +26,17 @@ export class ZoneReporter {
   }
 
   /** The map has changed. A command of this node's previous process can still arrive and set the old zone. */
-  touch(): void {
-    this.#isStale = true;
+  requestCheck(): void {
+    this.#needsCheck = true;
   }
 
   /** Called at the end of each turn. It needs no deadline, because heartbeats cause turns. */
-  turn(now: number): void {
-    if (!this.#isStale || this.#isInFlight || now < this.#retryAt) return;
+  onIterationEnd(now: number): void {
+    if (!this.#needsCheck || this.#isInFlight || now < this.#retryAt) return;
     const map = this.#host.map();
     if (map === null) return;
     if (map.member(this.#self)?.state !== 'member' || map.zoneOf(this.#self) === this.#zone) {
-      this.#isStale = false;
+      this.#needsCheck = false;
       return;
     }
     this.#isInFlight = true;

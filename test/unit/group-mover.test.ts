@@ -1,6 +1,6 @@
 /** Who leads a shard takes it where the map wants it, and says so when it is there, though nothing else happens meanwhile. */
 import { expect } from 'chai';
-import { GroupMover } from '../../node/placement/group-mover.js';
+import { ShardMover } from '../../node/placement/group-mover.js';
 import type { Configuration, Members } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import { MapGroup } from './map-words.js';
@@ -23,20 +23,20 @@ describe("shard move on the shard's leader", () => {
       aim: (to: Members) => aims.push(to),
     };
     const told: (readonly (readonly [string, number])[])[] = [];
-    const mover = new GroupMover({
+    const mover = new ShardMover({
       self: 'n1',
       now: () => 0,
       map: () => c.map,
       shards: () => [{ raft } as unknown as Replica],
-      since: () => 0,
-      mayLead: () => true,
-      refresh: (done) => done(true),
-      settled: (shards) => told.push(shards),
+      timeInRole: () => 0,
+      canLead: () => true,
+      refreshMap: (done) => done(true),
+      reportSettled: (shards) => told.push(shards),
     });
     /** Turns come when they are due, and for no other reason. */
     const next = () => {
       const due = mover.deadline();
-      if (due < Number.POSITIVE_INFINITY) mover.turn(due);
+      if (due < Number.POSITIVE_INFINITY) mover.onIterationEnd(due);
       return due;
     };
 

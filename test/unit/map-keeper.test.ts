@@ -1,6 +1,6 @@
 /** The leader of `c` and the map: it goes by what the map says, and by who is there now. */
 import { expect } from 'chai';
-import { MapKeeper } from '../../node/placement/map-keeper.js';
+import { PlacementController } from '../../node/placement/map-keeper.js';
 import type { Members } from '../../node/raft/types.js';
 import type { proposalOf, Replica } from '../../node/replicas/replica.js';
 import { FIRST_MEMBERS, MapGroup, newcomer } from './map-words.js';
@@ -22,7 +22,7 @@ class Keeping {
   readonly linked = new Set<string>();
   /** Who answers no more, and since when. */
   readonly #down = new Map<string, number>();
-  readonly #keeper: MapKeeper;
+  readonly #keeper: PlacementController;
   /** Since when each takes part in `c`. */
   readonly #since = new Map<string, number>();
   /** Where each shard is. */
@@ -51,20 +51,20 @@ class Keeping {
     const propose = ({ kind, payload }: ReturnType<typeof proposalOf>) =>
       this.c.enter(Buffer.concat([Buffer.from([kind]), payload]));
     const plan = { shards: 8, copies, replace_ms: REPLACE_MS };
-    this.#keeper = new MapKeeper({ raft, known: 0, propose } as unknown as Replica, plan, {
+    this.#keeper = new PlacementController({ raft, known: 0, propose } as unknown as Replica, plan, {
       now: () => this.#now,
       map: () => this.c.map,
-      cluster: () => 'test#1',
-      firstMembers: () => FIRST_MEMBERS.map(newcomer),
-      isUp: (id) => this.linked.has(id) || !this.#down.has(id),
-      hasFiles: (id) => (this.lastCopies.has(id) ? 1000 : 0),
-      repairs: (id) => (this.repairing.has(id) ? Number.POSITIVE_INFINITY : 0),
+      clusterName: () => 'test#1',
+      initialMembers: () => FIRST_MEMBERS.map(newcomer),
+      isConnected: (id) => this.linked.has(id) || !this.#down.has(id),
+      requiredStay: (id) => (this.lastCopies.has(id) ? 1000 : 0),
+      repairDuration: (id) => (this.repairing.has(id) ? Number.POSITIVE_INFINITY : 0),
     });
   }
 
   /** Something has happened; then lets time pass. */
   pass(ms: number): this {
-    this.#keeper.touch();
+    this.#keeper.requestCheck();
     return this.wait(ms);
   }
 
@@ -73,8 +73,8 @@ class Keeping {
     const until = this.#now + ms;
     for (let due = this.#now; due <= until; due = Math.max(this.#keeper.deadline(), this.#now + 1)) {
       this.#now = due;
-      this.#keeper.turn(due);
-      this.#keeper.settled(this.#arrived());
+      this.#keeper.onIterationEnd(due);
+      this.#keeper.onShardsSettled(this.#arrived());
     }
     this.#now = until;
     return this;

@@ -1,6 +1,6 @@
 /** Leaders of shards bring them to where the map of the cluster wants them: the map of today, however old the one is that they have. */
 import { expect } from 'chai';
-import { GroupMover } from '../../node/placement/group-mover.js';
+import { ShardMover } from '../../node/placement/group-mover.js';
 import { proposalOf } from '../../node/replicas/replica.js';
 import { foundEntry, placeEntry, settledEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
@@ -20,15 +20,15 @@ describe('moving the replicas of a shard', () => {
     world = new GroupsWorld(IDS);
     const movers = IDS.map((self) => {
       const groups = world.node(self);
-      return new GroupMover({
+      return new ShardMover({
         self,
         now: () => world.now,
         map: () => groups.clusterMap,
         shards: () => groups.shards(),
-        since: (group) => groups.roleDuration_ms(group),
-        mayLead: () => true,
-        refresh: (done) => groups.coordination.confirm(world.now + 1000, (refused) => done(refused === null)),
-        settled: (shards) => {
+        timeInRole: (group) => groups.roleDuration_ms(group),
+        canLead: () => true,
+        refreshMap: (done) => groups.coordination.confirm(world.now + 1000, (refused) => done(refused === null)),
+        reportSettled: (shards) => {
           const news = shards.filter(([group, epoch]) => {
             const placement = world.node(leaderOf('c')).clusterMap.placement(group);
             return placement?.epoch === epoch && !placement.settled;
@@ -39,8 +39,8 @@ describe('moving the replicas of a shard', () => {
     });
     world.onTurn = () => {
       for (const mover of movers) {
-        mover.touch();
-        mover.turn(world.now);
+        mover.requestCheck();
+        mover.onIterationEnd(world.now);
       }
     };
     world.until(() => ['c', 's0'].every((group) => leaderOf(group) !== ''));

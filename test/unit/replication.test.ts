@@ -63,7 +63,7 @@ describe('the zone of a member on the cluster map', () => {
     const pending: (() => void)[] = [];
     const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
     const reportsBy = (now: number) => {
-      reporter.turn(now);
+      reporter.onIterationEnd(now);
       return pending.length;
     };
     expect([reportsBy(0), reportsBy(10)]).to.deep.equal([1, 1]);
