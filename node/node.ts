@@ -13,8 +13,8 @@ import type { ClientConnection } from './network/clients.js';
 import type { NodeHandlers, NodeOptions } from './node-options.js';
 import type { MetricsRegistry } from './observe/metrics.js';
 import { buildNodeState, catchUpStatus } from './observe/state.js';
-import { RunError } from './raft/run.js';
-import { ForgottenError, type PeerMessage } from './raft/types.js';
+import { EntryBatchError } from './raft/run.js';
+import { LostEntriesError, type PeerMessage } from './raft/types.js';
 import { stoppedError } from './replicas/stop.js';
 import { type Serving, serve } from './requests/requests.js';
 import { OlderCopyError, StorageError } from './storage/errors.js';
@@ -143,12 +143,12 @@ export class Node {
 
   #notifyConnected(peer: string, now: number): void {
     this.integrity.sendSkippedEntries(peer);
-    this.groups.multiRaft.connected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
+    this.groups.multiRaft.onConnected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
   }
 
   #onPeerDown(peer: string, reason: CloseReason): void {
     this.#subsystems.handlers.event('peer down', { peer, reason: reason.message });
-    if (this.#isBootstrapped) this.groups.multiRaft.disconnected(peer, this.#subsystems.now());
+    if (this.#isBootstrapped) this.groups.multiRaft.onDisconnected(peer, this.#subsystems.now());
     this.#onPeersChanged();
   }
 
@@ -179,8 +179,8 @@ export class Node {
       if (!stateStorage.receive(peer, message) && !this.integrity.receive(peer, message))
         this.groups.multiRaft.receive(peer, message as PeerMessage, now());
     } catch (error) {
-      if (error instanceof ForgottenError) fatal(new OlderCopyError(error.message));
-      else if (error instanceof RunError)
+      if (error instanceof LostEntriesError) fatal(new OlderCopyError(error.message));
+      else if (error instanceof EntryBatchError)
         network.peers.disconnect(peer, new ConcordError('BAD_MESSAGE', `append: ${error.message}`));
       else throw error;
     }

@@ -278,7 +278,7 @@ export class Subsystems {
       replica,
       notLeaderError,
       failed: reportException,
-      load: (batch, done) => this.#readEntryBatch(batch.place, done, () => done(null)),
+      load: (batch, done) => this.#readEntryBatch(batch.location, done, () => done(null)),
       checkpoint: (group) => stateStorage.checkpoints.indexOf(group),
       compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),

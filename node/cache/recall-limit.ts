@@ -61,7 +61,7 @@ export class RecallLimit {
     this.#hasOpenRecalls = false;
     if (!this.#groups.coordination.suspended)
       for (const shard of this.#groups.shards())
-        if (shard.raft.leads && !shard.suspended && shard.stopped === null) this.#checkShard(shard, overdue);
+        if (shard.raft.isLeader && !shard.suspended && shard.stopped === null) this.#checkShard(shard, overdue);
     if (overdue.size > 0 || this.#hasReported) this.#host.reportOverdue([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
     this.#hasReported = overdue.size > 0;
   }

@@ -148,7 +148,7 @@ export class Checkpoints {
   /** Number of runs in the logs of all groups. */
   get entryBatchCount(): number {
     let count = 0;
-    for (const { raft } of this.#host.replicas()) count += raft.log.runs;
+    for (const { raft } of this.#host.replicas()) count += raft.log.batchCount;
     return count;
   }
 
@@ -276,8 +276,8 @@ export class Checkpoints {
         if (this.#canBegin(replica)) return replica;
         // The entries that keep the segment are not committed, and may never be.
         if (replica.applied === this.indexOf(pin.group)) {
-          const fraction = replica.raft.takesPart ? REWRITE_FRACTION : REWRITE_FRACTION_AFTER_LEAVING;
-          replica.raft.rewrite(log_budget * RETAINED_LOG_FRACTION * fraction, this.#host.now());
+          const fraction = replica.raft.isMember ? REWRITE_FRACTION : REWRITE_FRACTION_AFTER_LEAVING;
+          replica.raft.rewriteUnapplied(log_budget * RETAINED_LOG_FRACTION * fraction, this.#host.now());
         }
       }
     }

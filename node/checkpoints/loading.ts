@@ -45,6 +45,6 @@ export class StateLoader {
   /** Clients wait for groups that this node leads; those that wait already come first. */
   #priorityOf(replica: Replica): number {
     if (replica === this.#coordination) return Number.POSITIVE_INFINITY;
-    return Number(replica.raft.leads) + replica.commandsWaiting + replica.readsWaiting;
+    return Number(replica.raft.isLeader) + replica.commandsWaiting + replica.readsWaiting;
   }
 }

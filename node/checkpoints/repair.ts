@@ -91,7 +91,8 @@ export class NodeRepair {
       this.#highestTerms.set(group, Math.max(term, this.#highestTerms.get(group) ?? 0));
     if (this.awaitedMembers.length > 0) return;
     this.#hasAllTerms = true;
-    for (const [id, group] of this.#unrepaired) group.repairTerm(this.#highestTerms.get(id) ?? 0, this.#host.now());
+    for (const [id, group] of this.#unrepaired)
+      group.enterRepairTerm(this.#highestTerms.get(id) ?? 0, this.#host.now());
   }
 
   /** A replica holds everything again that it can have acknowledged. */
@@ -100,7 +101,7 @@ export class NodeRepair {
     if (group === undefined) return;
     this.#host.persistRepaired(id, () => {
       this.#unrepaired.delete(id);
-      group.repairDone();
+      group.endRepair();
       if (this.isComplete) this.#host.onComplete();
     });
   }

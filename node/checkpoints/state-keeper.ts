@@ -115,7 +115,7 @@ export class StateStorage {
       neededAfter: (group) =>
         Math.min(
           this.snapshotSender.needs(group),
-          raftOf(group)?.neededBehind(CATCH_UP_WINDOW_MS, now()) ?? Number.POSITIVE_INFINITY,
+          raftOf(group)?.lowestActiveMatch(CATCH_UP_WINDOW_MS, now()) ?? Number.POSITIVE_INFINITY,
         ),
       now,
       onProgress: () => {
@@ -133,18 +133,18 @@ export class StateStorage {
       send,
       sent: (group, to, index, bytes, ms) => {
         event('snapshot sent', { group, to, index, bytes, ms: Math.round(ms) });
-        raftOf(group)?.snapshotSent(to, index, now());
+        raftOf(group)?.onSnapshotSent(to, index, now());
       },
       failed: (group, to) => {
         onStatusChanged();
-        raftOf(group)?.snapshotFailed(to, now());
+        raftOf(group)?.onSnapshotFailed(to, now());
       },
       fatal,
     });
     this.snapshotReceiver = new SnapshotReceiver(store, {
       now,
       send,
-      heard: (group, from, term) => raftOf(group)?.heartbeat(from, term, 0, 0, now()) === null,
+      heard: (group, from, term) => raftOf(group)?.onHeartbeat(from, term, 0, 0, now()) === null,
       wants: (group, index) => (raftOf(group)?.commit ?? index) < index && this.#isReplaceable(group),
       wantsRebuild: (group, from, index) =>
         host.isRebuildSource(group, from) &&
@@ -159,7 +159,7 @@ export class StateStorage {
       fatal,
     });
     if (!needsRepair) return;
-    const unrepaired = [...groups.multiRaft.groups.values()].filter(({ repairing }) => repairing);
+    const unrepaired = [...groups.multiRaft.groups.values()].filter(({ isRepairing }) => isRepairing);
     this.#repair = new NodeRepair(unrepaired, host.peers, {
       now,
       send,
@@ -354,7 +354,7 @@ export class StateStorage {
     const replica = this.#groups.replica(group);
     if (replica === undefined || !this.#isReplaceable(group)) return false;
     const { raft, stopped, applied } = replica;
-    if (leaderTerm !== REBUILD_TERM) return raft.mayInstall(index, leaderTerm);
+    if (leaderTerm !== REBUILD_TERM) return raft.canInstall(index, leaderTerm);
     // The result must be what a checkpoint of this replica could have been: committed here, and in a durable term.
     return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
   }
@@ -372,8 +372,8 @@ export class StateStorage {
     const { index, term, time, configuration } = metadata;
     const now = this.#env.scheduler.now();
     // A rebuild replaces only the state: the log already has all entries that the snapshot covers.
-    if (leaderTerm === REBUILD_TERM) replica.raft.applied(index);
-    else if (!replica.raft.install({ index, term, time, configuration, leaderTerm }, now))
+    if (leaderTerm === REBUILD_TERM) replica.raft.onApplied(index);
+    else if (!replica.raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
       throw new Error(`a snapshot of ${group} at index ${index} was written to the state store, but Raft rejected it`);
     this.#groups.discardState(replica);
     this.checkpoints.onSnapshotInstalled(group, metadata);

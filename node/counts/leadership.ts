@@ -3,14 +3,14 @@ import type { NodeId } from '../raft/types.js';
 
 /** What has to be known of the replica's state. */
 export interface ElectionState {
-  readonly leads: boolean;
+  readonly isLeader: boolean;
   readonly term: number;
   /** '' while the replica knows no leader. */
   readonly leader: NodeId;
   /** The candidate that the replica voted for in `term`. */
   readonly vote: NodeId;
   /** While it is being repaired, a replica votes for itself without being a candidate (raft/repair.ts). */
-  readonly repairing: boolean;
+  readonly isRepairing: boolean;
 }
 
 export class ElectionCounts {
@@ -34,18 +34,18 @@ export class ElectionCounts {
   }
 
   /** Takes the state at the end of a turn. A change that is undone within the same turn is not counted. */
-  observe({ leads, term, leader, vote, repairing }: ElectionState): void {
+  observe({ isLeader, term, leader, vote, isRepairing }: ElectionState): void {
     const isNewTerm = term > this.#term;
     // A candidate votes for itself in a new term.
-    if (isNewTerm && vote === this.#self && !repairing) this.campaigns++;
-    if (this.#wasLeader && (!leads || isNewTerm)) this.lost++;
-    if (leads && (!this.#wasLeader || isNewTerm)) this.won++;
+    if (isNewTerm && vote === this.#self && !isRepairing) this.campaigns++;
+    if (this.#wasLeader && (!isLeader || isNewTerm)) this.lost++;
+    if (isLeader && (!this.#wasLeader || isNewTerm)) this.won++;
     if (leader !== '' && (leader !== this.#leader || term > this.#leaderTerm)) {
       this.leaderChanges++;
       this.#leader = leader;
       this.#leaderTerm = term;
     }
     this.#term = term;
-    this.#wasLeader = leads;
+    this.#wasLeader = isLeader;
   }
 }

@@ -43,11 +43,11 @@ export class DiskSpaceGuard {
    * True when a group that this node leads has to refuse commands that take space. While a majority has room, another member is about to take over. Without
    * such a majority, every command uses up space that commands need which free space.
    */
-  mustRejectCommands(raft: Pick<RaftGroup, 'id' | 'term' | 'canDecide'>, now: number): boolean {
+  mustRejectCommands(raft: Pick<RaftGroup, 'id' | 'term' | 'isQuorum'>, now: number): boolean {
     const isLow = this.#isLowOnSpace();
     if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
     const peersWithSpace = this.#gossip().peersWithSpace();
-    if (!raft.canDecide((id) => (id === this.#groups.multiRaft.self ? !isLow : peersWithSpace.includes(id))))
+    if (!raft.isQuorum((id) => (id === this.#groups.multiRaft.self ? !isLow : peersWithSpace.includes(id))))
       return true;
     if (!isLow) return false;
     const lastTransfer = this.#lastTransfers.get(raft.id);
@@ -77,11 +77,11 @@ export class DiskSpaceGuard {
     if (!isLow || this.isFull) return;
     const peersWithSpace = this.#gossip().peersWithSpace();
     for (const { raft } of this.#groups.replicas()) {
-      if (!raft.leads) continue;
+      if (!raft.isLeader) continue;
       const lastTransfer = this.#lastTransfers.get(raft.id);
       if (lastTransfer?.term === raft.term && now < lastTransfer.at + TRANSFER_BACKOFF_TIMEOUTS * this.#election_ms)
         continue;
-      if (peersWithSpace.some((id) => raft.transfer(id, now)))
+      if (peersWithSpace.some((id) => raft.transferLeadership(id, now)))
         this.#lastTransfers.set(raft.id, { term: raft.term, at: now });
     }
   }

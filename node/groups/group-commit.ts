@@ -1,7 +1,7 @@
 /** Writes to the log on disk: the saves of all groups go into one batch. While a batch is being synced, the next one is collected (group commit). */
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
-import type { Run } from '../raft/run.js';
+import type { EntryBatch } from '../raft/run.js';
 import type { Batch, Log, LogPlace } from '../storage/log.js';
 
 export class GroupCommit {
@@ -35,15 +35,15 @@ export class GroupCommit {
     const now = this.#now();
     const states: { group: string; term: number; vote: string }[] = [];
     const starts: Batch['starts'][number][] = [];
-    const runs: Run[] = [];
+    const runs: EntryBatch[] = [];
     const writes: { group: RaftGroup; sequence: number }[] = [];
     for (const group of groups) {
-      const write = group.takeSave(now);
+      const write = group.takeWrite(now);
       if (write === null) continue;
       writes.push({ group, sequence: write.sequence });
-      if (write.state !== null) states.push({ group: group.id, ...write.state });
+      if (write.hardState !== null) states.push({ group: group.id, ...write.hardState });
       if (write.start !== null) starts.push({ group: group.id, ...write.start });
-      runs.push(...write.runs);
+      runs.push(...write.batches);
     }
     if (writes.length === 0) return;
     this.#isWriting = true;
@@ -53,9 +53,9 @@ export class GroupCommit {
       this.appendLatency.recordMs(this.#now() - now);
       locations.forEach((location, i) => {
         const batch = runs[i];
-        if (batch !== undefined) batch.place = location;
+        if (batch !== undefined) batch.location = location;
       });
-      for (const { group, sequence } of writes) group.saved(sequence, this.#now());
+      for (const { group, sequence } of writes) group.onWriteDurable(sequence, this.#now());
       this.#wake();
       this.#onDrained?.();
     };
@@ -82,7 +82,7 @@ export class GroupCommit {
   }
 }
 
-function toLogBatch(batch: Run): Batch['runs'][number] {
+function toLogBatch(batch: EntryBatch): Batch['runs'][number] {
   // A run stays in memory at least until it is durable.
   if (batch.bytes === null)
     throw new Error(

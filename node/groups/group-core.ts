@@ -1,10 +1,10 @@
 /** Makes the consensus core of a group from what was found on disk: its hard state, its log, and the checkpoint that replaces the rest of the log. */
 import type { Damage } from '../../protocol/node-state.js';
-import { configurationIn } from '../raft/configuration.js';
+import { readConfiguration } from '../raft/configuration.js';
 import { RaftGroup } from '../raft/group.js';
-import { decodeRun } from '../raft/run.js';
-import type { GroupOptions } from '../raft/start.js';
-import type { Random } from '../raft/state.js';
+import { decodeEntryBatch } from '../raft/run.js';
+import type { RaftGroupOptions } from '../raft/start.js';
+import type { RandomSource } from '../raft/state.js';
 import type { Configuration, GroupId, NodeId, RaftSettings } from '../raft/types.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 import type { Log, Recovered, RunHead } from '../storage/log.js';
@@ -19,9 +19,9 @@ export interface RecoveredEntryBatch extends RunHead {
 
 /** Reads the head of a run for recovery. @throws RunError */
 export function describeEntryBatch(bytes: Buffer): RecoveredEntryBatch {
-  const batch = decodeRun(bytes);
+  const batch = decodeEntryBatch(bytes);
   const { group, first, count, term, time, size } = batch;
-  return { group, first, count, term, time, size, configuration: configurationIn(batch) };
+  return { group, first, count, term, time, size, configuration: readConfiguration(batch) };
 }
 
 /** What was found on the disk of a node. */
@@ -41,7 +41,7 @@ export interface SharedRaftOptions {
   /** The first members of the cluster: the configuration of every group before its first entry. */
   readonly initialMembers: readonly NodeId[];
   readonly settings: RaftSettings;
-  readonly random: Random;
+  readonly random: RandomSource;
   readonly recoveredLog: Recovered<RecoveredEntryBatch>;
   /** The heads of the checkpoints that replace the rest of the log. The state machines still have to load their rows. */
   readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointHead>;
@@ -52,9 +52,9 @@ export interface SharedRaftOptions {
 /** The core of the group `id`. `order`: its number among all groups. `now`: monotonic ms. */
 export function createRaftGroup(
   id: GroupId,
-  order: number,
+  groupNumber: number,
   options: SharedRaftOptions,
-  host: Pick<GroupOptions, 'underWay' | 'stir'>,
+  host: Pick<RaftGroupOptions, 'bytesInFlightTo' | 'onDirty'>,
   now: number,
 ): RaftGroup {
   const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, repairing } = options;
@@ -63,17 +63,17 @@ export function createRaftGroup(
   return new RaftGroup({
     group: id,
     self,
-    first: voters[order % voters.length] ?? '',
-    order,
+    firstCandidate: voters[groupNumber % voters.length] ?? '',
+    groupNumber,
     configuration: { voters, outgoing: [], learners: [] },
     settings,
     random,
     hardState: { term, vote },
-    runs: runs.map(({ configuration: _, ...batch }) => ({ ...batch, bytes: null })),
+    batches: runs.map(({ configuration: _, ...batch }) => ({ ...batch, bytes: null })),
     configurations: runs.flatMap(({ first, configuration }) =>
       configuration === null ? [] : [{ index: first, configuration }],
     ),
-    start: checkpointMetadata.get(id) ?? null,
+    checkpoint: checkpointMetadata.get(id) ?? null,
     repairing: repairing.includes(id),
     ...host,
     now,

@@ -10,8 +10,8 @@ import { RequestCounts } from '../counts/tally.js';
 import type { SessionExpirer } from '../leader/session-expiry.js';
 import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi.js';
-import type { Run } from '../raft/run.js';
-import type { GroupId, NodeId, Outgoing, Role } from '../raft/types.js';
+import type { EntryBatch } from '../raft/run.js';
+import type { GroupId, NodeId, OutgoingMessage, Role } from '../raft/types.js';
 import { Replica, type ReplicaHost } from '../replicas/replica.js';
 import type { SlowCommand } from '../replicas/slow-command.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
@@ -70,7 +70,7 @@ interface HostedReplica {
 
 /** The output of a turn. */
 export interface GroupsOutput {
-  readonly messages: Outgoing[];
+  readonly messages: OutgoingMessage[];
   readonly changes: RoleChange[];
   /** Members that need entries which are no longer in the log. */
   readonly snapshots: { readonly group: GroupId; readonly to: NodeId }[];
@@ -171,7 +171,7 @@ export class Groups {
 
   /** True when this node has a part in the group. A replica that lost its log cannot tell from it whether it still has: then the map decides. */
   isMemberOf({ raft }: Replica): boolean {
-    if (!raft.takesPart || !raft.repairing) return raft.takesPart;
+    if (!raft.isMember || !raft.isRepairing) return raft.isMember;
     return this.clusterMap.placement(raft.id)?.replicas.includes(this.multiRaft.self) ?? true;
   }
 
@@ -179,11 +179,9 @@ export class Groups {
   isQuorum(nodes: ReadonlySet<NodeId>): boolean {
     const isIncluded = (id: NodeId) => nodes.has(id);
     for (const { raft } of this.#replicas.values()) {
-      const voters = raft.takesPart ? undefined : this.clusterMap.placement(raft.id)?.replicas;
+      const voters = raft.isMember ? undefined : this.clusterMap.placement(raft.id)?.replicas;
       if (
-        voters === undefined
-          ? !raft.canDecide(isIncluded)
-          : voters.filter(isIncluded).length < majorityOf(voters.length)
+        voters === undefined ? !raft.isQuorum(isIncluded) : voters.filter(isIncluded).length < majorityOf(voters.length)
       )
         return false;
     }
@@ -224,10 +222,12 @@ export class Groups {
   transferLeaderships(now: number, isStaying?: (id: NodeId) => boolean): boolean {
     let isTransferring = false;
     for (const { raft } of this.#replicas.values()) {
-      const transferTarget = raft.leads ? raft.transferTarget(now, isStaying) || raft.transferTarget(now) : '';
+      const transferTarget = raft.isLeader
+        ? raft.bestTransferTarget(now, isStaying) || raft.bestTransferTarget(now)
+        : '';
       if (transferTarget === '' || (this.#transferredInTerm.get(raft.id) ?? raft.term) !== raft.term) continue;
       this.#transferredInTerm.set(raft.id, raft.term);
-      raft.transfer(transferTarget, now);
+      raft.transferLeadership(transferTarget, now);
       isTransferring = true;
     }
     return isTransferring;
@@ -278,19 +278,19 @@ export class Groups {
       replica.flush();
     }
     const { nextRound } = this.multiRaft;
-    this.multiRaft.beat(now, this.busyGroups());
+    this.multiRaft.sendHeartbeatsIfDue(now, this.busyGroups());
     this.#hasSentHeartbeats = this.multiRaft.nextRound !== nextRound;
   }
 
   /** Takes the output of all cores, and passes on the results of reads and the runs to load. */
   takeOutput(): GroupsOutput {
-    const messages: Outgoing[] = [];
+    const messages: OutgoingMessage[] = [];
     const changes: RoleChange[] = [];
     const snapshots: GroupsOutput['snapshots'] = [];
     const repaired: GroupId[] = [];
     for (const { replica } of this.#busyReplicas) {
       const { raft } = replica;
-      const output = raft.take();
+      const output = raft.takeOutbox();
       messages.push(...output.messages);
       for (const to of output.snapshots) snapshots.push({ group: raft.id, to });
       if (output.repaired) repaired.push(raft.id);
@@ -299,9 +299,9 @@ export class Groups {
       if (!output.changed) continue;
       replica.onChange();
       replica.counts.elections.observe(raft);
-      changes.push(this.#recordRoleChange(raft, output.reason));
+      changes.push(this.#recordRoleChange(raft, output.stepDownReason));
     }
-    messages.push(...this.multiRaft.take());
+    messages.push(...this.multiRaft.takeMessages());
     const hasProgress = this.#hasProgress || changes.length > 0;
     this.#hasProgress = false;
     return { messages, changes, snapshots, repaired, hasProgress };
@@ -327,11 +327,11 @@ export class Groups {
       if (!replica.stirs) this.#busyReplicas.delete(hosted);
     }
     // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
-    if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.beatAt))
-      this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.tickAt);
+    if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.nextHeartbeatAt))
+      this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.nextTickAt);
     return this.#isAllDue
       ? now
-      : Math.min(this.#dueAt, this.multiRaft.beatAt, now + this.sessionWatch.timeUntilCheck());
+      : Math.min(this.#dueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionWatch.timeUntilCheck());
   }
 
   #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
@@ -340,7 +340,7 @@ export class Groups {
       id,
       this.#replicas.size,
       options,
-      { stir: markBusy, underWay: (to) => this.multiRaft.underWay(to, raft) },
+      { onDirty: markBusy, bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft) },
       this.#host.now(),
     );
     this.multiRaft.add(raft);
@@ -354,7 +354,7 @@ export class Groups {
       nextContext: () => ++this.#lastReadContext,
       nextRound: () => this.multiRaft.nextRound,
       self: options.self,
-      trip: (member) => this.multiRaft.trip(member),
+      trip: (member) => this.multiRaft.roundTripTo(member),
       slowest: this.#slowest,
       applied: (source, { ended }) => this.#tasks.onApplied(source, ended),
     });
@@ -387,9 +387,9 @@ export class Groups {
     this.#isAllDue = true;
   }
 
-  #loadEntryBatch(replica: Replica, batch: Run): void {
-    this.#host.read(batch.place, (bytes) => {
-      replica.raft.loaded(batch, bytes, this.#host.now());
+  #loadEntryBatch(replica: Replica, batch: EntryBatch): void {
+    this.#host.read(batch.location, (bytes) => {
+      replica.raft.onBatchLoaded(batch, bytes, this.#host.now());
       this.#host.wake();
     });
   }

@@ -14,16 +14,16 @@ export class LogCache {
 
   /** A group has had an event, so more of its log may be in memory. */
   update(group: RaftGroup): void {
-    const { cached } = group.log;
-    this.#totalBytes += cached - (this.#bytesByGroup.get(group) ?? 0);
-    this.#bytesByGroup.set(group, cached);
+    const { cachedBytes } = group.log;
+    this.#totalBytes += cachedBytes - (this.#bytesByGroup.get(group) ?? 0);
+    this.#bytesByGroup.set(group, cachedBytes);
   }
 
   /** Drops runs from memory until all logs together keep to the limit. The first groups lose theirs first. */
   trim(groups: () => Iterable<RaftGroup>): void {
     if (this.#totalBytes <= this.#bytes_max) return;
     for (const group of groups()) {
-      group.trim(Math.max(0, group.log.cached - (this.#totalBytes - this.#bytes_max)));
+      group.trimCache(Math.max(0, group.log.cachedBytes - (this.#totalBytes - this.#bytes_max)));
       this.update(group);
       if (this.#totalBytes <= this.#bytes_max) return;
     }

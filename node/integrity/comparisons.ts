@@ -177,11 +177,11 @@ export class ReplicaComparer {
       this.#closeRound(group, group.round, now);
     this.#failRequests(group, now);
     const isRunning = group.round?.startedAt !== undefined;
-    if (replica.raft.leads && !isRunning && now >= group.nextComparisonAt) {
+    if (replica.raft.isLeader && !isRunning && now >= group.nextComparisonAt) {
       group.nextComparisonAt = now + RETRY_MS;
       // Periodic comparisons take turns, to limit their load.
       const isUrgent = group.requests.length > 0 || group.difference !== undefined;
-      const canCompare = replica.raft.settled && !replica.suspended;
+      const canCompare = replica.raft.isEstablishedLeader && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
       if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
       else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.outdated(RULES_V4) === '') {
@@ -190,7 +190,7 @@ export class ReplicaComparer {
       }
     }
     return Math.min(
-      replica.raft.leads && !isRunning ? group.nextComparisonAt : Number.POSITIVE_INFINITY,
+      replica.raft.isLeader && !isRunning ? group.nextComparisonAt : Number.POSITIVE_INFINITY,
       group.round?.closesAt ?? Number.POSITIVE_INFINITY,
       ...group.requests.map(({ deadline }) => deadline),
     );
@@ -202,12 +202,12 @@ export class ReplicaComparer {
   }
 
   #failRequests(group: ComparisonState, now: number): void {
-    const { id, leads } = group.replica.raft;
-    const failed = group.requests.filter(({ deadline }) => !leads || now >= deadline);
+    const { id, isLeader } = group.replica.raft;
+    const failed = group.requests.filter(({ deadline }) => !isLeader || now >= deadline);
     group.requests = group.requests.filter((request) => !failed.includes(request));
     for (const { respond } of failed)
       respond(
-        leads
+        isLeader
           ? new ConcordError('DEADLINE', `the comparison of ${id} is still running: retry with a longer --timeout`)
           : new ConcordError('NOT_LEADER'),
         null,
@@ -226,7 +226,7 @@ export class ReplicaComparer {
     if (result.nodes.length > 0) this.#host.logEvent('replicas differ', { group: raft.id, ...result });
     else if (wasDifferent && group.difference === undefined)
       this.#host.logEvent('replicas agree', { group: raft.id, index });
-    if (raft.leads) this.#repair(group, result);
+    if (raft.isLeader) this.#repair(group, result);
     // A replica that was busy is compared again soon, or a busy group might never be checked.
     const needsRecheck = group.difference !== undefined || digests.size > usable.size;
     const delay_ms = needsRecheck ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;

@@ -2,7 +2,7 @@
 import type { Message } from '../../protocol/messages.js';
 import type { StateStorage } from '../checkpoints/state-keeper.js';
 import type { Groups } from '../groups/groups.js';
-import { everyone } from '../raft/quorum.js';
+import { allMembers } from '../raft/quorum.js';
 import type { NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 
@@ -28,5 +28,5 @@ export interface IntegrityHost {
 
 /** The other voters and learners of a replica's Raft group. */
 export function otherMembers({ raft }: Replica, self: NodeId): NodeId[] {
-  return everyone(raft.configuration).filter((id) => id !== self);
+  return allMembers(raft.configuration).filter((id) => id !== self);
 }

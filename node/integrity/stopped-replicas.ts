@@ -171,7 +171,7 @@ export class ReplicaRecovery {
     const unconfirmed = otherMembers(replica, self).filter((id) => reports.get(id)?.failed !== index);
     if (unconfirmed.length === 0) return [group, index, recovery.stop.term];
     const names = unconfirmed.join(', ');
-    if (!replica.raft.canDecide((id) => !unconfirmed.includes(id)))
+    if (!replica.raft.isQuorum((id) => !unconfirmed.includes(id)))
       throw reject(
         `a majority of the Raft group's replicas must be up and stopped at that entry; start ${names}, or wait for ${names} to catch up`,
       );
@@ -218,14 +218,14 @@ export class ReplicaRecovery {
 
   #transferLeadership(recovery: RecoveryState): void {
     const { raft } = recovery.replica;
-    if (!raft.leads) return;
+    if (!raft.isLeader) return;
     const reports = this.#freshReports(recovery);
     // An earlier release crashes on an exception, so a member of such a release that is connected is not stopped.
     const isRunning = (id: NodeId) =>
       this.#host.isOutdated(id) || (reports.get(id)?.stopped === false && this.#hasNeededState(recovery, id));
     const now = this.#host.now();
-    const target = raft.transferTarget(now, isRunning);
-    if (target !== '' && raft.transfer(target, now)) this.#host.notifyChanged();
+    const target = raft.bestTransferTarget(now, isRunning);
+    if (target !== '' && raft.transferLeadership(target, now)) this.#host.notifyChanged();
   }
 
   #rebuild(recovery: RecoveryState, now: number): void {

@@ -1,6 +1,6 @@
 /** Evaluates the digests of a Raft group's replicas. Pure. */
 import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-state.js';
-import { everyone, isQuorum } from '../raft/quorum.js';
+import { allMembers, isQuorum } from '../raft/quorum.js';
 import type { Configuration, NodeId } from '../raft/types.js';
 import type { TableHashes } from '../services/digest.js';
 
@@ -10,7 +10,7 @@ export function compareDigests(
   digests: ReadonlyMap<NodeId, TableHashes>,
   configuration: Configuration,
 ): ComparisonResult {
-  const members = everyone(configuration).sort();
+  const members = allMembers(configuration).sort();
   const compared = members.filter((id) => digests.has(id));
   const serialize = (id: NodeId) => JSON.stringify(digests.get(id));
   const agreeingSets = [...new Set(compared.map(serialize))].map((text) =>

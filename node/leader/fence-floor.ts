@@ -44,6 +44,6 @@ export class FencePruner {
 
   #shouldPrune(): boolean {
     const { raft, machine } = this.#shard;
-    return machine.fences.size > FENCE_PRUNE_THRESHOLD && raft.settled;
+    return machine.fences.size > FENCE_PRUNE_THRESHOLD && raft.isEstablishedLeader;
   }
 }

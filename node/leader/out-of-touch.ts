@@ -29,10 +29,10 @@ export class IsolationGuard {
     if (raft.leader !== '') this.#leaderLastKnownAt = now;
     const isolatedSince = this.#leaderLastKnownAt + LEADERLESS_FRACTION * this.#election_ms;
     if (now < isolatedSince || now < this.#nextAttemptAt) return;
-    const inContact = raft.refusedBy(isolatedSince);
+    const inContact = raft.preVoteRefusersSince(isolatedSince);
     if (inContact.length === 0) return;
     for (const { raft: shard } of this.#shards())
-      if (shard.leads && inContact.some((id) => shard.transfer(id, now)))
+      if (shard.isLeader && inContact.some((id) => shard.transferLeadership(id, now)))
         this.#nextAttemptAt = now + BACKOFF_ELECTION_TIMEOUTS * this.#election_ms;
   }
 }

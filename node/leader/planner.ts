@@ -98,7 +98,7 @@ export class CronPlanner {
   /** Entries are applied after `turn`, so this also notices schedules that have lost their next time since. */
   deadline(): number {
     const { raft, applied, suspended } = this.#shard;
-    if (!raft.settled || suspended) return Number.POSITIVE_INFINITY;
+    if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
     if (raft.term !== this.#term) this.#startTerm(raft.term);
     const schedules = applied === this.#lastCheckedIndex ? undefined : this.#schedules;
     if (schedules === undefined) return this.#nextCheckAt;

@@ -42,7 +42,7 @@ export class PermissionRevoker {
     const replica = this.#replica;
     // Permissions that a restarted node replays may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
-    if (!isCurrent || !replica.raft.leads || replica.outdated(RULES_V4) !== '') this.reset();
+    if (!isCurrent || !replica.raft.isLeader || replica.outdated(RULES_V4) !== '') this.reset();
     else for (const entry of revokeEntries(revocations)) replica.propose(proposalOf(entry, RULES_V4), null);
   }
 
@@ -57,11 +57,16 @@ export class PermissionRevoker {
     const { raft } = replica;
     replica.holdsProposals = false;
     this.#retryAt = Number.POSITIVE_INFINITY;
-    if (!raft.leads || raft.term === this.#verifiedTerm) return;
+    if (!raft.isLeader || raft.term === this.#verifiedTerm) return;
     const { coordination, requiresLogin, users } = this.#host;
     if (!requiresLogin && users.size === 0) return;
     if (coordination.stopped !== null || replica.outdated(RULES_V4) !== '') this.#retryAt = now + POSTPONED_RETRY_MS;
-    else if (coordination.suspended || !coordination.hasCaughtUp || !raft.settled || replica.known < raft.log.last) {
+    else if (
+      coordination.suspended ||
+      !coordination.hasCaughtUp ||
+      !raft.isEstablishedLeader ||
+      replica.known < raft.log.last
+    ) {
       replica.holdsProposals = true;
       this.#retryAt = now + CATCH_UP_POLL_MS;
     } else {

@@ -48,14 +48,14 @@ export class SessionExpirer {
 
   /** Keeps a session alive. `done` gets null, or SESSION_EXPIRED, RETRY while the end of the session is proposed, NOT_LEADER or OVERLOADED. */
   keepalive(session: number, deadline: number, done: OnConfirm): void {
-    if (!this.#replica.raft.leads) {
+    if (!this.#replica.raft.isLeader) {
       done(new ConcordError('NOT_LEADER'));
       return;
     }
     // Cluster time is rounded down to whole milliseconds. Without this extra one, a session could end before its client's clock says so.
     const arrivedAt = this.#replica.time + 1;
     const onConfirmed: OnConfirm = (error) => {
-      if (error !== null || !this.#replica.raft.settled) {
+      if (error !== null || !this.#replica.raft.isEstablishedLeader) {
         done(error?.code === 'OVERLOADED' ? error : new ConcordError('NOT_LEADER'));
         return;
       }
@@ -89,9 +89,9 @@ export class SessionExpirer {
   /** Called at the end of each turn. */
   onIterationEnd(): void {
     const { raft } = this.#replica;
-    if (!raft.settled || this.#replica.known < raft.commit || this.#replica.stopped !== null) {
+    if (!raft.isEstablishedLeader || this.#replica.known < raft.commit || this.#replica.stopped !== null) {
       // A stopped replica accepts no keepalives, so all TTLs must begin again when it resumes.
-      if (!raft.leads || this.#replica.stopped !== null) this.#stopTracking();
+      if (!raft.isLeader || this.#replica.stopped !== null) this.#stopTracking();
       return;
     }
     this.#startTracking();

@@ -31,7 +31,7 @@ export class SessionSweeper {
   /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     const { raft, applied } = this.#shard;
-    if (!raft.settled) {
+    if (!raft.isEstablishedLeader) {
       this.requestCheck();
       this.#inheritedCommit = Number.POSITIVE_INFINITY;
       return;

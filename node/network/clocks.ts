@@ -4,7 +4,7 @@
  * past.
  */
 import type { WrongClocks } from '../../protocol/node-state.js';
-import { agreedTime } from '../raft/quorum.js';
+import { quorumTime } from '../raft/quorum.js';
 import type { Configuration } from '../raft/types.js';
 
 /**
@@ -117,7 +117,7 @@ export class MemberClocks {
 
   /** Members whose clocks are wrong, as far as this node can tell; null when there are none. */
   findWrongClocks(members: readonly string[]): WrongClocks | null {
-    const agreed = agreedTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsets.get(id));
+    const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsets.get(id));
     const reference = agreed ?? this.#offsets.get(this.#self) ?? 0;
     const deviations = members.flatMap((id): [string, number][] => {
       const minutes = Math.trunc(((this.#offsets.get(id) ?? reference) - reference) / MINUTE_MS);
@@ -129,9 +129,9 @@ export class MemberClocks {
   #agreement(configuration: Configuration): ClockAgreement {
     let agreement = this.#agreements.get(configuration);
     if (agreement === undefined) {
-      const earliest = agreedTime(configuration, (id) => this.#offsets.get(id));
+      const earliest = quorumTime(configuration, (id) => this.#offsets.get(id));
       // The same rule on negated clocks yields the earliest time that a majority has not passed.
-      const latest = negate(agreedTime(configuration, (id) => negate(this.#offsets.get(id))));
+      const latest = negate(quorumTime(configuration, (id) => negate(this.#offsets.get(id))));
       const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
       agreement = { offset: earliest, spread: spread > TOLERANCE_MS ? spread : 0 };
       this.#agreements.set(configuration, agreement);

@@ -11,8 +11,8 @@ import type { NodeFiles } from '../files/node-files.js';
 import type { GroupCommit } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
-import { HELD_KINDS } from '../raft/durability.js';
-import { lastOf } from '../raft/run.js';
+import { HELD_MESSAGE_KINDS } from '../raft/durability.js';
+import { lastIndexOf } from '../raft/run.js';
 import type { RaftSettings } from '../raft/types.js';
 import { READS_MAX } from '../replicas/pending-reads.js';
 import type { Replica } from '../replicas/replica.js';
@@ -129,7 +129,7 @@ function addReplicaMetrics(
   metrics.addWithLimit('reads_waiting', labels, READS_MAX, () => replica.readsWaiting);
   metrics.add('fenced_total', labels, () => counts.fencedCommands);
   metrics.add('term', labels, () => raft.term);
-  metrics.add('leads', labels, () => Number(raft.leads));
+  metrics.add('leads', labels, () => Number(raft.isLeader));
   metrics.add('elections_started_total', labels, () => elections.campaigns);
   metrics.add('elections_won_total', labels, () => elections.won);
   metrics.add('leaderships_lost_total', labels, () => elections.lost);
@@ -144,26 +144,30 @@ function addReplicaMetrics(
   metrics.add('durable_index', labels, () => raft.log.durable);
   metrics.add('last_index', labels, () => raft.log.last);
   metrics.add('first_index', labels, () => raft.log.first);
-  metrics.add('repairing', labels, () => Number(raft.repairing));
+  metrics.add('repairing', labels, () => Number(raft.isRepairing));
   metrics.addWithLimit('uncommitted_bytes', labels, settings.uncommitted_bytes_max, () => uncommittedBytes(replica));
-  metrics.addWithLimit('reads_unconfirmed', labels, settings.reads_max, () => raft.load().reads);
-  metrics.addWithLimit('messages_held', labels, LIMITS.members_max * HELD_KINDS, () => raft.load().held);
-  metrics.addWithLimit('appends_in_flight', labels, settings.appends_in_flight_max, () => raft.load().appends);
-  metrics.addWithLimit('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cached);
+  metrics.addWithLimit('reads_unconfirmed', labels, settings.reads_max, () => raft.queueDepths().reads);
+  metrics.addWithLimit('messages_held', labels, LIMITS.members_max * HELD_MESSAGE_KINDS, () => raft.queueDepths().held);
+  metrics.addWithLimit('appends_in_flight', labels, settings.appends_in_flight_max, () => raft.queueDepths().appends);
+  metrics.addWithLimit('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cachedBytes);
 }
 
 function failureTolerance({ raft }: Replica, { groups, network, options, now }: MetricSources): number {
   const { voters } = raft.view().configuration;
   // A node that stands still, or is cut off, keeps its connections. Its leader notices that it does not answer.
   const isReachable = (id: string) =>
-    raft.leads ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
+    raft.isLeader ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
   const reachable = voters.filter((id) => id === groups.multiRaft.self || isReachable(id)).length;
   return reachable - majorityOf(voters.length);
 }
 
 function uncommittedBytes({ raft }: Replica): number {
   let bytes = 0;
-  for (let batch = raft.log.runAt(raft.commit + 1); batch !== undefined; batch = raft.log.runAt(lastOf(batch) + 1))
+  for (
+    let batch = raft.log.batchAt(raft.commit + 1);
+    batch !== undefined;
+    batch = raft.log.batchAt(lastIndexOf(batch) + 1)
+  )
     bytes += batch.size;
   return bytes;
 }
@@ -186,7 +190,7 @@ function addCacheLineMetrics(metrics: MetricsRegistry, groups: Groups): void {
 function waitersByCache(groups: Groups): (readonly [requests: number, cache: string])[] {
   const requests = new Map<string, number>();
   for (const { raft, machine, suspended } of groups.shards()) {
-    if (!raft.leads || suspended) continue;
+    if (!raft.isLeader || suspended) continue;
     for (const [session, waiting] of machine.waitedFor()) {
       const cache = groups.sessions.find(session)?.client ?? `session ${session}`;
       requests.set(cache, (requests.get(cache) ?? 0) + waiting);

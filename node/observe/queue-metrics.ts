@@ -82,6 +82,6 @@ export function addPerQueueMetrics(
 function* ledShards(groups: Groups): IterableIterator<readonly [Messages, number]> {
   for (const { raft, suspended, time } of groups.shards()) {
     const [messages] = groups.messageStoresOf(raft.id);
-    if (raft.leads && !suspended && messages !== undefined) yield [messages, time];
+    if (raft.isLeader && !suspended && messages !== undefined) yield [messages, time];
   }
 }

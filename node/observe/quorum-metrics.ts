@@ -14,7 +14,7 @@ export function addQuorumMetrics(metrics: MetricsRegistry, groups: Groups, isCon
   );
   metrics.addDynamic('voters', () =>
     [...groups.replicas()]
-      .filter(({ raft }) => raft.leads)
+      .filter(({ raft }) => raft.isLeader)
       .map(({ raft }) => [{ group: raft.id }, raft.view().configuration.voters.length]),
   );
 }
@@ -23,7 +23,7 @@ export function addQuorumMetrics(metrics: MetricsRegistry, groups: Groups, isCon
 function hasLeader({ raft }: Replica, groups: Groups, isConnected: (id: string) => boolean): boolean | null {
   const { self } = groups.multiRaft;
   const { voters } = raft.view().configuration;
-  if (raft.leads || (voters.includes(self) && raft.leader !== '')) return true;
+  if (raft.isLeader || (voters.includes(self) && raft.leader !== '')) return true;
   // A former replica's own configuration can be stale, so the cluster map decides.
   const replicas = groups.clusterMap.placement(raft.id)?.replicas ?? voters;
   if (voters.includes(self) && replicas.includes(self)) return false;

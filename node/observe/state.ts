@@ -97,7 +97,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       installing: stateStorage.isInstalling(group),
       installed: stateStorage.lastInstalledSnapshot(group),
       sending: stateStorage.snapshotSender.members(group),
-      match: replica.raft.matches(),
+      match: replica.raft.matchIndexes(),
       since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,
       learners: configuration.learners,
@@ -105,7 +105,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       ...sources.integrity.statusOf(replica),
     };
   }
-  const leadsCoordination = groups.coordination.raft.leads;
+  const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
     (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
   return {
@@ -242,10 +242,10 @@ export function catchUpStatus({ options, groups, stateStorage }: StatusSources):
   const replicas = [...groups.replicas()].filter(
     (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
   );
-  const progress = replicas.map(({ raft: { id, told }, applied, suspended }) => ({
+  const progress = replicas.map(({ raft: { id, knownCommit }, applied, suspended }) => ({
     group: id,
     applied,
-    leaderCommit: told,
+    leaderCommit: knownCommit,
     isInstalling: stateStorage.isInstalling(id) || suspended,
   }));
   return describeLag(stateStorage.repair !== null, progress);

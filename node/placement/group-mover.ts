@@ -63,14 +63,14 @@ export class ShardMover {
     for (const replica of this.#host.shards()) {
       const { raft } = replica;
       const placement = map.placement(raft.id);
-      if (!raft.leads || placement === undefined) continue;
+      if (!raft.isLeader || placement === undefined) continue;
       led.push({ replica, placement });
       if (placement.settled) continue;
       if (this.#refreshedInTerm.get(raft.id) !== raft.term) {
         needRefresh.push([raft.id, raft.term]);
         continue;
       }
-      raft.aim({ voters: placement.replicas, learners: [] }, now);
+      raft.setTargetMembers({ voters: placement.replicas, learners: [] }, now);
       if (hasReachedPlacement(replica, placement)) completed.push([placement.group, placement.epoch]);
       else isMoving = true;
     }
@@ -119,8 +119,8 @@ export class ShardMover {
     if (now < this.#nextTransferAt) return;
     const tryTransfer = ({ replica, placement }: (typeof transferable)[number]) =>
       this.#host.timeInRole(placement.group) >= LEADER_TENURE_MS_MIN &&
-      replica.raft.isQuick(placement.leader, now) &&
-      replica.raft.transfer(placement.leader, now);
+      replica.raft.canTransferQuickly(placement.leader, now) &&
+      replica.raft.transferLeadership(placement.leader, now);
     if (transferable.some(tryTransfer)) this.#nextTransferAt = now + TRANSFER_INTERVAL_MS;
   }
 }

@@ -127,8 +127,8 @@ export class PlacementManager {
   }
 
   #reportSettled(shards: readonly (readonly [GroupId, number])[]): void {
-    const { leader, leads } = this.#groups.coordination.raft;
-    if (leads) this.#controller.onShardsSettled(shards);
+    const { leader, isLeader } = this.#groups.coordination.raft;
+    if (isLeader) this.#controller.onShardsSettled(shards);
     else if (leader !== '')
       this.#network.peers.send(leader, { kind: 'settled', shards: shards.map(([id, epoch]) => [id, epoch]) });
   }

@@ -4,7 +4,7 @@
  * needs to know is in the map or can be observed, so that the next leader can go on.
  */
 
-import { everyone } from '../raft/quorum.js';
+import { allMembers } from '../raft/quorum.js';
 import { proposalOf, type Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Member } from '../services/cluster/members.js';
@@ -71,7 +71,7 @@ export class PlacementController {
   /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
     const { raft, known } = this.#coordination;
-    if (!raft.settled) {
+    if (!raft.isEstablishedLeader) {
       this.requestCheck();
       // To clear an empty map makes a new table too, and this runs in every turn.
       if (this.#settledReplicas.size > 0) this.#settledReplicas.clear();
@@ -92,7 +92,7 @@ export class PlacementController {
   deadline(): number {
     const { raft, known } = this.#coordination;
     // Otherwise the event that it waits for brings a turn.
-    return raft.settled && known >= raft.commit ? Math.max(this.#nextCheckAt, 0) : Number.POSITIVE_INFINITY;
+    return raft.isEstablishedLeader && known >= raft.commit ? Math.max(this.#nextCheckAt, 0) : Number.POSITIVE_INFINITY;
   }
 
   /** Leaders report that shards have the replicas that were wanted at these epochs. */
@@ -101,7 +101,8 @@ export class PlacementController {
       const placement = this.#host.map().placement(group);
       return placement?.epoch === epoch && !placement.settled;
     });
-    if (this.#coordination.raft.settled && newlySettled.length > 0) this.#propose(settledEntry(newlySettled));
+    if (this.#coordination.raft.isEstablishedLeader && newlySettled.length > 0)
+      this.#propose(settledEntry(newlySettled));
   }
 
   #reconcile(map: ClusterMap, copies: number, now: number): void {
@@ -163,7 +164,7 @@ export class PlacementController {
           !voters.includes(id) && (state === 'member' || mayHostShard(map, id) || this.#hasLastCopies(id, members)),
       )
       .map(({ id }) => id);
-    raft.aim({ voters, learners }, this.#host.now());
+    raft.setTargetMembers({ voters, learners }, this.#host.now());
   }
 
   #hasLastCopies(leaving: string, members: readonly Member[]): boolean {
@@ -224,7 +225,7 @@ export class PlacementController {
     // A voter that is to stay as a learner is neither for a moment, so the configuration alone does not tell whether it has files.
     const isDrained = (id: string) => !mayHostShard(map, id) && !this.#hasLastCopies(id, members);
     const removable = members.filter(
-      ({ id, state }) => state === 'leaving' && !everyone(configuration).includes(id) && isDrained(id),
+      ({ id, state }) => state === 'leaving' && !allMembers(configuration).includes(id) && isDrained(id),
     );
     if (removable.length > 0) this.#propose(goneEntry(removable.map(({ id, since }) => [id, since])));
   }

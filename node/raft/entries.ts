@@ -1,44 +1,44 @@
 /** Changes to the log of a replica, and what follows from them: what has to be saved, the configuration in force, the commit index. */
-import { configurationIn } from './configuration.js';
-import { Progress } from './progress.js';
-import { lastOf, type Run } from './run.js';
-import { hearTime, inForce, others, reconfigured, type State } from './state.js';
+import { readConfiguration } from './configuration.js';
+import { FollowerProgress } from './progress.js';
+import { type EntryBatch, lastIndexOf } from './run.js';
+import { activeConfiguration, adoptLeaderTime, onConfigurationChanged, otherMembers, type RaftState } from './state.js';
 import { invariant } from './types.js';
 
 /** Appends a run that continues the log. */
-export function append(s: State, run: Run): void {
-  s.log.append(run);
-  s.appended.note(s.log.last, s.now);
-  s.unsaved.push(run);
-  hearTime(s, run.term, run.time);
-  rememberConfiguration(s, run);
+export function appendBatch(s: RaftState, batch: EntryBatch): void {
+  s.log.append(batch);
+  s.appendTimes.record(s.log.last, s.now);
+  s.unsaved.push(batch);
+  adoptLeaderTime(s, batch.term, batch.time);
+  activateConfiguration(s, batch);
 }
 
 /** Removes the entries from `index` on. */
-export function truncate(s: State, index: number): void {
+export function truncateLog(s: RaftState, index: number): void {
   invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be truncated`);
   invariant(index > s.verified, `entry ${index} matches the leader's log (${s.verified}) and must not be truncated`);
   s.log.truncate(index);
-  s.appended.cut(index);
-  s.saved.cut(index);
+  s.appendTimes.truncate(index);
+  s.durableTimes.truncate(index);
   // Running saves may be overwritten by what follows, so they no longer prove entries from `index` on.
-  for (const save of s.saves) save.last = Math.min(save.last, index - 1);
-  s.unsaved = s.unsaved.filter((run) => run.first < index);
-  if (inForce(s).index < index) return;
-  while (inForce(s).index >= index) s.configurations.pop();
-  reconfigured(s);
+  for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);
+  s.unsaved = s.unsaved.filter((batch) => batch.first < index);
+  if (activeConfiguration(s).index < index) return;
+  while (activeConfiguration(s).index >= index) s.configurations.pop();
+  onConfigurationChanged(s);
 }
 
 /** Moves the commit index forward, never back. */
-export function advanceCommit(s: State, index: number): void {
+export function advanceCommit(s: RaftState, index: number): void {
   if (index <= s.commit) return;
   invariant(index <= s.log.last, `cannot commit entry ${index}: the log ends at entry ${s.log.last}`);
   if (s.role === 'leader') {
-    releaseBytes(s, index);
-    s.committed.note(index, s.now);
+    releaseCommittedBytes(s, index);
+    s.commitTimes.record(index, s.now);
   }
   s.commit = index;
-  s.told = Math.max(s.told, index);
+  s.knownCommit = Math.max(s.knownCommit, index);
   for (const read of s.reads) if (read.index < 0 && s.commit >= s.termStart) read.index = s.commit;
 }
 
@@ -46,30 +46,31 @@ export function advanceCommit(s: State, index: number): void {
  * Makes a leader track exactly the members of the configuration in force. New members are sent entries from `next` on. A removed member is tracked until it has
  * learned of its removal, as long as there is a link to it.
  */
-export function trackMembers(s: State, next: number): void {
-  const members = others(s);
+export function trackMembers(s: RaftState, next: number): void {
+  const members = otherMembers(s);
   for (const [id, progress] of s.progress) {
-    progress.parting = !members.includes(id);
-    if (progress.parting && !progress.connected) s.progress.delete(id);
+    progress.isLeaving = !members.includes(id);
+    if (progress.isLeaving && !progress.isConnected) s.progress.delete(id);
   }
-  for (const id of members) if (!s.progress.has(id)) s.progress.set(id, new Progress(next, s.now, s.connected.has(id)));
+  for (const id of members)
+    if (!s.progress.has(id)) s.progress.set(id, new FollowerProgress(next, s.now, s.connectedPeers.has(id)));
 }
 
 // A configuration is in force from the moment it is in the log; when it is cut from the log, the one before it is in force again (paper section 6).
-function rememberConfiguration(s: State, run: Run): void {
-  const configuration = configurationIn(run);
+function activateConfiguration(s: RaftState, batch: EntryBatch): void {
+  const configuration = readConfiguration(batch);
   if (configuration === null) return;
-  s.configurations.push({ index: run.first, configuration });
-  reconfigured(s);
-  if (s.role === 'leader') trackMembers(s, run.first);
+  s.configurations.push({ index: batch.first, configuration });
+  onConfigurationChanged(s);
+  if (s.role === 'leader') trackMembers(s, batch.first);
 }
 
-function releaseBytes(s: State, commit: number): void {
+function releaseCommittedBytes(s: RaftState, commit: number): void {
   let index = Math.max(s.commit + 1, s.termStart);
   while (index <= commit) {
-    const run = s.log.runAt(index);
-    if (run === undefined) return;
-    if (lastOf(run) <= commit) s.uncommittedBytes -= run.size;
-    index = lastOf(run) + 1;
+    const batch = s.log.batchAt(index);
+    if (batch === undefined) return;
+    if (lastIndexOf(batch) <= commit) s.uncommittedBytes -= batch.size;
+    index = lastIndexOf(batch) + 1;
   }
 }

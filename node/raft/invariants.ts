@@ -1,16 +1,16 @@
 /** What must hold for a replica after every event. Cheap enough to be checked at every step of a simulation (after LogCabin's list, shortened). */
 import { isVoter } from './quorum.js';
-import { configurationOf, others, type State } from './state.js';
+import { configurationOf, otherMembers, type RaftState } from './state.js';
 import { invariant } from './types.js';
 
 /** @throws InvariantError that names what does not hold */
-export function checkInvariants(s: State): void {
+export function checkInvariants(s: RaftState): void {
   const { log } = s;
   invariant(
-    log.start.index <= s.snapshot,
-    `the log is compacted up to entry ${log.start.index}, past the last checkpoint at entry ${s.snapshot}`,
+    log.start.index <= s.checkpointIndex,
+    `the log is compacted up to entry ${log.start.index}, past the last checkpoint at entry ${s.checkpointIndex}`,
   );
-  invariant(s.snapshot <= s.applied, `checkpoint index ${s.snapshot} exceeds applied index ${s.applied}`);
+  invariant(s.checkpointIndex <= s.applied, `checkpoint index ${s.checkpointIndex} exceeds applied index ${s.applied}`);
   invariant(s.applied <= s.commit, `applied index ${s.applied} exceeds commit index ${s.commit}`);
   invariant(s.commit <= log.last, `commit index ${s.commit} exceeds last log index ${log.last}`);
   invariant(log.durable <= log.last, `durable index ${log.durable} exceeds last log index ${log.last}`);
@@ -36,12 +36,12 @@ export function checkInvariants(s: State): void {
     'the index of the latest Raft configuration exceeds the last log index',
   );
   invariant(
-    s.configurations[0] !== undefined && s.configurations[0].index <= s.snapshot,
+    s.configurations[0] !== undefined && s.configurations[0].index <= s.checkpointIndex,
     'no Raft configuration is known at the index of the last checkpoint',
   );
   invariant((s.configurations[1]?.index ?? log.first) >= log.first, 'obsolete configurations must be dropped');
   invariant(
-    s.saves.every(({ last }) => last <= log.last),
+    s.pendingWrites.every(({ last }) => last <= log.last),
     'a pending write refers to entries that no longer exist',
   );
   if (s.role === 'leader') checkLeader(s);
@@ -65,7 +65,7 @@ export function checkInvariants(s: State): void {
     invariant(s.leader === '', 'a candidate must not have a leader');
 }
 
-function checkLeader(s: State): void {
+function checkLeader(s: RaftState): void {
   invariant(s.leader === s.self, 'a leader must record itself as the leader');
   invariant(s.vote === s.self, 'a leader must have voted for itself');
   invariant(s.electionAt === Number.POSITIVE_INFINITY, 'a leader must not have an election timer');
@@ -74,15 +74,15 @@ function checkLeader(s: State): void {
     s.termStart <= s.log.start.index || s.log.termAt(s.termStart) === s.term,
     "a leader's initial no-op entry must have the current term, unless the entry was compacted",
   );
-  invariant(s.forwarded.size === 0, 'a leader must not forward reads');
+  invariant(s.forwardedReads.size === 0, 'a leader must not forward reads');
   invariant(s.uncommittedBytes >= 0, "the leader's count of uncommitted bytes must not be negative");
-  const members = others(s);
+  const members = otherMembers(s);
   invariant(
     members.every((id) => s.progress.has(id)),
     'a leader must track the progress of every member',
   );
   for (const [id, progress] of s.progress) {
-    invariant(progress.parting !== members.includes(id), `${id} must be either a member or leaving`);
+    invariant(progress.isLeaving !== members.includes(id), `${id} must be either a member or leaving`);
     invariant(
       progress.match < progress.next,
       `follower ${id}: match index ${progress.match} must be below next index ${progress.next}`,
@@ -92,11 +92,11 @@ function checkLeader(s: State): void {
       `follower ${id}: match index ${progress.match} exceeds the leader's last log index ${s.log.last}`,
     );
     invariant(
-      progress.inFlight <= s.settings.appends_in_flight_max,
-      `follower ${id} has ${progress.inFlight} appends in flight (maximum: ${s.settings.appends_in_flight_max})`,
+      progress.appendsInFlight <= s.settings.appends_in_flight_max,
+      `follower ${id} has ${progress.appendsInFlight} appends in flight (maximum: ${s.settings.appends_in_flight_max})`,
     );
     invariant(
-      progress.state !== 'snapshot' || progress.inFlight === 0,
+      progress.state !== 'snapshot' || progress.appendsInFlight === 0,
       `follower ${id} must not have appends in flight while it is sent a snapshot`,
     );
   }

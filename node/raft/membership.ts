@@ -9,43 +9,44 @@
  */
 import { encodeConfiguration } from './configuration.js';
 import { beginTransfer, bestTransferTarget } from './leadership.js';
-import { Progress } from './progress.js';
+import { FollowerProgress } from './progress.js';
 import { isQuorum } from './quorum.js';
-import { appendOwn, probe, replicateAll } from './replication.js';
-import { configurationOf, inForce, type State } from './state.js';
-import { CONFIGURATION, type Configuration, type Members, type NodeId, type VoteRequest } from './types.js';
+import { appendAsLeader, replicateAll, sendProbe } from './replication.js';
+import { activeConfiguration, configurationOf, type RaftState } from './state.js';
+import { CONFIGURATION_ENTRY, type Configuration, type Members, type NodeId, type VoteRequest } from './types.js';
 
 /** Election timeouts between two attempts of a leaving leader to transfer leadership: clients wait during each attempt. */
-const LEAVE_TIMEOUTS = 5;
+const LEAVE_RETRY_TIMEOUTS = 5;
 
 /** Sets the members that the group is to get; null: those that it has. A target without voters is ignored. */
-export function aim(s: State, target: Members | null): void {
-  if (s.change === null) return;
+export function setTargetMembers(s: RaftState, target: Members | null): void {
+  if (s.membership === null) return;
   const voters = [...new Set(target?.voters)];
   const learners = [...new Set(target?.learners)].filter((id) => !voters.includes(id));
-  s.change.aim = voters.length > 0 ? { voters, learners } : null;
-  changeMembers(s);
+  s.membership.target = voters.length > 0 ? { voters, learners } : null;
+  advanceMembership(s);
 }
 
 /** Takes the next step if it is time for it. Called after every event that may make it so. */
-export function changeMembers(s: State): void {
-  const { change } = s;
-  if (change === null || s.transfer !== null) return;
-  const { index, configuration } = inForce(s);
+export function advanceMembership(s: RaftState): void {
+  const { membership } = s;
+  if (membership === null || s.transfer !== null) return;
+  const { index, configuration } = activeConfiguration(s);
   const isJoint = configuration.outgoing.length > 0;
   // Only when an entry of its own term is committed does a leader know that the last change is complete, and that no later one was. In changes of one member at
   // a time, leaders that did not wait for this made two majorities possible that have no member in common (errata of the thesis).
-  if ((change.aim === null && !isJoint) || s.commit < Math.max(index, s.termStart)) return;
+  if ((membership.target === null && !isJoint) || s.commit < Math.max(index, s.termStart)) return;
   if (isJoint && !configuration.voters.includes(s.self)) {
-    if (s.now >= change.leaveAt && beginTransfer(s, bestTransferTarget(s)))
-      change.leaveAt = s.now + LEAVE_TIMEOUTS * s.settings.election_ms;
+    if (s.now >= membership.nextTransferAt && beginTransfer(s, bestTransferTarget(s)))
+      membership.nextTransferAt = s.now + LEAVE_RETRY_TIMEOUTS * s.settings.election_ms;
     return;
   }
-  const next = nextConfiguration(configuration, change.aim, (voters) => areReady(s, voters));
+  const next = nextConfiguration(configuration, membership.target, (voters) => areCaughtUp(s, voters));
   if (next !== null) {
-    appendOwn(s, [{ kind: CONFIGURATION, payload: encodeConfiguration(next) }]);
+    appendAsLeader(s, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(next) }]);
     replicateAll(s);
-  } else if (change.aim !== null && isSame(configuration.voters, change.aim.voters)) change.aim = null;
+  } else if (membership.target !== null && hasSameIds(configuration.voters, membership.target.voters))
+    membership.target = null;
 }
 
 /**
@@ -53,53 +54,58 @@ export function changeMembers(s: State): void {
  * learner leaves first and then joins again: it must not learn that it loses its vote before that is certain (replication.ts).
  */
 export function nextConfiguration(
-  now: Configuration,
+  current: Configuration,
   target: Members | null,
-  ready: (voters: readonly NodeId[]) => boolean,
+  areVotersReady: (voters: readonly NodeId[]) => boolean,
 ): Configuration | null {
-  if (now.outgoing.length > 0) return { voters: now.voters, outgoing: [], learners: now.learners };
+  if (current.outgoing.length > 0) return { voters: current.voters, outgoing: [], learners: current.learners };
   if (target === null) return null;
   const { voters } = target;
-  const isNew = (id: NodeId) => !now.voters.includes(id);
+  const isNew = (id: NodeId) => !current.voters.includes(id);
   const learners = [...voters, ...target.learners].filter(isNew);
-  if (!isSame(learners, now.learners)) return { voters: now.voters, outgoing: [], learners };
-  if (isSame(voters, now.voters) || !ready(voters)) return null;
-  return { voters, outgoing: now.voters, learners: target.learners.filter(isNew) };
+  if (!hasSameIds(learners, current.learners)) return { voters: current.voters, outgoing: [], learners };
+  if (hasSameIds(voters, current.voters) || !areVotersReady(voters)) return null;
+  return { voters, outgoing: current.voters, learners: target.learners.filter(isNew) };
 }
 
 /**
  * A node without a vote asks for votes: it was away when it was removed. It is sent the log up to its removal, and then stops asking. If its term is later than
  * the leader's, it is ignored, because its answer would end this leadership (thesis 4.2.3).
  */
-export function informStranger(s: State, from: NodeId, { term, pre }: VoteRequest): void {
-  if (s.role !== 'leader' || s.progress.has(from) || !s.connected.has(from) || term > s.term + (pre ? 1 : 0)) return;
-  const progress = new Progress(s.log.last + 1, s.now, true);
-  progress.parting = true;
+export function informRemovedNode(s: RaftState, from: NodeId, { term, pre }: VoteRequest): void {
+  if (s.role !== 'leader' || s.progress.has(from) || !s.connectedPeers.has(from) || term > s.term + (pre ? 1 : 0))
+    return;
+  const progress = new FollowerProgress(s.log.last + 1, s.now, true);
+  progress.isLeaving = true;
   s.progress.set(from, progress);
-  probe(s, from, inForce(s).index);
+  sendProbe(s, from, activeConfiguration(s).index);
 }
 
 /**
  * New voters are caught up in rounds (thesis 4.2.1). They are ready when, within an election timeout, they have reached the end that the log had when the round
  * began, and have answered since. A majority of all voters of the target must be ready too: voters that stay may be down, and no change may stop the group.
  */
-function areReady(s: State, voters: readonly NodeId[]): boolean {
-  const { change } = s;
-  if (change === null) return false;
-  const { voters: present } = configurationOf(s);
-  const isThere = (id: NodeId) => {
+function areCaughtUp(s: RaftState, voters: readonly NodeId[]): boolean {
+  const { membership } = s;
+  if (membership === null) return false;
+  const { voters: currentVoters } = configurationOf(s);
+  const isCaughtUp = (id: NodeId) => {
     const progress = s.progress.get(id);
     if (progress === undefined) return id === s.self;
-    return !progress.repairing && progress.match >= change.goal && progress.contactAt > change.since;
+    return (
+      !progress.isRepairing &&
+      progress.match >= membership.catchUpIndex &&
+      progress.contactAt > membership.roundStartedAt
+    );
   };
-  if (!voters.every((id) => present.includes(id) || isThere(id))) return false;
-  if (!isQuorum({ voters, outgoing: [], learners: [] }, isThere)) return false;
-  if (s.now - change.since < s.settings.election_ms) return true;
-  change.goal = s.log.last;
-  change.since = s.now;
+  if (!voters.every((id) => currentVoters.includes(id) || isCaughtUp(id))) return false;
+  if (!isQuorum({ voters, outgoing: [], learners: [] }, isCaughtUp)) return false;
+  if (s.now - membership.roundStartedAt < s.settings.election_ms) return true;
+  membership.catchUpIndex = s.log.last;
+  membership.roundStartedAt = s.now;
   return false;
 }
 
-function isSame(some: readonly NodeId[], others: readonly NodeId[]): boolean {
-  return some.length === others.length && some.every((id) => others.includes(id));
+function hasSameIds(ids: readonly NodeId[], otherIds: readonly NodeId[]): boolean {
+  return ids.length === otherIds.length && ids.every((id) => otherIds.includes(id));
 }

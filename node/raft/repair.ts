@@ -32,20 +32,20 @@
  * - A replica that is in no configuration is filled by nobody. It must stay without a vote until it is a member again and whole: it has lost what it knew of
  *   the change, so it could elect an old member that has not heard of the change either.
  */
-import { isStateSaved } from './durability.js';
-import { enterTerm, follow, type Repair, type State, send } from './state.js';
+import { isHardStateDurable } from './durability.js';
+import { becomeFollower, enterTerm, type RaftState, type RepairState, send } from './state.js';
 import { invariant, type ReadIndexReply } from './types.js';
 
 /** The state of a repair when it begins. */
-export function newRepair(): Repair {
-  return { phase: 'asking', askedIn: 0, askedAt: 0, target: Number.POSITIVE_INFINITY };
+export function newRepair(): RepairState {
+  return { phase: 'asking', requestTerm: 0, requestedAt: 0, target: Number.POSITIVE_INFINITY };
 }
 
 /** `term` is the greatest of all other members. Each was asked over a link that came up after this replica had started. */
-export function enterRepairTerm(s: State, term: number): void {
+export function enterRepairTerm(s: RaftState, term: number): void {
   const { repair } = s;
   if (repair?.phase !== 'asking') return;
-  follow(s, Math.max(term, s.term), '', '');
+  becomeFollower(s, Math.max(term, s.term), '', '');
   // Enter the term anew even when it is the present one: a vote in it may be lost, with only the older record left.
   enterTerm(s, s.term, s.self);
   repair.phase = 'filling';
@@ -55,35 +55,35 @@ export function enterRepairTerm(s: State, term: number): void {
  * This replica has accepted an append of the present leader, so what that leader believes about its log is true from now on. Asks for the index that the repair
  * has to reach.
  */
-export function askForTarget(s: State): void {
+export function requestRepairTarget(s: RaftState): void {
   const { repair } = s;
-  if (repair?.phase !== 'filling' || repair.askedIn === s.term) return;
-  repair.askedIn = s.term;
+  if (repair?.phase !== 'filling' || repair.requestTerm === s.term) return;
+  repair.requestTerm = s.term;
   repair.target = Number.POSITIVE_INFINITY;
-  ask(s, repair);
+  sendTargetRequest(s, repair);
 }
 
 /** Called when the leader is heard: asks again if it has not answered for long, because a message may be lost. */
-export function askForTargetAgain(s: State): void {
+export function retryRepairTarget(s: RaftState): void {
   const { repair } = s;
-  if (repair?.phase !== 'filling' || repair.askedIn !== s.term || repair.target < Number.POSITIVE_INFINITY) return;
-  if (s.now - repair.askedAt > s.settings.resend_ms) ask(s, repair);
+  if (repair?.phase !== 'filling' || repair.requestTerm !== s.term || repair.target < Number.POSITIVE_INFINITY) return;
+  if (s.now - repair.requestedAt > s.settings.resend_ms) sendTargetRequest(s, repair);
 }
 
 /** Takes the answer to the question of a repair. False when the answer is for an ordinary read. */
-export function onTarget(s: State, { context, index, refused }: ReadIndexReply): boolean {
+export function acceptRepairTarget(s: RaftState, { context, index, refused }: ReadIndexReply): boolean {
   const { repair } = s;
-  if (repair === null || context !== contextOf(repair.askedIn)) return false;
-  if (!refused && repair.askedIn === s.term) repair.target = Math.min(repair.target, index);
+  if (repair === null || context !== repairContextOf(repair.requestTerm)) return false;
+  if (!refused && repair.requestTerm === s.term) repair.target = Math.min(repair.target, index);
   return true;
 }
 
 /** Ends the repair when the log has reached the target. Called after every event that makes entries durable or verified. */
-export function settleRepair(s: State): void {
+export function checkRepairComplete(s: RaftState): void {
   const { repair } = s;
-  if (repair?.phase !== 'filling' || repair.askedIn !== s.term) return;
+  if (repair?.phase !== 'filling' || repair.requestTerm !== s.term) return;
   // The next start will trust the term on disk, so it has to be durable first.
-  if (s.durableTerm < s.term || !isStateSaved(s)) return;
+  if (s.durableTerm < s.term || !isHardStateDurable(s)) return;
   if (Math.min(s.log.durable, s.verified) < repair.target) return;
   repair.phase = 'full';
   s.out.repaired = true;
@@ -91,18 +91,18 @@ export function settleRepair(s: State): void {
 }
 
 /** The node has recorded that the replica is whole: from now on it is like all others. */
-export function endRepair(s: State): void {
+export function endRepair(s: RaftState): void {
   invariant(s.repair?.phase === 'full', 'only a fully resynced replica can end its repair');
   s.repair = null;
   s.out.changed = true;
 }
 
-function ask(s: State, repair: Repair): void {
-  repair.askedAt = s.now;
-  send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context: contextOf(s.term) });
+function sendTargetRequest(s: RaftState, repair: RepairState): void {
+  repair.requestedAt = s.now;
+  send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context: repairContextOf(s.term) });
 }
 
 // One context for each term. Reads of this node count from 1, so their contexts never meet these.
-function contextOf(term: number): number {
+function repairContextOf(term: number): number {
   return Number.MAX_SAFE_INTEGER - term;
 }

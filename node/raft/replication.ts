@@ -1,13 +1,13 @@
 /** The leader's side of replication: paper 5.3 and 5.4.2, pipelined and batched. The leader saves its own log in parallel (thesis 10.2.1). */
-import { advanceCommit, append } from './entries.js';
-import type { Progress } from './progress.js';
-import { reached } from './quorum.js';
-import { encodeRun, type Run } from './run.js';
-import { clusterTime, configurationOf, follow, inForce, type State, send } from './state.js';
-import { type AppendReply, CONFIGURATION, invariant, type NodeId, type Proposal } from './types.js';
+import { advanceCommit, appendBatch } from './entries.js';
+import type { FollowerProgress } from './progress.js';
+import { quorumValue } from './quorum.js';
+import { type EntryBatch, encodeEntryBatch } from './run.js';
+import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type RaftState, send } from './state.js';
+import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
 
 /** Each group may always fill one part in this many of the window of a link, whatever other groups have on their way. */
-const LINK_SHARES = 64;
+const LINK_WINDOW_SHARES = 64;
 /**
  * Most windows on their way over one link, with those small parts: half of what may wait on a connection. When they are used up, a member is looked at again
  * after `resend_ms`.
@@ -15,15 +15,15 @@ const LINK_SHARES = 64;
 const LINK_WINDOWS_MAX = 4;
 
 /** Appends entries to the leader's own log, split into runs of limited size. Returns the index of the first entry. */
-export function appendOwn(s: State, entries: readonly Proposal[]): number {
+export function appendAsLeader(s: RaftState, entries: readonly Proposal[]): number {
   const first = s.log.last + 1;
   const time = clusterTime(s);
   let from = 0;
   while (from < entries.length) {
-    const to = endOfRun(entries, from, s.settings.run_bytes_max);
-    const run = encodeRun(s.group, s.term, s.log.last + 1, time, entries.slice(from, to));
-    s.uncommittedBytes += run.size;
-    append(s, run);
+    const to = findBatchEnd(entries, from, s.settings.run_bytes_max);
+    const batch = encodeEntryBatch(s.group, s.term, s.log.last + 1, time, entries.slice(from, to));
+    s.uncommittedBytes += batch.size;
+    appendBatch(s, batch);
     from = to;
   }
   return first;
@@ -33,29 +33,29 @@ export function appendOwn(s: State, entries: readonly Proposal[]): number {
  * Sends the entries that a follower lacks, as far as the windows allow. A voter that is being removed must not learn that before its removal is certain: until
  * then its log may be needed to elect a leader, and it would not stand for election (thesis 4.2.2, figure 4.6).
  */
-export function replicate(s: State, to: NodeId): void {
+export function replicate(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
-  if (progress === undefined || s.now < (progress.sparedUntil ?? s.now)) return;
-  progress.sparedUntil = null;
-  if (progress.parting && s.commit < inForce(s).index) return;
+  if (progress === undefined || s.now < (progress.deferredUntil ?? s.now)) return;
+  progress.deferredUntil = null;
+  if (progress.isLeaving && s.commit < activeConfiguration(s).index) return;
   const { appends_in_flight_max, append_bytes_in_flight_max, append_bytes_max, append_runs_max } = s.settings;
   while (
     progress.next <= s.log.last &&
-    progress.maySend(appends_in_flight_max, append_bytes_in_flight_max) &&
-    fitsLink(s, to, progress)
+    progress.canSend(appends_in_flight_max, append_bytes_in_flight_max) &&
+    hasLinkCapacity(s, to, progress)
   ) {
     if (progress.next < s.log.first) {
-      probe(s, to, progress.next);
+      sendProbe(s, to, progress.next);
       return;
     }
     const slice = s.log.slice(progress.next, append_bytes_max, append_runs_max);
     if (slice.missing.length > 0) {
-      progress.loading = true;
-      for (const run of slice.missing) load(s, run);
+      progress.isLoading = true;
+      for (const batch of slice.missing) requestLoad(s, batch);
       return;
     }
-    sendAppend(s, to, progress.next, slice.runs);
-    progress.sent(slice.last, slice.bytes, s.now);
+    sendAppend(s, to, progress.next, slice.batches);
+    progress.onSent(slice.last, slice.bytes, s.now);
   }
 }
 
@@ -63,32 +63,32 @@ export function replicate(s: State, to: NodeId): void {
  * All groups share the link to a member and its window; further entries are sent when some are acknowledged. Each group may always have a little on its way,
  * because without any answer it would never go on; but not so much that the link is closed as too slow.
  */
-function fitsLink(s: State, to: NodeId, progress: Progress): boolean {
+function hasLinkCapacity(s: RaftState, to: NodeId, progress: FollowerProgress): boolean {
   const window = s.settings.append_bytes_in_flight_max;
-  if (progress.bytes > window / LINK_SHARES) return s.underWay(to) < window;
-  return s.underWay(to) < LINK_WINDOWS_MAX * window;
+  if (progress.bytesInFlight > window / LINK_WINDOW_SHARES) return s.bytesInFlightTo(to) < window;
+  return s.bytesInFlightTo(to) < LINK_WINDOWS_MAX * window;
 }
 
 /** A member needs its entries now, even if it was spared them. */
-export function hurry(s: State, to: NodeId): void {
+export function replicateNow(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
   if (progress === undefined) return;
-  progress.sparedUntil = null;
+  progress.deferredUntil = null;
   replicate(s, to);
 }
 
 /** Sends all followers the entries that they lack. */
-export function replicateAll(s: State): void {
+export function replicateAll(s: RaftState): void {
   for (const id of s.progress.keys()) replicate(s, id);
 }
 
 /** A run has been read from disk: sends it to the followers that need it next. */
-export function onLoaded(s: State, run: Run, bytes: Buffer): void {
-  s.loading.delete(run);
-  s.log.load(run, bytes);
+export function onBatchLoaded(s: RaftState, batch: EntryBatch, bytes: Buffer): void {
+  s.loadingBatches.delete(batch);
+  s.log.load(batch, bytes);
   for (const [id, progress] of s.progress) {
-    if (!progress.loading) continue;
-    progress.loading = false;
+    if (!progress.isLoading) continue;
+    progress.isLoading = false;
     replicate(s, id);
   }
 }
@@ -97,28 +97,28 @@ export function onLoaded(s: State, run: Run, bytes: Buffer): void {
  * Finds out where a follower's log agrees, with one append from `next` on, which may have no entries. If `next` is purged, it asks about the first entry that
  * is left: the follower may have got more from another leader, or a snapshot.
  */
-export function probe(s: State, to: NodeId, next: number): void {
+export function sendProbe(s: RaftState, to: NodeId, next: number): void {
   const progress = s.progress.get(to);
   if (progress === undefined) return;
-  progress.probe(Math.max(next, s.log.first));
-  if (!progress.connected) return;
+  progress.becomeProbe(Math.max(next, s.log.first));
+  if (!progress.isConnected) return;
   if (progress.next <= s.log.last) replicate(s, to);
   else {
     sendAppend(s, to, progress.next, []);
-    progress.sent(progress.next - 1, 0, s.now);
+    progress.onSent(progress.next - 1, 0, s.now);
   }
 }
 
 /** A follower has answered an append. Returns true when it has advanced. */
-export function onAppendReply(s: State, from: NodeId, reply: AppendReply): boolean {
+export function onAppendReply(s: RaftState, from: NodeId, reply: AppendReply): boolean {
   if (reply.term > s.term) {
-    follow(s, reply.term, '', `${from} is in term ${reply.term}`);
+    becomeFollower(s, reply.term, '', `${from} is in term ${reply.term}`);
     return false;
   }
   const progress = s.progress.get(from);
   // An answer from an earlier term says nothing about the log of this leader.
   if (s.role !== 'leader' || reply.term !== s.term || progress === undefined) return false;
-  progress.repairing = reply.repairing;
+  progress.isRepairing = reply.repairing;
   if (reply.rejected) {
     onRejection(s, from, progress, reply);
     return false;
@@ -127,50 +127,52 @@ export function onAppendReply(s: State, from: NodeId, reply: AppendReply): boole
     reply.match <= s.log.last,
     `${from} acknowledged entry ${reply.match}, but the leader's log ends at entry ${s.log.last}`,
   );
-  const advanced = progress.acknowledged(reply.match, s.now);
-  if (advanced) {
-    commitReached(s);
-    if (progress.parting && progress.match >= inForce(s).index) s.progress.delete(from);
+  const hasAdvanced = progress.onAcknowledged(reply.match, s.now);
+  if (hasAdvanced) {
+    commitQuorumIndex(s);
+    if (progress.isLeaving && progress.match >= activeConfiguration(s).index) s.progress.delete(from);
   }
   replicate(s, from);
-  return advanced;
+  return hasAdvanced;
 }
 
 /** A leader commits what a quorum has saved, once that includes an entry of its own term (paper figure 8). Its own log counts as far as it is durable. */
-export function commitReached(s: State): void {
+export function commitQuorumIndex(s: RaftState): void {
   if (s.role !== 'leader') return;
-  const index = reached(configurationOf(s), (id) => (id === s.self ? s.log.durable : (s.progress.get(id)?.match ?? 0)));
+  const index = quorumValue(configurationOf(s), (id) =>
+    id === s.self ? s.log.durable : (s.progress.get(id)?.match ?? 0),
+  );
   if (index > s.commit && s.log.termAt(index) === s.term) {
-    const wasOpen = s.commit < inForce(s).index;
+    const wasChangePending = s.commit < activeConfiguration(s).index;
     advanceCommit(s, index);
-    if (!wasOpen || s.commit < inForce(s).index) return;
+    if (!wasChangePending || s.commit < activeConfiguration(s).index) return;
     // Now the members that were removed may learn of it.
     replicateAll(s);
     s.out.changed = true;
   }
 }
 
-function onRejection(s: State, from: NodeId, progress: Progress, reply: AppendReply): void {
+function onRejection(s: RaftState, from: NodeId, progress: FollowerProgress, reply: AppendReply): void {
   // A member under repair may reject entries that it once acknowledged (repair.ts): that acknowledgement must not count any more.
-  if (reply.repairing && reply.match <= progress.match) progress.forget();
-  if (progress.isStale(reply.match)) return;
-  const agreed = s.log.lastAtOrBelow(Math.min(reply.hintIndex, reply.match), reply.hintTerm);
-  if (agreed >= s.log.start.index) probe(s, from, agreed + 1);
-  else if (progress.parting) s.progress.delete(from);
+  if (reply.repairing && reply.match <= progress.match) progress.resetMatch();
+  if (progress.isStaleRejection(reply.match)) return;
+  const possibleMatch = s.log.lastPossibleMatch(Math.min(reply.hintIndex, reply.match), reply.hintTerm);
+  if (possibleMatch >= s.log.start.index) sendProbe(s, from, possibleMatch + 1);
+  else if (progress.isLeaving) s.progress.delete(from);
   else {
-    progress.awaitSnapshot(s.log.first);
+    progress.becomeSnapshot(s.log.first);
     s.out.snapshots.push(from);
   }
 }
 
 // A run that several followers lack is read once.
-function load(s: State, run: Run): void {
-  if (s.loading.has(run)) return;
-  s.loading.add(run);
-  s.out.loads.push(run);
+function requestLoad(s: RaftState, batch: EntryBatch): void {
+  if (s.loadingBatches.has(batch)) return;
+  s.loadingBatches.add(batch);
+  s.out.loads.push(batch);
 }
 
-function sendAppend(s: State, to: NodeId, next: number, runs: Buffer[]): void {
+function sendAppend(s: RaftState, to: NodeId, next: number, batches: Buffer[]): void {
   const previousTerm = s.log.termAt(next - 1);
   invariant(
     previousTerm !== undefined,
@@ -183,16 +185,16 @@ function sendAppend(s: State, to: NodeId, next: number, runs: Buffer[]): void {
     previousIndex: next - 1,
     previousTerm,
     commit: s.commit,
-    runs,
+    runs: batches,
   });
 }
 
 // Where the run that begins at `from` ends. Its bytes are limited, unless it has a single entry. A configuration is always alone in its run.
-function endOfRun(entries: readonly Proposal[], from: number, bytes_max: number): number {
+function findBatchEnd(entries: readonly Proposal[], from: number, bytes_max: number): number {
   let to = from + 1;
-  if (entries[from]?.kind === CONFIGURATION) return to;
+  if (entries[from]?.kind === CONFIGURATION_ENTRY) return to;
   let bytes = entries[from]?.payload.length ?? 0;
-  for (let entry = entries[to]; entry !== undefined && entry.kind !== CONFIGURATION; entry = entries[++to]) {
+  for (let entry = entries[to]; entry !== undefined && entry.kind !== CONFIGURATION_ENTRY; entry = entries[++to]) {
     bytes += entry.payload.length;
     if (bytes > bytes_max) break;
   }

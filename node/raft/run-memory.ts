@@ -5,33 +5,33 @@
  */
 import type { GroupId } from './types.js';
 
-const PIECE_BYTES = 32 << 10;
+const SLAB_BYTES = 32 << 10;
 /** Longer runs have memory of their own. */
-const SHARING_BYTES_MAX = PIECE_BYTES / 4;
+const POOLED_BYTES_MAX = SLAB_BYTES / 4;
 /** More than a frame or a record has around a run. */
-const AROUND_BYTES_MAX = 256;
+const FRAMING_BYTES_MAX = 256;
 
-interface Piece {
+interface Slab {
   readonly bytes: Buffer;
   used: number;
 }
 
 /** The piece of each group that is being filled. */
-const pieces = new Map<GroupId, Piece>();
+const currentSlabs = new Map<GroupId, Slab>();
 
 /** True for a long run that came by itself: it keeps no neighbours, and a copy would only delay its sync. */
-export function isAlone(run: Buffer): boolean {
-  return run.length > SHARING_BYTES_MAX && run.buffer.byteLength <= run.length + AROUND_BYTES_MAX;
+export function hasOwnAllocation(batch: Buffer): boolean {
+  return batch.length > POOLED_BYTES_MAX && batch.buffer.byteLength <= batch.length + FRAMING_BYTES_MAX;
 }
 
 /** Memory of that size for a run of that group, to be written once. */
-export function runMemory(group: GroupId, bytes: number): Buffer {
-  if (bytes > SHARING_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
-  let piece = pieces.get(group);
-  if (piece === undefined || piece.used + bytes > PIECE_BYTES) {
-    piece = { bytes: Buffer.allocUnsafeSlow(PIECE_BYTES), used: 0 };
-    pieces.set(group, piece);
+export function allocateBatch(group: GroupId, bytes: number): Buffer {
+  if (bytes > POOLED_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
+  let slab = currentSlabs.get(group);
+  if (slab === undefined || slab.used + bytes > SLAB_BYTES) {
+    slab = { bytes: Buffer.allocUnsafeSlow(SLAB_BYTES), used: 0 };
+    currentSlabs.set(group, slab);
   }
-  piece.used += bytes;
-  return piece.bytes.subarray(piece.used - bytes, piece.used);
+  slab.used += bytes;
+  return slab.bytes.subarray(slab.used - bytes, slab.used);
 }

@@ -1,11 +1,17 @@
 /** What a replica starts with, and its first state. */
-import { LOG_BEGIN, RaftLog } from './log.js';
+import { INITIAL_LOG_START, RaftLog } from './log.js';
 import { isQuorum } from './quorum.js';
 import { newRepair } from './repair.js';
-import type { Run } from './run.js';
-import type { Checkpoint } from './snapshots.js';
-import { type ConfigurationAt, configurationOf, follow, type Random, type State } from './state.js';
-import { Steps } from './steps.js';
+import type { EntryBatch } from './run.js';
+import type { RaftCheckpoint } from './snapshots.js';
+import {
+  becomeFollower,
+  configurationOf,
+  type IndexedConfiguration,
+  type RaftState,
+  type RandomSource,
+} from './state.js';
+import { IndexTimeline } from './steps.js';
 import {
   type Configuration,
   type GroupId,
@@ -16,45 +22,45 @@ import {
 } from './types.js';
 
 /** What a replica starts with. */
-export interface GroupOptions {
+export interface RaftGroupOptions {
   readonly group: GroupId;
   readonly self: NodeId;
   /** The configuration before the first entry. If there is a checkpoint, its configuration is used instead. */
   readonly configuration: Configuration;
   readonly settings: RaftSettings;
-  readonly random: Random;
+  readonly random: RandomSource;
   /** Found on disk, like `runs`. */
   readonly hardState: HardState;
-  readonly runs: readonly Run[];
+  readonly batches: readonly EntryBatch[];
   /** The configurations in `runs`, in order. */
-  readonly configurations: readonly ConfigurationAt[];
+  readonly configurations: readonly IndexedConfiguration[];
   /** The newest flushed checkpoint: everything up to it is applied. `runs` begin right behind it, or hold its entry. */
-  readonly start?: Checkpoint | null;
+  readonly checkpoint?: RaftCheckpoint | null;
   /** In a group that has never had a leader, the member that may stand for election first: the others leave it time. Default: all may stand at once. */
-  readonly first?: NodeId;
+  readonly firstCandidate?: NodeId;
   /** The number of this group among all, the same on every node. Default 0. */
-  readonly order?: number;
+  readonly groupNumber?: number;
   /** True when data on disk was lost, in part or all of it (repair.ts). */
   readonly repairing?: boolean;
   /** Bytes of entries on their way to a peer, of all groups that share the link. Default: there is no other group. */
-  readonly underWay?: (to: NodeId) => number;
+  readonly bytesInFlightTo?: (to: NodeId) => number;
   /** Called when the replica has had an event: its outbox has to be looked at. */
-  readonly stir?: () => void;
+  readonly onDirty?: () => void;
   readonly now: number;
 }
 
 /** Runs that were read back stay in memory up to the size of this many appends, because several followers may wait for the same ones. */
-const APPENDS_RELOADED_MAX = 8;
+const RELOADED_APPENDS_MAX = 8;
 
 /** The first state of a replica: a follower that knows of no leader. */
-export function initialState(options: GroupOptions): State {
-  const { group, self, settings, random, hardState, start = null, repairing = false, now } = options;
-  const { underWay = () => 0, first = '', order = 0 } = options;
+export function createRaftState(options: RaftGroupOptions): RaftState {
+  const { group, self, settings, random, hardState, checkpoint = null, repairing = false, now } = options;
+  const { bytesInFlightTo = () => 0, firstCandidate = '', groupNumber = 0 } = options;
   const log = new RaftLog(
-    options.runs,
+    options.batches,
     settings.log_cache_bytes_max,
-    APPENDS_RELOADED_MAX * settings.append_bytes_max,
-    start ?? LOG_BEGIN,
+    RELOADED_APPENDS_MAX * settings.append_bytes_max,
+    checkpoint ?? INITIAL_LOG_START,
   );
   // On a damaged disk, the newest hard state may be lost.
   const term = repairing ? Math.max(hardState.term, log.lastTerm) : hardState.term;
@@ -62,71 +68,72 @@ export function initialState(options: GroupOptions): State {
     log.lastTerm <= term,
     `the log on disk has entries of term ${log.lastTerm}, but the stored hard state has the earlier term ${term}`,
   );
-  const begin = start?.index ?? 0;
-  const s: State = {
+  const startIndex = checkpoint?.index ?? 0;
+  const s: RaftState = {
     group,
     self,
     settings,
     random,
-    first,
-    order,
-    underWay,
+    firstCandidate,
+    groupNumber,
+    bytesInFlightTo,
     log,
     term,
     vote: hardState.vote,
-    commit: begin,
-    applied: begin,
-    snapshot: begin,
+    commit: startIndex,
+    applied: startIndex,
+    checkpointIndex: startIndex,
     role: 'follower',
     leader: '',
-    appended: new Steps(),
-    saved: new Steps(),
-    committed: new Steps(),
+    appendTimes: new IndexTimeline(),
+    durableTimes: new IndexTimeline(),
+    commitTimes: new IndexTimeline(),
     configurations: [
-      { index: begin, configuration: start?.configuration ?? options.configuration },
-      ...options.configurations.filter(({ index }) => index > begin),
+      { index: startIndex, configuration: checkpoint?.configuration ?? options.configuration },
+      ...options.configurations.filter(({ index }) => index > startIndex),
     ],
     now,
-    time: Math.max(log.lastTime, start?.time ?? 0),
+    time: Math.max(log.lastTime, checkpoint?.time ?? 0),
     timeTerm: log.lastTerm,
-    timeAt: now,
+    timeUpdatedAt: now,
     electionAt: 0,
-    contactAt: Number.NEGATIVE_INFINITY,
+    leaderContactAt: Number.NEGATIVE_INFINITY,
     verified: 0,
-    told: 0,
+    knownCommit: 0,
     ackOwed: false,
-    forwarded: new Map(),
+    forwardedReads: new Map(),
     votes: new Map(),
-    attempts: 0,
-    transferring: false,
-    connected: new Set(),
-    refusedBy: new Map(),
-    cutOff: new Map(),
+    electionAttempts: 0,
+    isTransferTarget: false,
+    connectedPeers: new Set(),
+    preVoteRefusedAt: new Map(),
+    cutOffAt: new Map(),
     progress: new Map(),
     termStart: 0,
     transfer: null,
-    change: null,
+    membership: null,
     uncommittedBytes: 0,
     proposedAt: Number.NEGATIVE_INFINITY,
-    streak: 0,
+    proposalStreak: 0,
     quorumCheckAt: 0,
     reads: [],
-    stateDirty: false,
-    stateSave: 0,
+    isHardStateDirty: false,
+    hardStateSequence: 0,
     durableTerm: hardState.term,
     // The log on disk may be one that did not agree with the checkpoint: so a new start has to be saved before any entry.
-    unsavedStart: start !== null && options.runs.length === 0 ? { index: start.index, term: start.term } : null,
+    unsavedStart:
+      checkpoint !== null && options.batches.length === 0 ? { index: checkpoint.index, term: checkpoint.term } : null,
     unsaved: [],
-    saveSequence: 0,
-    savedSequence: 0,
-    saves: [],
-    saveTook: 0,
-    held: new Map(),
-    loading: new Set(),
+    writeSequence: 0,
+    durableSequence: 0,
+    pendingWrites: [],
+    lastWrite_ms: 0,
+    heldMessages: new Map(),
+    loadingBatches: new Set(),
     repair: repairing ? newRepair() : null,
-    out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, reason: '' },
+    out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, stepDownReason: '' },
   };
-  follow(s, s.term, '', '');
+  becomeFollower(s, s.term, '', '');
   // A group of one member need not wait for silence.
   if (isQuorum(configurationOf(s), (id) => id === self)) s.electionAt = now;
   return s;

@@ -6,63 +6,68 @@
  * Nothing is committed on fewer disks for it. When a voter that was counted on hangs, its entries wait for the spared ones, `thrift_ms` at most. That would be
  * a bad trade where disks or links take as long anyway, and there nobody is spared.
  */
-import type { Progress } from './progress.js';
-import { configurationOf, type State } from './state.js';
+import type { FollowerProgress } from './progress.js';
+import { configurationOf, type RaftState } from './state.js';
 
 /** Nobody is spared before so many proposals have followed each other closely: what a person types reaches every member at once. */
-const STREAK_MIN = 8;
+const PROPOSAL_STREAK_MIN = 8;
 /** Disks and links are quick when they take less than this share of `thrift_ms`. */
-const QUICK_SHARE = 1 / 2;
+const FAST_LATENCY_FRACTION = 1 / 2;
 /** One voter takes the place of another when it is so many times as quick: to take turns by chance would have both work in fits. */
-const QUICKER = 4;
+const SWITCH_SPEED_FACTOR = 4;
 /** Of so many bytes a sync is the smaller part, and nothing more is gained. As a share of what one append may have. */
-const BYTES_SHARE = 1 / 2;
+const DEFERRED_BYTES_FRACTION = 1 / 2;
 
 /** Decides who is spared the entries from `first` on, which were just proposed and have so many bytes. */
-export function spare(s: State, first: number, bytes: number): void {
+export function deferReplication(s: RaftState, first: number, bytes: number): void {
   const { thrift_ms, append_bytes_max } = s.settings;
-  s.streak = s.now - s.proposedAt < thrift_ms ? s.streak + 1 : 0;
+  s.proposalStreak = s.now - s.proposedAt < thrift_ms ? s.proposalStreak + 1 : 0;
   s.proposedAt = s.now;
-  const needed = s.streak >= STREAK_MIN ? neededFor(s, first) : null;
+  const chosen = s.proposalStreak >= PROPOSAL_STREAK_MIN ? chooseThriftyQuorum(s, first) : null;
   for (const progress of s.progress.values()) {
-    const until = progress.leftAt + thrift_ms;
-    progress.isNeeded = needed?.includes(progress) ?? true;
-    progress.sparedBytes = bytes + (progress.sparedUntil === null ? 0 : progress.sparedBytes);
-    const mayWait = until > s.now && isInStep(progress, first) && progress.sparedBytes < append_bytes_max * BYTES_SHARE;
-    progress.sparedUntil = mayWait && !progress.isNeeded ? until : null;
+    const deadline = progress.lastAppendAt + thrift_ms;
+    progress.isInThriftyQuorum = chosen?.includes(progress) ?? true;
+    progress.deferredBytes = bytes + (progress.deferredUntil === null ? 0 : progress.deferredBytes);
+    const canDefer =
+      deadline > s.now &&
+      isCaughtUp(progress, first) &&
+      progress.deferredBytes < append_bytes_max * DEFERRED_BYTES_FRACTION;
+    progress.deferredUntil = canDefer && !progress.isInThriftyQuorum ? deadline : null;
   }
 }
 
 /** When the first member that is spared has to get its entries, monotonic ms; Infinity when there is none. */
-export function sparedUntil(s: State): number {
+export function deferralDeadline(s: RaftState): number {
   let earliest = Number.POSITIVE_INFINITY;
-  for (const { sparedUntil } of s.progress.values()) earliest = Math.min(earliest, sparedUntil ?? earliest);
+  for (const { deferredUntil } of s.progress.values()) earliest = Math.min(earliest, deferredUntil ?? earliest);
   return earliest;
 }
 
 /** The voters that make a quick majority with this leader; null when there are too few, or the members are changing. */
-function neededFor(s: State, first: number): Progress[] | null {
+function chooseThriftyQuorum(s: RaftState, first: number): FollowerProgress[] | null {
   const { voters, outgoing } = configurationOf(s);
-  const quick_ms = s.settings.thrift_ms * QUICK_SHARE;
-  const own_ms = Math.max(s.saveTook, s.now - (s.saves[0]?.since ?? s.now));
-  if (outgoing.length > 0 || s.change?.aim != null || own_ms >= quick_ms) return null;
-  const fit: Progress[] = [];
+  const fast_ms = s.settings.thrift_ms * FAST_LATENCY_FRACTION;
+  const ownWrite_ms = Math.max(s.lastWrite_ms, s.now - (s.pendingWrites[0]?.startedAt ?? s.now));
+  if (outgoing.length > 0 || s.membership?.target != null || ownWrite_ms >= fast_ms) return null;
+  const candidates: FollowerProgress[] = [];
   for (const id of voters) {
     const progress = s.progress.get(id);
-    if (progress !== undefined && isInStep(progress, first) && progress.slowness(s.now) < quick_ms) fit.push(progress);
+    if (progress !== undefined && isCaughtUp(progress, first) && progress.estimateLatency(s.now) < fast_ms)
+      candidates.push(progress);
   }
-  const wanted = voters.length >> 1;
-  if (fit.length < wanted) return null;
-  const cost = (progress: Progress) => progress.slowness(s.now) * (progress.isNeeded ? 1 : QUICKER);
+  const neededCount = voters.length >> 1;
+  if (candidates.length < neededCount) return null;
+  const cost = (progress: FollowerProgress) =>
+    progress.estimateLatency(s.now) * (progress.isInThriftyQuorum ? 1 : SWITCH_SPEED_FACTOR);
   // Those that lack nothing come first: the others would have to catch up before they could answer.
-  while (fit.length > wanted) {
-    const last = fit.reduce((a, b) => ((a.next - b.next || cost(b) - cost(a)) >= 0 ? b : a));
-    fit.splice(fit.indexOf(last), 1);
+  while (candidates.length > neededCount) {
+    const worst = candidates.reduce((a, b) => ((a.next - b.next || cost(b) - cost(a)) >= 0 ? b : a));
+    candidates.splice(candidates.indexOf(worst), 1);
   }
-  return fit;
+  return candidates;
 }
 
 /** True for a member that was sent everything before `first`, unless it was spared. */
-function isInStep({ state, next, sparedUntil }: Progress, first: number): boolean {
-  return state === 'replicate' && (next === first || sparedUntil !== null);
+function isCaughtUp({ state, next, deferredUntil }: FollowerProgress, first: number): boolean {
+  return state === 'replicate' && (next === first || deferredUntil !== null);
 }

@@ -39,9 +39,9 @@ export interface Proposal {
 }
 
 /** Appended by every new leader: once it is committed, all entries before it are (paper 5.4.2, 8). */
-export const NOOP = 0;
+export const NOOP_ENTRY = 0;
 /** Carries a Configuration. */
-export const CONFIGURATION = 1;
+export const CONFIGURATION_ENTRY = 1;
 
 /** Asks for a vote; with `pre`, only whether the vote would be granted. `transfer`: the leader itself asked for this election. */
 export interface VoteRequest {
@@ -64,7 +64,7 @@ export interface VoteReply {
 }
 
 /** AppendEntries. `runs` are encoded (run.ts) and continue the log after (previousIndex, previousTerm). */
-export interface Append {
+export interface AppendRequest {
   readonly kind: 'append';
   readonly group: GroupId;
   readonly term: number;
@@ -114,7 +114,14 @@ export interface ReadIndexReply {
 }
 
 /** Messages between replicas of one group. */
-export type GroupMessage = VoteRequest | VoteReply | Append | AppendReply | TimeoutNow | ReadIndex | ReadIndexReply;
+export type GroupMessage =
+  | VoteRequest
+  | VoteReply
+  | AppendRequest
+  | AppendReply
+  | TimeoutNow
+  | ReadIndex
+  | ReadIndexReply;
 
 /** Heartbeat for all groups that the sender leads: [group, term, commit, cluster time]. */
 export interface Heartbeat {
@@ -134,7 +141,7 @@ export interface HeartbeatReply {
 export type PeerMessage = GroupMessage | Heartbeat | HeartbeatReply;
 
 /** A message on its way. */
-export interface Outgoing {
+export interface OutgoingMessage {
   readonly to: NodeId;
   readonly message: PeerMessage;
 }
@@ -188,11 +195,11 @@ export class InvariantError extends Error {
 }
 
 /** The leader has acknowledgements of this replica for entries that its log does not have: its disk has lost data. */
-export class ForgottenError extends Error {
+export class LostEntriesError extends Error {
   override readonly name = 'LostEntriesError';
 }
 
 /** Checks a condition that the algorithm relies on, in production too. */
-export function invariant(holds: boolean, what: string): asserts holds {
-  if (!holds) throw new InvariantError(what);
+export function invariant(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new InvariantError(message);
 }

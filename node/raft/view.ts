@@ -1,9 +1,9 @@
 /** The state of a replica, for code outside of the core. */
 import { isVoter } from './quorum.js';
-import { configurationOf, type State } from './state.js';
+import { configurationOf, type RaftState } from './state.js';
 import type { Configuration, GroupId, Members, NodeId, Role } from './types.js';
 
-export interface View {
+export interface RaftView {
   readonly group: GroupId;
   readonly role: Role;
   readonly term: number;
@@ -24,16 +24,16 @@ export interface View {
   readonly repairing: boolean;
 }
 
-export function viewOf(s: State): View {
+export function raftViewOf(s: RaftState): RaftView {
   const configuration = configurationOf(s);
-  const aim = s.change?.aim ?? null;
+  const aim = s.membership?.target ?? null;
   return {
     group: s.group,
     role: s.role,
     term: s.term,
     leader: s.leader,
     commit: s.commit,
-    snapshot: s.snapshot,
+    snapshot: s.checkpointIndex,
     first: s.log.first,
     last: s.log.last,
     durable: s.log.durable,
@@ -45,11 +45,11 @@ export function viewOf(s: State): View {
 }
 
 /** On a leader: the highest durable index of every member, itself included. */
-export function matchesOf(s: State): Record<NodeId, number> {
+export function matchIndexesOf(s: RaftState): Record<NodeId, number> {
   const matches: Record<NodeId, number> = {};
   if (s.role !== 'leader') return matches;
   matches[s.self] = s.log.durable;
-  for (const [id, progress] of s.progress) if (!progress.parting) matches[id] = progress.match;
+  for (const [id, progress] of s.progress) if (!progress.isLeaving) matches[id] = progress.match;
   return matches;
 }
 
@@ -62,16 +62,23 @@ export interface EntryTimes {
   /** A leader knew that a majority had it. */
   readonly committed: number | null;
   /** On a leader, of each other member: when the entry left for it, and when it answered that it has it on its disk. */
-  readonly members: readonly (readonly [id: NodeId, left: number | null, answered: number | null])[];
+  readonly members: readonly (readonly [id: NodeId, sentAt: number | null, ackedAt: number | null])[];
 }
 
-export function timesOf(s: State, index: number): EntryTimes {
-  const members = [...s.progress].map(([id, { left, answered }]) => [id, left.at(index), answered.at(index)] as const);
-  return { appended: s.appended.at(index), saved: s.saved.at(index), committed: s.committed.at(index), members };
+export function entryTimesOf(s: RaftState, index: number): EntryTimes {
+  const members = [...s.progress].map(
+    ([id, { sendTimes, ackTimes }]) => [id, sendTimes.timeOf(index), ackTimes.timeOf(index)] as const,
+  );
+  return {
+    appended: s.appendTimes.timeOf(index),
+    saved: s.durableTimes.timeOf(index),
+    committed: s.commitTimes.timeOf(index),
+    members,
+  };
 }
 
 /** Queues of the core that others can fill. Each has a limit. */
-export interface Load {
+export interface RaftQueueDepths {
   /** Reads that wait: on a leader for a majority, elsewhere for the leader. */
   readonly reads: number;
   /** Messages that wait until what they promise is durable. */
@@ -80,8 +87,8 @@ export interface Load {
   readonly appends: number;
 }
 
-export function loadOf(s: State): Load {
+export function queueDepthsOf(s: RaftState): RaftQueueDepths {
   let appends = 0;
-  for (const { inFlight } of s.progress.values()) appends = Math.max(appends, inFlight);
-  return { reads: s.reads.length + s.forwarded.size, held: s.held.size, appends };
+  for (const { appendsInFlight } of s.progress.values()) appends = Math.max(appends, appendsInFlight);
+  return { reads: s.reads.length + s.forwardedReads.size, held: s.heldMessages.size, appends };
 }

@@ -1,5 +1,5 @@
 /** Applies the whole log of one surviving replica, committed or not, to the copy of its checkpoint. */
-import { eachEntry } from '../raft/run.js';
+import { forEachEntry } from '../raft/run.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import { operationNameOf } from '../services/explain.js';
 import type { GroupMachine } from '../services/group-machine.js';
@@ -70,7 +70,7 @@ export async function replay(
       const last = run.first + run.count - 1;
       if (last <= head.index) continue;
       let isUsable = true;
-      eachEntry(await survivor.readRun(run.place), run.first, last, (index, entry, time, version) => {
+      forEachEntry(await survivor.readRun(run.location), run.first, last, (index, entry, time, version) => {
         isUsable &&= apply(machine, entry, { index, term, time, version });
       });
       if (!isUsable) return null;

@@ -1,7 +1,7 @@
 /** The reads that wait at one replica: first for a read index from the leader, then until that index is applied. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { RaftGroup } from '../raft/group.js';
-import type { ReadResult } from '../raft/state.js';
+import type { ReadIndexResult } from '../raft/state.js';
 
 /** Maximum number of reads that wait at one node for one Raft group. */
 export const READS_MAX = 65_536;
@@ -77,12 +77,12 @@ export class PendingReads {
     this.#requested.set(context, this.#new);
     this.#requestedCount += this.#new.length;
     this.#watchDeadlines(this.#new);
-    this.#replica.raft.read(context, this.#host.nextRound(), this.#host.now(), this.#isUrgent);
+    this.#replica.raft.requestReadIndex(context, this.#host.nextRound(), this.#host.now(), this.#isUrgent);
     this.#new = [];
     this.#isUrgent = false;
   }
 
-  onResults(results: readonly ReadResult[]): void {
+  onResults(results: readonly ReadIndexResult[]): void {
     for (const { context, index, refused } of results) {
       const reads = this.#requested.get(context);
       if (reads === undefined) continue;

@@ -14,7 +14,7 @@ import type { SlowestItems } from '../counts/slowest.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Client } from '../network/client.js';
 import type { RaftGroup } from '../raft/group.js';
-import { eachEntry, lastOf, type Run } from '../raft/run.js';
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/run.js';
 import type { Proposal } from '../raft/types.js';
 import { ENTRY_KINDS, tickEntry } from '../services/entry.js';
 import { explainEntry, operationNameOf } from '../services/explain.js';
@@ -126,7 +126,7 @@ export class Replica {
   /** No entry is applied before this monotonic time, ms; 0 if there is no pause. */
   #pausedUntil = 0;
   /** Runs that are being read from disk to be applied. */
-  #loading = new Set<Run>();
+  #loading = new Set<EntryBatch>();
   /** While true, proposals stay queued and no entry lets time pass (leader/revoker.ts). */
   holdsProposals = false;
   #queue: Queued[] = [];
@@ -160,7 +160,7 @@ export class Replica {
   /** True when the replica has had an event that the end of the turn has to deal with. */
   get stirs(): boolean {
     const hasCome = this.#queue.length > 0 || this.reads.hasNew;
-    return hasCome || this.raft.stirred || this.#applied < this.#applyTo;
+    return hasCome || this.raft.isDirty || this.#applied < this.#applyTo;
   }
 
   /** Commands that were proposed and not answered. */
@@ -174,7 +174,7 @@ export class Replica {
 
   /** Cluster time now, ms. */
   get time(): number {
-    return this.raft.timeAt(this.#host.now());
+    return this.raft.clusterTimeAt(this.#host.now());
   }
 
   get machine(): GroupMachine {
@@ -206,9 +206,9 @@ export class Replica {
 
   /** True once this replica has applied everything that was committed before its process started. */
   get hasCaughtUp(): boolean {
-    const { leader, told, term, log } = this.raft;
+    const { leader, knownCommit, term, log } = this.raft;
     // A new leader's commit index can be too low until an entry of its own term is committed.
-    this.#hasCaughtUp ||= leader !== '' && this.#applied >= told && log.termAt(this.#applied) === term;
+    this.#hasCaughtUp ||= leader !== '' && this.#applied >= knownCommit && log.termAt(this.#applied) === term;
     return this.#hasCaughtUp;
   }
 
@@ -298,7 +298,7 @@ export class Replica {
 
   /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
   foretell(command: Coming): void {
-    if (this.raft.leads && this.#isRunning) this.#watchers.tell(this.#machine.foresee(command));
+    if (this.raft.isLeader && this.#isRunning) this.#watchers.tell(this.#machine.foresee(command));
   }
 
   /**
@@ -306,12 +306,12 @@ export class Replica {
    * urgent, the heartbeats that are due anyway confirm it.
    */
   confirm(deadline: number, done: OnConfirm, isUrgent = true): void {
-    const { id, leads } = this.raft;
+    const { id, isLeader } = this.raft;
     if (this.reads.size >= READS_MAX)
       done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
     else if (this.#stop !== null) done(stoppedError(id, this.#stop, true));
     // A read is sent to the leader if no other node can answer it. Any other read is faster on another replica.
-    else if (this.suspended && !leads)
+    else if (this.suspended && !isLeader)
       done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
     else {
       this.reads.add(deadline, done, isUrgent);
@@ -376,7 +376,7 @@ export class Replica {
           : new ConcordError('NOT_LEADER');
     for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
     // No client retries a revocation, and later commands must not overtake it.
-    if (this.raft.leads) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
+    if (this.raft.isLeader) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
   }
 
   #inHand(): InHand {
@@ -388,7 +388,7 @@ export class Replica {
 
   /** Role, term or leader have changed. When this node has lost its leadership, clients that wait are told at once. */
   onChange(): void {
-    const leads = this.raft.leads;
+    const leads = this.raft.isLeader;
     if (this.#led && !leads) this.#dropClients(new ConcordError('NOT_LEADER', undefined, { definite: false }));
     this.#led = leads;
   }
@@ -403,7 +403,7 @@ export class Replica {
   /** Monotonic time at which this replica wants a turn: for the deadline of a read, or because cluster time makes something due. */
   deadline(): number {
     let { deadline } = this.reads;
-    if (this.raft.leads && !this.#tickProposed && this.#isRunning) {
+    if (this.raft.isLeader && !this.#tickProposed && this.#isRunning) {
       const due = this.#dueAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
@@ -420,7 +420,7 @@ export class Replica {
 
   /** Applies nothing in this turn. Entries that arrive meanwhile are read back when they can be applied. */
   hold(): void {
-    this.raft.hold();
+    this.raft.evictUnapplied();
   }
 
   /** Applies committed entries until `until`, monotonic ms. Returns true when more are left for another turn. */
@@ -433,16 +433,16 @@ export class Replica {
     const now = this.#applied < this.#applyTo ? this.#host.now() : 0;
     if (now >= this.#pausedUntil) this.#pausedUntil = 0;
     while (this.#canApply() && budget > 0 && this.#host.now() < until) {
-      const run = this.raft.log.runAt(this.#applied + 1);
+      const run = this.raft.log.batchAt(this.#applied + 1);
       if (run === undefined) break;
       if (run.bytes === null) {
         this.#loadFrom(this.#applied + 1);
         break;
       }
       const from = this.#applied + 1;
-      const to = Math.min(this.#applyTo, lastOf(run), from + Math.min(budget, APPLY_TOGETHER) - 1);
+      const to = Math.min(this.#applyTo, lastIndexOf(run), from + Math.min(budget, APPLY_TOGETHER) - 1);
       const { term } = run;
-      eachEntry(run.bytes, from, to, (index, entry, time, version) => {
+      forEachEntry(run.bytes, from, to, (index, entry, time, version) => {
         // The previous entry may have stopped or paused the replica.
         if (!this.#suspended && this.#pausedUntil === 0) this.#applyEntry(entry, { index, term, time, version }, now);
       });
@@ -451,7 +451,7 @@ export class Replica {
       this.counts.appliedEntries += count;
       this.appliedBytes += (run.size * count) / run.count;
     }
-    this.raft.applied(this.#applied);
+    this.raft.onApplied(this.#applied);
     if (this.#stop !== null && this.#applied === this.#replayTo) this.hold();
     if (!this.suspended) this.reads.release(this.#applied);
     return this.#canApply();
@@ -467,9 +467,9 @@ export class Replica {
     const loading = new Set(missing);
     this.#loading = loading;
     for (const run of missing)
-      this.#host.read(run.place, (bytes) => {
+      this.#host.read(run.location, (bytes) => {
         loading.delete(run);
-        this.raft.reloaded(run, bytes);
+        this.raft.cacheBatch(run, bytes);
         if (loading.size === 0) this.#host.wake();
       });
   }
@@ -531,7 +531,7 @@ export class Replica {
     if (!isAwaited(operation)) return;
     const { self, slowest } = this.#host;
     const { id: group } = this.raft;
-    const waits = slowWaits(self, { arrived: since, answered: now }, this.raft.times(index), (id) =>
+    const waits = slowWaits(self, { arrived: since, answered: now }, this.raft.entryTimes(index), (id) =>
       this.#host.trip(id),
     );
     const { command } = explainEntry(entry);
@@ -588,7 +588,8 @@ export class Replica {
 
   /** True when time alone has made something due, and no proposed entry covers it. */
   #isDue(): boolean {
-    if (!this.raft.settled || this.#tickProposed || !this.#isRunning || this.#applied < this.raft.commit) return false;
+    if (!this.raft.isEstablishedLeader || this.#tickProposed || !this.#isRunning || this.#applied < this.raft.commit)
+      return false;
     return this.#dueAt() <= this.time;
   }
 
@@ -607,13 +608,13 @@ export class Replica {
   /** True while this leader has proposed nothing yet, and would know in a moment how long the cluster was stopped. */
   #awaitsClocks(): boolean {
     const { raft } = this;
-    if (!raft.leads || !this.#dates.isNewIn(raft.term) || this.#host.wall(raft) !== undefined) return false;
+    if (!raft.isLeader || !this.#dates.isNewIn(raft.term) || this.#host.wall(raft) !== undefined) return false;
     return this.outdated(DATES_SINCE) === '';
   }
 
   /** The date that has to be told before a batch, so that its dates are right; undefined when none is needed. */
   #dateFor(isDue: boolean): Told | undefined {
-    if (!this.raft.leads) return undefined;
+    if (!this.raft.isLeader) return undefined;
     const now = this.#look();
     // The date entry also carries the switch to the newest rules.
     const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.outdated(RULES_V4) === '';

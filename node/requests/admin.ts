@@ -12,8 +12,8 @@ import { isCacheAdminRequest } from '../cache/orders.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileAdminRequest } from '../files/words.js';
 import { type Client, RequestTrace, sendFailure } from '../network/client.js';
-import { eachEntry, lastOf, type Run } from '../raft/run.js';
-import { CONFIGURATION, NOOP } from '../raft/types.js';
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/run.js';
+import { CONFIGURATION_ENTRY, NOOP_ENTRY } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { explainEntry } from '../services/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
@@ -44,7 +44,7 @@ export interface AdminHost extends ReplicaSource {
   readonly self: string;
   now(): number;
   /** Reads a run from disk; null when it was given back meanwhile. */
-  load(run: Run, done: (bytes: Buffer | null) => void): void;
+  load(run: EntryBatch, done: (bytes: Buffer | null) => void): void;
   /** Index of the newest flushed checkpoint of a group; 0 while there is none. */
   checkpoint(group: string): number;
   /** Reports an exception, and returns the error for the request that caused it. */
@@ -206,7 +206,7 @@ export class Admin {
     const replica = ledReplicaOf(this.#host, groupText.check(argument['group']));
     const to = idText.check(argument['to']);
     if (to === this.#host.self) throw new ConcordError('ALREADY', `${to} is already the leader of ${replica.raft.id}`);
-    if (!replica.raft.transfer(to, this.#host.now()))
+    if (!replica.raft.transferLeadership(to, this.#host.now()))
       throw new ConcordError(
         'TRANSFER_FAILED',
         `${to} cannot lead ${replica.raft.id} now: it is not a voter, is lagging or is unresponsive, or another leadership transfer is in progress`,
@@ -222,7 +222,7 @@ export class Admin {
     const from = Math.max(1, argument['from'] == null ? log.last - count + 1 : u53.check(argument['from']));
     // Of the entries that were given back one row tells.
     const to = Math.min(log.last, Math.max(from, log.first) + count - 1);
-    const matches = replica.raft.leads ? replica.raft.matches() : { [this.#host.self]: log.durable };
+    const matches = replica.raft.isLeader ? replica.raft.matchIndexes() : { [this.#host.self]: log.durable };
     const holders = (index: number) =>
       Object.keys(matches)
         .filter((id) => (ownValue(matches, id) ?? 0) >= index)
@@ -233,17 +233,17 @@ export class Admin {
       respond(null, from < log.first ? [this.#released(replica), ...kept] : kept);
     };
     const next = (index: number): void => {
-      const run = index > to ? undefined : log.runAt(index);
+      const run = index > to ? undefined : log.batchAt(index);
       if (run === undefined) {
         end();
         return;
       }
       const read = (bytes: Buffer | null) => {
         if (bytes !== null)
-          eachEntry(bytes, index, Math.min(to, lastOf(run)), (at, entry) =>
+          forEachEntry(bytes, index, Math.min(to, lastIndexOf(run)), (at, entry) =>
             rows.push({ index: at, term: run.term, ...explain(entry), on: holders(at) }),
           );
-        next(Math.max(lastOf(run) + 1, log.first));
+        next(Math.max(lastIndexOf(run) + 1, log.first));
       };
       if (run.bytes === null) this.#host.load(run, read);
       else read(run.bytes);
@@ -267,7 +267,7 @@ export class Admin {
     const { now } = this.#host;
     if (argument['group'] !== undefined) {
       const { raft } = replicaOf(this.#host, groupText.check(argument['group']));
-      respond(null, raft.times(u53.check(argument['index'])));
+      respond(null, raft.entryTimes(u53.check(argument['index'])));
       return;
     }
     const arrived = now();
@@ -294,13 +294,14 @@ function replicaOf(source: ReplicaSource, group: string): Replica {
 /** @throws ConcordError if this node does not lead the Raft group */
 export function ledReplicaOf(source: ReplicaSource, group: string): Replica {
   const replica = replicaOf(source, group);
-  if (!replica.raft.leads) throw source.notLeaderError(replica);
+  if (!replica.raft.isLeader) throw source.notLeaderError(replica);
   return replica;
 }
 
 function explain(entry: Buffer): { kind: string; session: number | null; command: string; bytes: number } {
-  if (entry[0] === NOOP) return { kind: 'noop', session: null, command: 'a new leader begins its term', bytes: 0 };
-  if (entry[0] === CONFIGURATION)
+  if (entry[0] === NOOP_ENTRY)
+    return { kind: 'noop', session: null, command: 'a new leader begins its term', bytes: 0 };
+  if (entry[0] === CONFIGURATION_ENTRY)
     return { kind: 'configuration', session: null, command: entry.toString('utf8', 1), bytes: entry.length - 1 };
   const { kind, session, command, bytes } = explainEntry(entry);
   return { kind, session: session === 0 ? null : session, command, bytes };

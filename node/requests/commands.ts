@@ -140,7 +140,7 @@ export class Commands {
     }
     const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
     if (invalid === undefined) {
-      if (isVerified || !replica.raft.leads || !this.#verify(client, message, envelope))
+      if (isVerified || !replica.raft.isLeader || !this.#verify(client, message, envelope))
         this.#enter(client, correlation, envelope, bytes, replica);
     } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') sendFailure(client, correlation, invalid);
     else {
@@ -231,7 +231,7 @@ export class Commands {
 
   /** Only the leader checks a cron expression, and never a state machine: time zone data differs between nodes. */
   #whyNoSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
-    if (operation !== SCHEDULE || !replica.raft.leads) return undefined;
+    if (operation !== SCHEDULE || !replica.raft.isLeader) return undefined;
     const argument = readArgument('queue.schedule', body);
     const [, , , cron] = argument ?? [];
     if (argument === undefined || cron === '') return undefined;
@@ -282,7 +282,7 @@ export class Commands {
     const now = this.#host.now();
     if (now >= this.#heldUntil) this.#release();
     const isDue = ({ command: { deadline, replica }, until }: Parked) =>
-      until <= known || deadline <= now || !replica.raft.leads;
+      until <= known || deadline <= now || !replica.raft.isLeader;
     if (!this.#parked.some(isDue)) return;
     const parked = this.#parked;
     this.#parked = [];
@@ -321,7 +321,7 @@ export class Commands {
     const left_ms = deadline - now;
     const version = this.#versionOf(command);
     const outdated = replica.outdated(version);
-    if (!raft.leads) return refuse(command, notLeader());
+    if (!raft.isLeader) return refuse(command, notLeader());
     if (grows && this.#host.lacksSpace(replica))
       return refuse(
         command,

@@ -69,7 +69,7 @@ export class Reads {
       const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
       if (traced !== undefined)
-        traced.awaitedMember = replica.raft.leads ? this.#groups.multiRaft.heard : replica.raft.leader;
+        traced.awaitedMember = replica.raft.isLeader ? this.#groups.multiRaft.lastResponder : replica.raft.leader;
       const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
       if (failure !== undefined) refuse(failure);
       replica.counts.readLatency.recordMs(this.#host.now() - since);
@@ -115,7 +115,7 @@ export class Reads {
     const elsewhere = this.#groups.checkRouting(message);
     if (elsewhere !== undefined) return elsewhere;
     // Only the leader tells a cache what comes later.
-    if (message.operation === WATCH && !replica.raft.leads) return this.#host.notLeaderError(replica);
+    if (message.operation === WATCH && !replica.raft.isLeader) return this.#host.notLeaderError(replica);
     // Only an entry can say what came before it: a token that a read shows has to be seen by all that comes after.
     return message.fence === ''
       ? undefined

@@ -18,7 +18,7 @@ import { HEADER_BYTES, type Segment, segmentPath } from './segment.js';
  * A run that is still part of the log. When a later run replaced its end, `count` is smaller than in the record at `place`; when the checkpoint covers its
  * beginning, `first` is greater.
  */
-export type RecoveredRun<Head extends RunHead> = Head & { readonly place: LogPlace };
+export type RecoveredRun<Head extends RunHead> = Head & { readonly location: LogPlace };
 
 /** What the log holds of a group. Term 0 and no vote when there is no hard state in it. */
 export interface RecoveredGroup<Head extends RunHead> {
@@ -143,7 +143,7 @@ export class Replay<Head extends RunHead> {
     this.inventory.run(head);
     cutFrom(runs, first);
     // Runs that the checkpoint covers are not kept in memory: a log may have many of them.
-    if (first + count - 1 > checkpoint.index) runs.push({ ...head, place: record.place });
+    if (first + count - 1 > checkpoint.index) runs.push({ ...head, location: record.place });
     return null;
   }
 

@@ -527,7 +527,7 @@ describe('coherent cache', () => {
     await cluster.until(() => host.session.id > former, SOON_MS);
     // n2 has the entry that opened this session, but does not know that it is committed.
     const { id } = host.session;
-    cluster.replica('n1', 'c')?.raft.transfer('n2', cluster.machine('n1').now);
+    cluster.replica('n1', 'c')?.raft.transferLeadership('n2', cluster.machine('n1').now);
     await cluster.until(() => cluster.leaders('c').includes('n2'), SOON_MS);
     for (const other of ['n1', 'n3']) cluster.disk(other).faults.slow({ operation: 'sync', ms: 500 });
     await cluster.result(client.command('session.close', [id]));

@@ -27,7 +27,7 @@ describe('follower catch-up after downtime', () => {
   /** Number of entries of s0 that a node has only on disk. */
   function dropped(id: string): number {
     let entries = 0;
-    for (let index = 1; index <= (log(id)?.last ?? 0); index++) if (log(id)?.runAt(index)?.bytes === null) entries++;
+    for (let index = 1; index <= (log(id)?.last ?? 0); index++) if (log(id)?.batchAt(index)?.bytes === null) entries++;
     return entries;
   }
 
@@ -39,7 +39,8 @@ describe('follower catch-up after downtime', () => {
     await cluster.until(() => applied('n1') - applied('n3') < 50, SOON_MS);
     await load.stop();
     expect(await agreed(cluster)).to.equal(true);
-    for (const id of ['n1', 'n3']) expect(log(id)?.cached, `bytes of log cached on ${id}`).to.be.at.most(MEMORY_MAX);
+    for (const id of ['n1', 'n3'])
+      expect(log(id)?.cachedBytes, `bytes of log cached on ${id}`).to.be.at.most(MEMORY_MAX);
     expect(load.failures).to.deep.equal([]);
   });
 

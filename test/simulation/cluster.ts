@@ -1,7 +1,7 @@
 /** Real nodes and their clients in one simulated world, which is made from one seed. All promises are checked after every event. */
 
 import type { Node } from '../../node/node.js';
-import { everyone } from '../../node/raft/quorum.js';
+import { allMembers } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { connect } from '../../protocol/client/index.js';
@@ -75,13 +75,13 @@ export class SimulatedCluster extends SimulatedNodes {
   /** Names of the nodes that lead `group` now. */
   leaders(group: string): string[] {
     return this.#nodes()
-      .filter(({ node }) => node.groups.replica(group)?.raft.leads)
+      .filter(({ node }) => node.groups.replica(group)?.raft.isLeader)
       .map(({ id }) => id);
   }
 
   /** Nodes that are members of `group` by the last committed configuration, running or not. */
   partners(group: string): string[] {
-    return everyone(this.judge.configuration(group)).sort();
+    return allMembers(this.judge.configuration(group)).sort();
   }
 
   /** True if a majority of the group's voters is running with a clock that is right to within a second. */

@@ -1,8 +1,8 @@
 /** Everything that is known of a simulated group, from any node, and the promises of Raft that all its nodes have to keep: one leader, one log, one history. */
 import { crc32 } from 'node:zlib';
 import type { RaftGroup } from '../../node/raft/group.js';
-import { everyone, isQuorum } from '../../node/raft/quorum.js';
-import { eachEntry, lastOf, type Run } from '../../node/raft/run.js';
+import { allMembers, isQuorum } from '../../node/raft/quorum.js';
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import type { Configuration } from '../../node/raft/types.js';
 import { BrokenPromise } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
@@ -65,7 +65,7 @@ export class GroupFacts {
    */
   readonly #entries = new Map<number, Known>();
   /** Runs that were compared, with the number of their entries then. */
-  readonly #compared = new WeakMap<Run, number>();
+  readonly #compared = new WeakMap<EntryBatch, number>();
   /** The committed entries, from index 0 on. */
   readonly #committed: Committed[] = [{ term: 0, during: -1 }];
   /** Committed configurations, oldest first, with the first committed entry at which each was in force. */
@@ -153,7 +153,7 @@ export class GroupFacts {
     const voted = (voter: string) => voter === id || this.#votes.get(`${raft.term}/${voter}`) === id;
     if (!isQuorum(configuration, voted))
       throw new BrokenPromise(
-        `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${everyone(configuration).filter(voted)}`,
+        `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${allMembers(configuration).filter(voted)}`,
       );
     // A node that learns late that it has won need not have entries that were committed in later terms.
     const index = this.#committed.findLastIndex(({ during }) => during < raft.term);
@@ -164,14 +164,14 @@ export class GroupFacts {
   }
 
   /** Compares a run with those of other nodes; false when there was nothing to compare. @throws BrokenPromise when an entry differs */
-  compare(id: string, { log, term: present }: RaftGroup, run: Run): boolean {
+  compare(id: string, { log, term: present }: RaftGroup, run: EntryBatch): boolean {
     if (run.bytes === null || this.#compared.get(run) === run.count) return false;
     this.#compared.set(run, run.count);
     const { term } = run;
-    const readBack = run.place !== null || term !== present;
+    const readBack = run.location !== null || term !== present;
     const first = Math.max(run.first, log.first);
     let before = log.termAt(first - 1) ?? 0;
-    eachEntry(run.bytes, first, lastOf(run), (index, entry, time, version) => {
+    forEachEntry(run.bytes, first, lastIndexOf(run), (index, entry, time, version) => {
       const digest = crc32(entry, (before * 31 + time) >>> 0);
       const key = keyOf(index, term);
       const known = this.#entries.get(key);
@@ -209,7 +209,7 @@ export class GroupFacts {
         `State Machine Safety: ${id} committed entry ${index} of ${raft.id} with term ${term}, other nodes with term ${known}`,
       );
     const committed = this.#committed[index];
-    if (committed !== undefined && raft.leads) committed.during = Math.min(committed.during, raft.term);
+    if (committed !== undefined && raft.isLeader) committed.during = Math.min(committed.during, raft.term);
   }
 
   // Configurations change step by step: every majority of the new one has to share a member with every majority of the old one.
@@ -244,7 +244,7 @@ function keyOf(index: number, term: number): number {
 
 /** True when every quorum of one configuration shares a member with every quorum of the other. */
 function mustMeet(one: Configuration, other: Configuration): boolean {
-  const ids = everyone({ ...one, learners: everyone(other) });
+  const ids = allMembers({ ...one, learners: allMembers(other) });
   for (let some = 0; some < 2 ** ids.length; some++) {
     const isIn = (id: string) => ((some >> ids.indexOf(id)) & 1) === 1;
     if (isQuorum(one, isIn) && isQuorum(other, (id) => !isIn(id))) return false;

@@ -6,8 +6,8 @@
 import type { Node } from '../../node/node.js';
 import type { RaftGroup } from '../../node/raft/group.js';
 import type { LogView } from '../../node/raft/log.js';
-import { everyone, isQuorum, isVoter } from '../../node/raft/quorum.js';
-import { lastOf } from '../../node/raft/run.js';
+import { allMembers, isQuorum, isVoter } from '../../node/raft/quorum.js';
+import { lastIndexOf } from '../../node/raft/run.js';
 import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { CheckpointHead } from '../../node/storage/checkpoint-head.js';
@@ -119,10 +119,10 @@ export class Judge {
         log.last !== seen.last ||
         replica.applied !== seen.applied ||
         raft.term !== seen.term ||
-        raft.leads !== seen.leads ||
+        raft.isLeader !== seen.leads ||
         log.lastTerm !== seen.lastTerm ||
         log.start.index !== seen.start ||
-        raft.repairing !== seen.repairing
+        raft.isRepairing !== seen.repairing
       )
         this.#moved(id, seen);
     }
@@ -202,7 +202,7 @@ export class Judge {
     for (const { raft: old } of before) {
       const raft = node.groups.replica(old.id)?.raft;
       if (raft === undefined) continue;
-      if (raft.repairing) {
+      if (raft.isRepairing) {
         // The promises of the lost log no longer count, and all members that got them have lost their links.
         this.#words.delete(`${id}/${old.id}`);
         continue;
@@ -231,7 +231,7 @@ export class Judge {
       lastTerm: 0,
       start: 0,
       repairing: false,
-      owed: replica.raft.repairing ? this.committed(replica.raft.id) : 0,
+      owed: replica.raft.isRepairing ? this.committed(replica.raft.id) : 0,
       owes: new Set(this.#promisesOf(id, replica.raft.id)),
       terms: new Map<string, number>(),
       compared: 0,
@@ -253,8 +253,8 @@ export class Judge {
   #moved(id: string, seen: Seen): void {
     const { raft, replica } = seen;
     const { log } = raft;
-    raft.check();
-    if (raft.repairing && !this.#court.isDamaged(id))
+    raft.checkInvariants();
+    if (raft.isRepairing && !this.#court.isDamaged(id))
       throw new BrokenPromise(`${id} ${raft.id} is under repair although its disk was not corrupted`);
     if (raft.term < seen.term)
       throw new BrokenPromise(`${id} ${raft.id}: term decreased from ${seen.term} to ${raft.term}`);
@@ -262,31 +262,31 @@ export class Judge {
       throw new BrokenPromise(`${id} ${raft.id}: commit index decreased from ${seen.commit} to ${raft.commit}`);
     if (replica.applied < seen.applied)
       throw new BrokenPromise(`${id} ${raft.id}: applied index decreased from ${seen.applied} to ${replica.applied}`);
-    if (seen.repairing && !raft.repairing && log.durable < seen.owed)
+    if (seen.repairing && !raft.isRepairing && log.durable < seen.owed)
       throw new BrokenPromise(
         `${id} ${raft.id}: the repair ended at entry ${log.durable}, but entry ${seen.owed} was already committed`,
       );
     if (raft.term !== seen.term) this.#factsOf(raft.id).entered(id, raft);
-    const begins = seen.repairing && raft.repairing && seen.term !== raft.term;
+    const begins = seen.repairing && raft.isRepairing && seen.term !== raft.term;
     if (begins) this.#factsOf(raft.id).forgetVotes(id, raft.term);
-    const sameOffice = seen.leads && raft.leads && seen.term === raft.term;
+    const sameOffice = seen.leads && raft.isLeader && seen.term === raft.term;
     if (sameOffice && log.start.index <= seen.last && log.termAt(seen.last) !== seen.lastTerm)
       throw new BrokenPromise(`Leader Append-Only: leader ${id} lost entry ${seen.last} of ${raft.id}`);
     this.#compare(id, seen);
-    if (raft.leads && !(seen.leads && seen.term === raft.term)) this.#factsOf(raft.id).elected(id, raft);
+    if (raft.isLeader && !(seen.leads && seen.term === raft.term)) this.#factsOf(raft.id).elected(id, raft);
     if (raft.commit > seen.commit) this.#commits(id, seen);
     if (log.start.index !== seen.start) this.#purged(id, raft);
-    if (raft.leads) this.#checkMatches(id, raft);
+    if (raft.isLeader) this.#checkMatches(id, raft);
     if (raft.commit !== seen.commit || log.last !== seen.last || replica.applied !== seen.applied)
       this.#court.note(`${id} ${raft.id} last ${log.last} commit ${raft.commit} applied ${replica.applied}`);
     seen.term = raft.term;
-    seen.leads = raft.leads;
+    seen.leads = raft.isLeader;
     seen.commit = raft.commit;
     seen.applied = replica.applied;
     seen.last = log.last;
     seen.lastTerm = log.lastTerm;
     seen.start = log.start.index;
-    seen.repairing = raft.repairing;
+    seen.repairing = raft.isRepairing;
   }
 
   // Purged entries are committed, and in a checkpoint that survives a power cut. Terms never fall along a log.
@@ -310,14 +310,14 @@ export class Judge {
   }
 
   #mayVote(id: string, group: string): void {
-    if (this.#raft(id, group)?.repairing) throw new BrokenPromise(`${id} voted in ${group} while under repair`);
+    if (this.#raft(id, group)?.isRepairing) throw new BrokenPromise(`${id} voted in ${group} while under repair`);
   }
 
   // A replica under repair must not take part in a term that a member may have left with its help (node/raft/repair.ts). Members that joined later never had
   // its help.
   #mayAnswer(id: string, group: string, term: number): void {
     const seen = this.#seen(id, group);
-    if (!seen?.raft.repairing) return;
+    if (!seen?.raft.isRepairing) return;
     const { voters, outgoing } = this.configuration(group);
     const unheard = [...voters, ...outgoing].filter((voter) => seen.owes.has(voter) && !seen.terms.has(voter));
     if (unheard.length > 0)
@@ -334,12 +334,12 @@ export class Judge {
     const { id: group, log } = seen.raft;
     const facts = this.#factsOf(group);
     seen.compared = Math.max(seen.compared, log.start.index);
-    for (let run = log.runAt(seen.compared + 1); run !== undefined; run = log.runAt(lastOf(run) + 1)) {
-      if (lastOf(run) > seen.replica.applied) break;
-      seen.compared = lastOf(run);
+    for (let run = log.batchAt(seen.compared + 1); run !== undefined; run = log.batchAt(lastIndexOf(run) + 1)) {
+      if (lastIndexOf(run) > seen.replica.applied) break;
+      seen.compared = lastIndexOf(run);
       facts.compare(id, seen.raft, run);
     }
-    for (let run = log.runAt(log.last); run !== undefined; run = log.runAt(run.first - 1))
+    for (let run = log.batchAt(log.last); run !== undefined; run = log.batchAt(run.first - 1))
       if (!facts.compare(id, seen.raft, run)) break;
   }
 
@@ -350,7 +350,7 @@ export class Judge {
     const decides = commit > facts.committed;
     for (let index = seen.commit + 1; index <= commit; index++) facts.commits(id, raft, index);
     const term = log.termAt(commit) ?? -1;
-    if (raft.leads && seen.leads && seen.term === raft.term && term !== raft.term)
+    if (raft.isLeader && seen.leads && seen.term === raft.term && term !== raft.term)
       throw new BrokenPromise(
         `${id} ${raft.id}: committed entry ${commit} of term ${term} by counting replicas in term ${raft.term}`,
       );
@@ -365,8 +365,8 @@ export class Judge {
     const before = raft.configurationAt(Math.max(last, raft.log.start.index));
     if (isQuorum(configuration, holds) || isQuorum(before, holds)) return;
     // A voter under repair may have lost what it told the leader: it gets its vote back only when it holds that again (node/raft/repair.ts).
-    const repairs = (voter: string) => !holds(voter) && this.#raft(voter, raft.id)?.repairing === true;
-    const voters = everyone(configuration).filter((voter) => isVoter(configuration, voter));
+    const repairs = (voter: string) => !holds(voter) && this.#raft(voter, raft.id)?.isRepairing === true;
+    const voters = allMembers(configuration).filter((voter) => isVoter(configuration, voter));
     if (!isQuorum(configuration, (voter) => holds(voter) || repairs(voter)))
       throw new BrokenPromise(
         `${id} ${raft.id}: committed entry ${index}, which is durable only on ${voters.filter(holds).join() || 'no node'}`,
@@ -385,9 +385,9 @@ export class Judge {
 
   // Checks what a leader believes about the logs of others. A member in a later term may have cut its log since.
   #checkMatches(id: string, raft: RaftGroup): void {
-    for (const [other, match] of Object.entries(raft.matches())) {
+    for (const [other, match] of Object.entries(raft.matchIndexes())) {
       const theirs = this.#raft(other, raft.id);
-      if (match === 0 || theirs === undefined || theirs.term !== raft.term || theirs.repairing) continue;
+      if (match === 0 || theirs === undefined || theirs.term !== raft.term || theirs.isRepairing) continue;
       const purged = Math.max(theirs.log.start.index, raft.log.start.index) > match;
       if (theirs.log.durable < match || (!purged && theirs.log.termAt(match) !== raft.log.termAt(match)))
         throw new BrokenPromise(

@@ -88,7 +88,7 @@ describe('membership changes', () => {
     await load.stop();
     cluster.start(away);
     await cluster.until(() => cluster.machine(away).node?.notReadyReason() === null, SOON_MS);
-    expect(cluster.replica(away, 's0')?.raft.takesPart, 'its own stale log still lists it as a member').to.equal(true);
+    expect(cluster.replica(away, 's0')?.raft.isMember, 'its own stale log still lists it as a member').to.equal(true);
   });
 
   it("accepts new operations under a leader that learned a down member's supported version from other nodes", async () => {

@@ -51,7 +51,7 @@ export const END_MISCHIEF = {
         }
         cluster.kill(backup);
       };
-      const isLed = (group: string) => others.some((id) => cluster.replica(id, group)?.raft.settled);
+      const isLed = (group: string) => others.some((id) => cluster.replica(id, group)?.raft.isEstablishedLeader);
       const look = () =>
         cluster.groups.every(isLed) ? after(dice.between(WRITTEN_MS_MIN, WRITTEN_MS_MAX), end) : after(LOOK_MS, look);
       look();

@@ -193,7 +193,7 @@ export const STATE_MISCHIEF = {
   'power cut during repair': (stage) => {
     const { cluster, dice, swarm, after } = stage;
     const { frail } = swarm;
-    const repairs = () => cluster.groups.some((group) => cluster.replica(frail, group)?.raft.repairing);
+    const repairs = () => cluster.groups.some((group) => cluster.replica(frail, group)?.raft.isRepairing);
     once(stage, repairs, () => {
       after(dice.between(0, 500), () => {
         cluster.count('power cut during repair');
@@ -221,7 +221,8 @@ function isMetByAll(cluster: SimulatedCluster, id: string): boolean {
 function handOver({ cluster, dice }: Stage, group: string, leader: string, not: string): void {
   const others = cluster.ids.filter((id) => id !== leader && id !== not);
   const successor = others[dice.below(Math.max(1, others.length))];
-  if (successor !== undefined) cluster.replica(leader, group)?.raft.transfer(successor, cluster.machine(leader).now);
+  if (successor !== undefined)
+    cluster.replica(leader, group)?.raft.transferLeadership(successor, cluster.machine(leader).now);
 }
 
 /** Stops the frail node, and removes the file or folder that `what` names. */
@@ -251,7 +252,7 @@ function segments(cluster: SimulatedCluster, id: string): string[] {
 /** Lets a leader without connection write entries that nobody will commit. */
 function writeOn({ cluster, swarm }: Stage, id: string, group: string): void {
   const replica = cluster.replica(id, group);
-  if (!replica?.raft.leads) return;
+  if (!replica?.raft.isLeader) return;
   const { log, commit } = replica.raft;
   const room = (swarm.budgets.log_budget * UNHEARD_SHARE) / ENTRY_BYTES - (log.last - commit);
   for (let i = 0; i < Math.min(UNHEARD_ENTRIES, room); i++) replica.propose(proposalOf(tickEntry()), null);

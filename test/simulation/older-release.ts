@@ -1,5 +1,5 @@
 /** Simulates a member of an older release, as others see it: it sends only the features of that release, and refuses later entries and messages. */
-import { decodeRun, ENTRIES_VERSION, eachEntry } from '../../node/raft/run.js';
+import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/run.js';
 import type { Network, Socket, SocketHandlers } from '../../protocol/env.js';
 import { FrameWriter } from '../../protocol/frame.js';
 import type { Message } from '../../protocol/messages.js';
@@ -76,9 +76,9 @@ function heard(feature: string): string[] {
 export function stopsOlderRelease(message: Message, entries: number): boolean {
   if (message.kind !== 'append') return (SINCE[message.kind] ?? 1) > entries;
   return message.runs.some((bytes) => {
-    const { first } = decodeRun(bytes);
+    const { first } = decodeEntryBatch(bytes);
     let newest = 1;
-    eachEntry(bytes, first, first, (_, __, ___, version) => {
+    forEachEntry(bytes, first, first, (_, __, ___, version) => {
       newest = version;
     });
     return newest > entries;

@@ -2,7 +2,7 @@
 
 import type { Node } from '../../node/node.js';
 import { StatusFeed, type StatusSink } from '../../node/observe/status.js';
-import { decodeRun, lastOf } from '../../node/raft/run.js';
+import { decodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
 import { explainEntry } from '../../node/services/explain.js';
 import { routeQueue } from '../../protocol/groups.js';
 import type { Message } from '../../protocol/messages.js';
@@ -159,8 +159,8 @@ export class Onlooker {
 function textOf(message: Message): string {
   switch (message.kind) {
     case 'append': {
-      const runs = message.runs.map((run) => decodeRun(run));
-      const indexes = runs.flatMap((run) => [run.first, lastOf(run)]);
+      const runs = message.runs.map((run) => decodeEntryBatch(run));
+      const indexes = runs.flatMap((run) => [run.first, lastIndexOf(run)]);
       const [first, last] = [indexes[0], indexes.at(-1)];
       return `append ${message.group} ${first === last ? (first ?? '') : `${first} to ${last}`}`.trim();
     }

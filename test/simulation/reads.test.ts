@@ -113,7 +113,7 @@ describe('linearizable reads', () => {
     await load.flows(20);
     expect(load.acknowledged.length).to.be.above(before);
     expect(answer).to.equal(undefined);
-    await cluster.until(() => raft?.leads === false, SOON_MS);
+    await cluster.until(() => raft?.isLeader === false, SOON_MS);
     cluster.heal();
     expect(await cluster.result(read)).to.be.at.least(before + 20);
     await load.stop();
@@ -142,7 +142,7 @@ describe('linearizable reads', () => {
     });
     await cluster.pass(250);
     const replica = cluster.replica(leader, 's0');
-    expect([replica?.raft.leads, replica?.raft.settled, answer]).to.deep.equal([true, false, undefined]);
+    expect([replica?.raft.isLeader, replica?.raft.isEstablishedLeader, answer]).to.deep.equal([true, false, undefined]);
     expect(await cluster.result(read)).to.equal(acknowledged);
     expect(leaderOf(cluster)).to.equal(leader);
   });

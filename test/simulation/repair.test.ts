@@ -33,7 +33,7 @@ describe('repair of a node with a corrupt disk', () => {
       .filter((path) => used(path) > HEADER_BYTES);
   const flip = (path: string, byte: number) => cluster.disk('n3').flip(path, 8 * byte);
   const count = (what: string) => cluster.faults.get(what) ?? 0;
-  const repairing = () => ['c', 's0'].filter((group) => cluster.replica('n3', group)?.raft.repairing);
+  const repairing = () => ['c', 's0'].filter((group) => cluster.replica('n3', group)?.raft.isRepairing);
 
   /** Kinds of damage, each with a function that causes it. */
   const DAMAGES: Record<string, () => void> = {
@@ -93,8 +93,10 @@ describe('repair of a node with a corrupt disk', () => {
     const oldest = () => full()[0] ?? '';
     const isWritten = (group: string) => {
       const log = cluster.replica('n3', group)?.raft.log;
-      const next = log?.runAt((cluster.machine('n3').checkpoint(group)?.index ?? 0) + 1);
-      return next === undefined || (next.place as LogPlace | null)?.segment !== Number.parseInt(basename(oldest()), 10);
+      const next = log?.batchAt((cluster.machine('n3').checkpoint(group)?.index ?? 0) + 1);
+      return (
+        next === undefined || (next.location as LogPlace | null)?.segment !== Number.parseInt(basename(oldest()), 10)
+      );
     };
     while (!isWritten('c') || !isWritten('s0')) await load.flows(5);
     cluster.kill('n3');

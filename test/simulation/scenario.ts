@@ -412,7 +412,7 @@ class Story {
       const isThere = () => {
         const replicas = partners().map((id) => cluster.replica(id, group));
         const hasAll = replicas.every((one) => one !== undefined && !one.suspended && one.applied >= goal);
-        return hasAll && replicas.some((one) => one?.raft.settled);
+        return hasAll && replicas.some((one) => one?.raft.isEstablishedLeader);
       };
       const what = () => `${partners()} elect a leader and apply entry ${goal} in ${group}`;
       await cluster.until(isThere, HEALED_MS_MAX, what);
@@ -427,7 +427,7 @@ class Story {
       const agreed = () => {
         const replicas = partners().map((id) => cluster.replica(id, group));
         const [first] = replicas;
-        if (!replicas.some((replica) => replica?.raft.settled)) return false;
+        if (!replicas.some((replica) => replica?.raft.isEstablishedLeader)) return false;
         // A replica that is still being restored knows nothing yet.
         return replicas.every(
           (replica) => replica !== undefined && !replica.suspended && replica.applied === first?.applied,

@@ -84,7 +84,7 @@ describe('client sessions', () => {
     // The session ends in c. s0 learns that only from its log, when all nodes start again.
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const unreached = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
-    for (const raft of unreached) Object.assign(raft ?? {}, { receive() {}, heartbeat: () => null });
+    for (const raft of unreached) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
     await cluster.until(() => cluster.ids.every((node) => !cluster.node(node).groups.sessions.alive(id)), 3 * TTL_MS);
     for (const node of cluster.ids) cluster.kill(node);
     cluster.start(...cluster.ids);
@@ -184,7 +184,7 @@ describe('client sessions', () => {
     for (const node of cluster.ids)
       cluster.node(node).groups.coordination.raft.resign('for the test', cluster.machine(node).now);
     const unreached = new Set(cluster.ids.map((node) => cluster.node(node).groups.coordination.raft));
-    for (const raft of unreached) Object.assign(raft, { receive() {}, heartbeat: () => null });
+    for (const raft of unreached) Object.assign(raft, { receive() {}, onHeartbeat: () => null });
     await cluster.pass(3 * TTL_MS);
     expect(cluster.leaders('c')).to.deep.equal([]);
     expect(await cluster.result(client.queue().enqueue('goes on'))).to.equal(2);

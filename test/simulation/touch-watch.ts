@@ -29,7 +29,7 @@ export class TouchWatch {
     for (const shard of node.groups.shards()) {
       const key = `${id}/${shard.raft.id}`;
       const known = this.#since.get(key);
-      if (!isAlone || !shard.raft.leads || !this.#hasTransferTarget(shard, coordination, clock)) {
+      if (!isAlone || !shard.raft.isLeader || !this.#hasTransferTarget(shard, coordination, clock)) {
         if (known !== undefined) this.#since.delete(key);
         continue;
       }
@@ -46,7 +46,7 @@ export class TouchWatch {
   /** True when a member has the whole log of the shard, answers its leader, and hears the leader of `c`. */
   #hasTransferTarget({ raft }: Replica, coordination: Replica, clock: number): boolean {
     const { voters } = raft.view().configuration;
-    const matches = raft.matches();
+    const matches = raft.matchIndexes();
     return voters.some((id) => {
       const c = this.#nodes.get(id)?.groups.coordination.raft;
       if (c === undefined || c.leader === '' || c.leader === id) return false;

@@ -32,7 +32,7 @@ export function membersOf(cluster: SimulatedCluster): string {
 /** The leader of a group; '' while none is settled. A leader that was paused may still believe that it leads, so the one of the latest term counts. */
 export function leaderOf(cluster: SimulatedCluster, group = 's0'): string {
   const term = (id: string) => cluster.replica(id, group)?.raft.term ?? 0;
-  const settled = cluster.leaders(group).filter((id) => cluster.replica(id, group)?.raft.settled === true);
+  const settled = cluster.leaders(group).filter((id) => cluster.replica(id, group)?.raft.isEstablishedLeader === true);
   return settled.sort((a, b) => term(b) - term(a))[0] ?? '';
 }
 
@@ -48,7 +48,7 @@ export async function lead(cluster: SimulatedCluster, id: string, ...groups: rea
     const leader = await led(cluster, group);
     if (leader === id) continue;
     await cluster.until(() => {
-      cluster.replica(leader, group)?.raft.transfer(id, cluster.machine(leader).now);
+      cluster.replica(leader, group)?.raft.transferLeadership(id, cluster.machine(leader).now);
       return leaderOf(cluster, group) === id;
     }, SOON_MS);
   }

@@ -58,7 +58,7 @@ describe('admin requests', () => {
       notLeaderError: (replica) => world.notLeader(replica),
       load: (run, done) => {
         loads++;
-        done(released.has(run.first) ? null : (run.place as Buffer));
+        done(released.has(run.first) ? null : (run.location as Buffer));
       },
       checkpoint: () => checkpoint,
       status: () => ({ node: self }),
@@ -241,8 +241,8 @@ describe('admin requests', () => {
       const term = world.replica('n1', 's0').raft.term;
       const asked = transfer('n2');
       expect(said(asked)).to.deep.equal({ group: 's0', from: 'n1', to: 'n2', term: term + 1 });
-      expect(world.replica('n2', 's0').raft.leads).to.equal(true);
-      expect(world.replica('n1', 'c').raft.leads).to.equal(true);
+      expect(world.replica('n2', 's0').raft.isLeader).to.equal(true);
+      expect(world.replica('n1', 'c').raft.isLeader).to.equal(true);
     });
 
     it('rejects a request to a follower, a target that is the leader or unknown, and a concurrent transfer', () => {
@@ -266,7 +266,7 @@ describe('admin requests', () => {
       expect(complaint(asked)).to.match(/^TRANSFER_FAILED: n2 did not become leader of s0 in time/);
       expect(words.get('n1')?.deadline()).to.equal(Number.POSITIVE_INFINITY);
       world.pass(1000);
-      expect(world.replica('n1', 's0').raft.leads).to.equal(true);
+      expect(world.replica('n1', 's0').raft.isLeader).to.equal(true);
     });
 
     it('fails after the maximum duration of a leadership transfer, even if the client deadline is longer', () => {

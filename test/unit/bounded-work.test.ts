@@ -56,7 +56,7 @@ describe('the cron planner', () => {
     const proposals: Buffer[] = [];
     let clock = 0;
     const planner = new CronPlanner({
-      raft: { settled: true, term: 1 },
+      raft: { isEstablishedLeader: true, term: 1 },
       machine: replica.machine,
       wall: NOW,
       get applied() {

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { MemberClocks } from '../../node/network/clocks.js';
-import { agreedTime } from '../../node/raft/quorum.js';
+import { quorumTime } from '../../node/raft/quorum.js';
 import type { Configuration } from '../../node/raft/types.js';
 
 const NOON = 1_700_000_000_000;
@@ -17,7 +17,7 @@ const among = (voters: readonly string[], outgoing: readonly string[] = []): Con
 
 describe('the wall-clock time agreed by a majority', () => {
   const time = (clocks: Readonly<Record<string, number>>, configuration = among(['n1', 'n2', 'n3'])) =>
-    agreedTime(configuration, (id) => clocks[id]);
+    quorumTime(configuration, (id) => clocks[id]);
 
   it('returns the latest time that a majority of clocks has reached', () => {
     expect(time({ n1: NOON + 9, n2: NOON + 5, n3: NOON })).to.equal(NOON + 5);

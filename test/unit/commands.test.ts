@@ -113,7 +113,7 @@ describe('command submission', () => {
     const held = send(session, 2, 'lane.confirm', [[]]);
     expect([log.last, said(held)]).to.deep.equal([before, undefined]);
     enqueue(session, 3);
-    expect(log.runAt(log.last)).to.include({ first: before + 1, count: 2 });
+    expect(log.batchAt(log.last)).to.include({ first: before + 1, count: 2 });
     const alone = send(session, 4, 'lane.confirm', [[]]);
     expect(commands.deadline() - world.now).to.be.within(0, 10);
     world.pass(20);
@@ -205,7 +205,7 @@ describe('command submission', () => {
       const session = unknownSession();
       const parked = enqueue(session, 1, { deadline_ms: 100_000 });
       const { raft } = world.replica('n1', 's0');
-      raft.transfer('n3', world.now);
+      raft.transferLeadership('n3', world.now);
       world.until(() => raft.leader === 'n3');
       expect(said(parked)).to.be.oneOf(['NOT_LEADER', 'NO_LEADER']);
     });

@@ -103,7 +103,7 @@ describe('low-water mark of fencing tokens', () => {
     use(FENCE_PRUNE_THRESHOLD + 1);
     // While it hands over, a leader takes nothing; its transfer target never hears of it.
     world.unreached.add('n3/s0');
-    expect(shard().raft.transfer('n3', world.now)).to.equal(true);
+    expect(shard().raft.transferLeadership('n3', world.now)).to.equal(true);
     lowest['n1'] = FIRST + 500;
     world.turn();
     expect(floor()).to.equal(0);

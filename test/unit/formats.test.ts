@@ -1,6 +1,6 @@
 /** Versions of what is stored: older ones are read, newer ones are refused, and who uses nothing new can go back. */
 import { expect } from 'chai';
-import { decodeRun, ENTRIES_VERSION, eachEntry, encodeRun } from '../../node/raft/run.js';
+import { decodeEntryBatch, ENTRIES_VERSION, encodeEntryBatch, forEachEntry } from '../../node/raft/run.js';
 import { firstCommandEntry, tickEntry } from '../../node/services/entry.js';
 import { stringKey } from '../../node/services/keys.js';
 import { shardMachine } from '../../node/services/machines.js';
@@ -45,7 +45,7 @@ describe('log entry format version', () => {
 
   it('is the oldest version that supports all entries of an entry batch', () => {
     const versionOf = (...versions: number[]) => {
-      const run = encodeRun(
+      const run = encodeEntryBatch(
         's0',
         1,
         1,
@@ -53,7 +53,7 @@ describe('log entry format version', () => {
         versions.map((version) => ({ kind: 16, payload, version })),
       );
       let found = 0;
-      eachEntry(run.bytes ?? Buffer.alloc(0), 1, 1, (_, __, ___, version) => {
+      forEachEntry(run.bytes ?? Buffer.alloc(0), 1, 1, (_, __, ___, version) => {
         found = version;
       });
       return found;
@@ -63,8 +63,8 @@ describe('log entry format version', () => {
   });
 
   it('rejects an entry batch of a newer version instead of applying it differently', () => {
-    const { bytes } = encodeRun('s0', 1, 1, 0, [{ kind: 16, payload, version: ENTRIES_VERSION + 1 }]);
-    expect(() => decodeRun(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
+    const { bytes } = encodeEntryBatch('s0', 1, 1, 0, [{ kind: 16, payload, version: ENTRIES_VERSION + 1 }]);
+    expect(() => decodeEntryBatch(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
   });
 
   it("switches a Raft group's rules permanently at the first entry of a newer version", () => {

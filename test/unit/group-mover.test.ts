@@ -16,11 +16,11 @@ describe("shard move on the shard's leader", () => {
     const aims: Members[] = [];
     const raft = {
       id: 's0',
-      leads: true,
+      isLeader: true,
       commit: 9,
       log: { last: 9 },
       configurationAt: () => committed,
-      aim: (to: Members) => aims.push(to),
+      setTargetMembers: (to: Members) => aims.push(to),
     };
     const told: (readonly (readonly [string, number])[])[] = [];
     const mover = new ShardMover({

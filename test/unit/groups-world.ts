@@ -3,7 +3,7 @@
 import type { RecoveredEntryBatch } from '../../node/groups/group-core.js';
 import { Groups } from '../../node/groups/groups.js';
 import { type Client, sendFailure } from '../../node/network/client.js';
-import type { Run } from '../../node/raft/run.js';
+import type { EntryBatch } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
 import { proposalOf, type Replica, type Waiter } from '../../node/replicas/replica.js';
 import { Reads } from '../../node/requests/reads.js';
@@ -125,7 +125,7 @@ export class GroupsWorld {
       );
     }
     for (const [self, groups] of this.nodes)
-      for (const id of ids) if (id !== self) groups.multiRaft.connected(id, this.now);
+      for (const id of ids) if (id !== self) groups.multiRaft.onConnected(id, this.now);
   }
 
   node(id: string): Groups {
@@ -186,10 +186,10 @@ export class GroupsWorld {
 
   /** Makes `id` the leader of a group, settled. */
   lead(id: string, group: string): void {
-    const leads = (one: string) => this.replica(one, group).raft.settled;
+    const leads = (one: string) => this.replica(one, group).raft.isEstablishedLeader;
     this.until(() => [...this.nodes.keys()].some(leads));
     const leader = [...this.nodes.keys()].find(leads) ?? '';
-    if (leader !== id) this.replica(leader, group).raft.transfer(id, this.now);
+    if (leader !== id) this.replica(leader, group).raft.transferLeadership(id, this.now);
     this.until(() => leads(id));
   }
 
@@ -240,10 +240,10 @@ export class GroupsWorld {
     let moved = groups.apply() || changes.length > 0;
     for (const group of groups.multiRaft.groups.values()) {
       if (this.stalled.has(`${id}/${group.id}`)) continue;
-      const save = group.takeSave(this.now);
+      const save = group.takeWrite(this.now);
       if (save === null) continue;
-      for (const run of save.runs as Run[]) run.place = run.bytes;
-      group.saved(save.sequence, this.now);
+      for (const run of save.batches as EntryBatch[]) run.location = run.bytes;
+      group.onWriteDurable(save.sequence, this.now);
       moved = true;
     }
     return moved;

@@ -11,7 +11,7 @@ function successor(...stopping: readonly string[]): string | undefined {
   world.pass(300);
   world.node('n1').transferLeaderships(world.now, (id) => !stopping.includes(id));
   world.turn();
-  return IDS.find((id) => world.replica(id, 'c').raft.leads);
+  return IDS.find((id) => world.replica(id, 'c').raft.isLeader);
 }
 
 describe('leadership transfer at shutdown', () => {

@@ -7,7 +7,7 @@ import type { CheckpointHead } from '../../node/storage/checkpoint-head.js';
 const HEAD = {} as CheckpointHead;
 
 class FakeReplica {
-  readonly raft = { id: '', leads: false };
+  readonly raft = { id: '', isLeader: false };
   readonly machine = {};
   suspended = false;
   commandsWaiting = 0;
@@ -60,7 +60,7 @@ describe('state loading at startup', () => {
   });
 
   it('prioritizes Raft groups with the most waiting requests, then those that the node leads', () => {
-    one('s1').raft.leads = true;
+    one('s1').raft.isLeader = true;
     one('s2').readsWaiting = 2;
     one('s3').commandsWaiting = 3;
     for (let i = 1; i < ids.length; i++) goOn();

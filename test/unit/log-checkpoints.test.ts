@@ -40,10 +40,10 @@ describe('write-ahead log recovery after a checkpoint', () => {
   });
 
   it('resumes in the middle of an entry batch, whose bytes stay at the same location', () => {
-    const [place] = world.append([run('c', 1, 9, { term: 3 })]);
+    const [location] = world.append([run('c', 1, 9, { term: 3 })]);
     checkpoint('c', 5, 3).crash().open();
-    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 6, count: 4, term: 3, place }]);
-    if (place) expect(world.read(place)).to.deep.equal(run('c', 1, 9, { term: 3 }).bytes);
+    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 6, count: 4, term: 3, location }]);
+    if (location) expect(world.read(location)).to.deep.equal(run('c', 1, 9, { term: 3 }).bytes);
   });
 
   it('trims an entry batch both at the checkpoint and where a later batch overwrites it', () => {

@@ -108,8 +108,8 @@ class Trial {
       );
       const runs = world.recovered.get(name)?.runs ?? [];
       if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
-      for (const { first, count, term, place } of runs)
-        for (let at = first; at < first + count; at++) model.entries.set(at, { term, place });
+      for (const { first, count, term, location } of runs)
+        for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
       // To be told anew.
       world.log.release(name, model.released);
     }

@@ -146,7 +146,7 @@ describe('write-ahead log recovery', () => {
       world.crash().open();
       expect(world.recovered.get('c')).to.deep.include({ term: 1, vote: 'n1' });
       const last = world.recovered.get('c')?.runs.at(-1);
-      expect([last?.first, last?.place.segment]).to.deep.equal([next, 2]);
+      expect([last?.first, last?.location.segment]).to.deep.equal([next, 2]);
       const states = Buffer.from('c\0\0\0\0\0\x01n1', 'latin1');
       expect(world.contents(2).includes(states), 'hard states at the start of the segment').to.equal(true);
     });

@@ -201,8 +201,8 @@ describe('write-ahead log compaction', () => {
         given_back = Math.max(given_back, oldest - 1);
         const { runs = [] } = world.recovered.get('c') ?? {};
         expect(runs.slice(0, 2).map(({ first }) => first)).to.deep.equal([11, 12]);
-        for (const { first, place } of runs.slice(0, 2))
-          expect(world.read(place)).to.deep.equal(run('c', first, 1, { fill: 1300 }).bytes);
+        for (const { first, location } of runs.slice(0, 2))
+          expect(world.read(location)).to.deep.equal(run('c', first, 1, { fill: 1300 }).bytes);
         release('s0', 1);
         release('c', 10);
         expect(segments()[0], 'compaction continues').to.be.at.least(5);

@@ -36,16 +36,16 @@ describe('write-ahead log', () => {
     const places = [...world.append(runs.slice(0, 2), [vote('c', 2, 'n1')]), ...world.append(runs.slice(2))];
     world.crash().open();
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 2 for n1, 1-3 4-5', s0: 'term 0 for , 1-1' });
-    const found = [...world.recovered.values()].flatMap((group) => group.runs.map((one) => one.place));
+    const found = [...world.recovered.values()].flatMap((group) => group.runs.map((one) => one.location));
     expect(found).to.have.deep.members(places);
     expect(places.map((place) => world.read(place))).to.deep.equal(runs.map((one) => one.bytes));
   });
 
   it('recovers only the parsed header and the location of an entry batch', () => {
     world.open();
-    const [place] = world.append([run('c', 1, 3, { term: 7 })]);
+    const [location] = world.append([run('c', 1, 3, { term: 7 })]);
     world.crash().open();
-    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 1, count: 3, term: 7, place }]);
+    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 1, count: 3, term: 7, location }]);
   });
 
   it('recovers the latest term and vote of each Raft group', () => {
@@ -149,10 +149,10 @@ describe('write-ahead log', () => {
 
     it('keeps the location of a truncated entry batch', () => {
       world.open();
-      const [place] = world.append([run('c', 1, 5)]);
+      const [location] = world.append([run('c', 1, 5)]);
       world.append([run('c', 3, 1)]);
       world.crash().open();
-      expect(world.recovered.get('c')?.runs[0]).to.deep.include({ first: 1, count: 2, place });
+      expect(world.recovered.get('c')?.runs[0]).to.deep.include({ first: 1, count: 2, location });
     });
 
     it('truncates an entry batch that is overwritten in the same write batch', () => {
@@ -235,7 +235,7 @@ describe('write-ahead log', () => {
       );
     await new Promise<void>((done) => first?.log.close(done));
     const second = await open();
-    expect(second?.recoveredLog.get('c')?.runs.map((one) => one.place)).to.deep.equal(places);
+    expect(second?.recoveredLog.get('c')?.runs.map((one) => one.location)).to.deep.equal(places);
     const read = (place: LogPlace) => call<Buffer>((done) => second?.log.read(place, done));
     const bytes = await Promise.all(places.map(read));
     expect(bytes.every((one, i) => runs[i]?.bytes.equals(one))).to.equal(true);

@@ -32,7 +32,7 @@ class Keeping {
 
   constructor(copies: number) {
     const raft = {
-      settled: true,
+      isEstablishedLeader: true,
       commit: 0,
       view: () => ({ configuration: { ...this.#aim, outgoing: [] }, aim: null }),
       contactAt: (id: string) => {
@@ -40,7 +40,7 @@ class Keeping {
         return since === undefined ? undefined : Math.max(this.#down.get(id) ?? this.#now, since);
       },
       configurationAt: () => ({ ...this.#aim, outgoing: [], ...(this.isBetweenRoles && { learners: [] }) }),
-      aim: (to: Members) => {
+      setTargetMembers: (to: Members) => {
         const all = [...to.voters, ...to.learners];
         for (const id of this.#since.keys()) if (!all.includes(id)) this.#since.delete(id);
         for (const id of all) if (!this.#since.has(id)) this.#since.set(id, this.#now);

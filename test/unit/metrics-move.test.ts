@@ -426,7 +426,7 @@ const DEEDS: Record<string, Deed> = {
       cluster.machine('n3').damaged();
       cluster.machine('n3').lose('/n3/log');
       cluster.start('n3');
-      await cluster.until(() => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.repairing === false, SOON_MS);
+      await cluster.until(() => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.isRepairing === false, SOON_MS);
     },
     grows: ['repairing', 'damage_found_total'],
   },

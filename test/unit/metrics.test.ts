@@ -193,8 +193,8 @@ describe('leadership counters', () => {
     lost: counts.lost,
     changes: counts.leaderChanges,
   });
-  const see = (term: number, vote: string, leader: string, repairing = false) =>
-    counts.observe({ term, vote, leader, leads: leader === 'n1', repairing });
+  const see = (term: number, vote: string, leader: string, isRepairing = false) =>
+    counts.observe({ term, vote, leader, isLeader: leader === 'n1', isRepairing });
 
   beforeEach(() => {
     counts = new ElectionCounts('n1', 3);

@@ -11,7 +11,7 @@ const IDS = ['n1', 'n2', 'n3', 'n4'];
 describe('moving the replicas of a shard', () => {
   let world: GroupsWorld;
 
-  const leaderOf = (group: string) => IDS.find((id) => world.replica(id, group).raft.settled) ?? '';
+  const leaderOf = (group: string) => IDS.find((id) => world.replica(id, group).raft.isEstablishedLeader) ?? '';
   /** The leader of `c` puts something on the map. */
   const enter = (entry: Buffer) => world.replica(leaderOf('c'), 'c').propose(proposalOf(entry), null);
   const voters = () => world.replica(leaderOf('s0'), 's0').raft.view().configuration.voters;

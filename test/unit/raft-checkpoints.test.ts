@@ -40,36 +40,38 @@ describe('Raft log compaction', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().propose('b');
-    core.sync().raft.rewrite(1000, core.now);
+    core.sync().raft.rewriteUnapplied(1000, core.now);
     core.startSave();
-    expect(core.saving.map(({ runs }) => runs.map(({ first }) => first))).to.deep.equal([[2, 3]]);
-    core.raft.rewrite(1000, core.now);
+    expect(core.saving.map(({ batches }) => batches.map(({ first }) => first))).to.deep.equal([[2, 3]]);
+    core.raft.rewriteUnapplied(1000, core.now);
     expect(core.startSave().saving, 'no second rewrite while the first is in flight').to.have.length(1);
     expect(core.raft.log.durable, 'durable entries stay durable').to.equal(3);
     core.finishSave();
     expect(core.terms).to.deep.equal([1, 1, 1]);
-    core.raft.rewrite(10, core.now);
+    core.raft.rewriteUnapplied(10, core.now);
     expect(core.startSave().saving, 'no rewrite above the byte limit').to.have.length(0);
   });
 
   it('keeps entries in memory until they are rewritten, even if they are committed and applied first', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
-    core.sync().raft.rewrite(1000, core.now);
-    core.hear('n2', ack(1, 2)).raft.applied(2);
-    core.raft.hold();
-    expect(core.startSave().saving.map(({ runs }) => runs.map(({ bytes }) => bytes !== null))).to.deep.equal([[true]]);
+    core.sync().raft.rewriteUnapplied(1000, core.now);
+    core.hear('n2', ack(1, 2)).raft.onApplied(2);
+    core.raft.evictUnapplied();
+    expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
+      [true],
+    ]);
   });
 
   it('loads evicted entries from disk before rewriting them', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
-    core.sync().raft.hold();
-    core.raft.rewrite(1000, core.now);
+    core.sync().raft.evictUnapplied();
+    core.raft.rewriteUnapplied(1000, core.now);
     core.beat('n2');
     core.answerRound('n2');
     expect(core.startSave().saving).to.have.length(0);
-    core.load().raft.rewrite(1000, core.now);
+    core.load().raft.rewriteUnapplied(1000, core.now);
     expect(core.startSave().saving).to.have.length(1);
   });
 
@@ -161,7 +163,7 @@ describe('Raft replica that starts from a checkpoint', () => {
 
   it("first persists the new start of the log if the log does not contain the checkpoint's entry", () => {
     const core = new Core({ start: checkpoint(7, 3), hardState: { term: 3, vote: '' } }).startSave();
-    expect(core.saving[0]).to.deep.include({ start: { index: 7, term: 3 }, state: null, runs: [] });
+    expect(core.saving[0]).to.deep.include({ start: { index: 7, term: 3 }, hardState: null, batches: [] });
     const whole = new Core({ start: checkpoint(2, 1), log: [1, 1, 1], hardState: { term: 1, vote: '' } }).startSave();
     expect(whole.saving).to.deep.equal([]);
   });
@@ -210,21 +212,23 @@ describe('Raft replica with a paused state machine', () => {
   it('keeps entries in memory that are not yet written', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
-    core.sync().raft.rewrite(1000, core.now);
+    core.sync().raft.rewriteUnapplied(1000, core.now);
     const replica = new Replica(core.raft, shardMachine('s0'), 1, {} as ReplicaCounts, {} as ReplicaHost);
     replica.hold();
-    expect(core.startSave().saving.map(({ runs }) => runs.map(({ bytes }) => bytes !== null))).to.deep.equal([[true]]);
+    expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
+      [true],
+    ]);
   });
 
   it('evicts unapplied entries above the log cache limit', () => {
     const core = follower('n2', { settings: { log_cache_bytes_max: 200 } });
     for (let index = 1; index <= 50; index++)
       core.hear('n2', append(1, index - 1, index > 1 ? 1 : 0, [run(1, index, ['0123456789'])], index)).sync();
-    expect(core.raft.log.cached).to.be.greaterThan(2000);
-    core.raft.hold();
-    expect(core.raft.log.cached).to.be.at.most(200);
-    const first = core.raft.log.runAt(1);
+    expect(core.raft.log.cachedBytes).to.be.greaterThan(2000);
+    core.raft.evictUnapplied();
+    expect(core.raft.log.cachedBytes).to.be.at.most(200);
+    const first = core.raft.log.batchAt(1);
     expect(first?.bytes).to.equal(null);
-    core.raft.applied(50);
+    core.raft.onApplied(50);
   });
 });

@@ -2,7 +2,7 @@
 
 import type { RaftGroup } from '../../node/raft/group.js';
 import type { MultiRaft } from '../../node/raft/multi.js';
-import { eachEntry, lastOf, type Run } from '../../node/raft/run.js';
+import { type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import type { GroupMessage, NodeId, PeerMessage } from '../../node/raft/types.js';
 import type { GroupDisk } from './raft-disk.js';
 
@@ -33,7 +33,7 @@ export class Checks {
   readonly #votes = new Map<string, NodeId>();
   /** By group, index and term: what the entry holds and which term comes before it. */
   readonly #entries = new Map<string, string>();
-  readonly #seen = new WeakMap<Run, number>();
+  readonly #seen = new WeakMap<EntryBatch, number>();
   /** By group: every committed entry, from index 0 on. */
   readonly #committed = new Map<string, Committed[]>();
   readonly #commits = new WeakMap<RaftGroup, number>();
@@ -54,14 +54,14 @@ export class Checks {
   /** Looks at a node after something happened to it. @throws Broken, InvariantError */
   after(node: Witness): void {
     for (const raft of node.multi?.groups.values() ?? []) {
-      raft.check();
+      raft.checkInvariants();
       const before = this.#terms.get(raft) ?? 0;
       if (raft.term < before) throw new Broken(`${node.id}: term decreased to ${raft.term} from ${before}`);
       this.#terms.set(raft, raft.term);
       this.#logMatching(node.id, raft);
       this.#stateMachineSafety(node, raft);
       this.#sameState(node, raft);
-      if (raft.leads) this.#elected(node.id, raft);
+      if (raft.isLeader) this.#elected(node.id, raft);
     }
   }
 
@@ -89,8 +89,9 @@ export class Checks {
   repaired(node: Witness, raft: RaftGroup): void {
     for (const other of this.#witnesses()) {
       const leader = other.multi?.groups.get(raft.id);
-      const match = leader?.matches()[node.id] ?? 0;
-      if (leader === undefined || !leader.leads || leader.term < raft.term || match < leader.log.start.index) continue;
+      const match = leader?.matchIndexes()[node.id] ?? 0;
+      if (leader === undefined || !leader.isLeader || leader.term < raft.term || match < leader.log.start.index)
+        continue;
       if (node.disk.get(raft.id)?.holds(match, leader.log.termAt(match) ?? -1) !== true)
         throw new Broken(
           `${other.id} leads ${raft.id} in term ${leader.term} and wrongly assumes that ${node.id} has entry ${match}`,
@@ -102,12 +103,12 @@ export class Checks {
     const first = Math.max(raft.log.first, Math.min(raft.commit, this.#commits.get(raft) ?? 0) + 1);
     let previous = raft.log.termAt(first - 1) ?? 0;
     for (let index = first; index <= raft.log.last; ) {
-      const run = raft.log.runAt(index);
+      const run = raft.log.batchAt(index);
       if (run === undefined)
         throw new Broken(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);
       if (this.#seen.get(run) !== run.count && run.bytes !== null) {
         let before = index === run.first ? previous : run.term;
-        eachEntry(run.bytes, index, lastOf(run), (at, entry, time) => {
+        forEachEntry(run.bytes, index, lastIndexOf(run), (at, entry, time) => {
           const what = `${before}:${time}:${entry.toString('base64')}`;
           const key = `${raft.id}/${at}/${run.term}`;
           const known = this.#entries.get(key);
@@ -118,7 +119,7 @@ export class Checks {
         if (index === run.first) this.#seen.set(run, run.count);
       }
       previous = run.term;
-      index = lastOf(run) + 1;
+      index = lastIndexOf(run) + 1;
     }
   }
 

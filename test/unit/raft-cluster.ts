@@ -1,5 +1,5 @@
 /** Several cores with everything that can happen between them: what a test does to them, and what it sees. */
-import { everyone } from '../../node/raft/quorum.js';
+import { allMembers } from '../../node/raft/quorum.js';
 import type { Members, NodeId } from '../../node/raft/types.js';
 import { Broken } from './raft-checks.js';
 import { Cores, pair } from './raft-cores.js';
@@ -17,7 +17,7 @@ export class Cluster extends Cores {
       machine.start(this.now);
       for (const other of this.ids) if (!this.severed.has(pair(id, other))) this.join(id, other);
       for (const raft of this.machine(id).multi?.groups.values() ?? [])
-        if (raft.repairing) this.askTerms(machine, raft);
+        if (raft.isRepairing) this.askTerms(machine, raft);
     }
     return this;
   }
@@ -72,7 +72,7 @@ export class Cluster extends Cores {
       [a, b],
       [b, a],
     ] as const)
-      this.onLink(id, peer, 1, (multi) => multi.connected(peer, this.now));
+      this.onLink(id, peer, 1, (multi) => multi.onConnected(peer, this.now));
   }
 
   /** Messages one way are lost, and nobody sees it. */
@@ -115,13 +115,13 @@ export class Cluster extends Cores {
     const machine = this.machine(id);
     const asked: Asked = { at: id, floor: this.checks.committed(group), result: null };
     machine.asked.push(asked);
-    this.group(id, group).read(machine.asked.length, machine.multi?.nextRound ?? 0, this.now);
+    this.group(id, group).requestReadIndex(machine.asked.length, machine.multi?.nextRound ?? 0, this.now);
     this.turn(machine);
     return asked;
   }
 
   transfer(id: NodeId, to: NodeId, group = GROUP): boolean {
-    const begun = this.group(id, group).transfer(to, this.now);
+    const begun = this.group(id, group).transferLeadership(to, this.now);
     this.turn(this.machine(id));
     return begun;
   }
@@ -130,7 +130,7 @@ export class Cluster extends Cores {
   aim(target: Members, group = GROUP): void {
     this.voters_min = Math.min(this.voters_min, target.voters.length);
     for (const id of this.up) {
-      this.group(id, group).aim(target, this.now);
+      this.group(id, group).setTargetMembers(target, this.now);
       this.turn(this.machine(id));
     }
   }
@@ -161,7 +161,7 @@ export class Cluster extends Cores {
 
   /** Who leads in the highest term, or ''. */
   leader(group = GROUP): NodeId {
-    const leaders = this.up.filter((id) => this.group(id, group).leads);
+    const leaders = this.up.filter((id) => this.group(id, group).isLeader);
     return leaders.sort((a, b) => this.group(b, group).term - this.group(a, group).term)[0] ?? '';
   }
 
@@ -173,7 +173,7 @@ export class Cluster extends Cores {
   /** Who takes part as far as the leader knows; nobody while there is none. */
   members(group = GROUP): NodeId[] {
     const leader = this.leader(group);
-    return leader === '' ? [] : everyone(this.group(leader, group).view().configuration);
+    return leader === '' ? [] : allMembers(this.group(leader, group).view().configuration);
   }
 
   /** All members that are up have committed and applied all that anyone has, are whole, and know the leader. */

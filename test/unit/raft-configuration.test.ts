@@ -1,15 +1,15 @@
 /** Configurations: joint majorities, learners, and what is in force when (paper section 6). */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { encodeRun, type Run } from '../../node/raft/run.js';
-import { CONFIGURATION, type Configuration } from '../../node/raft/types.js';
+import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
+import { CONFIGURATION_ENTRY, type Configuration } from '../../node/raft/types.js';
 import { Cluster } from './raft-cluster.js';
 import { ack, append, Core, follower, GROUP, grant, leader, reject, run, settledLeader } from './raft-harness.js';
 
 const joint: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4', 'n5'], learners: [] };
 
-const runOf = (term: number, first: number, configuration: Configuration): Run =>
-  encodeRun(GROUP, term, first, 0, [{ kind: CONFIGURATION, payload: encodeConfiguration(configuration) }]);
+const runOf = (term: number, first: number, configuration: Configuration): EntryBatch =>
+  encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 describe('joint Raft configuration', () => {
   it('elects a leader only with majorities of both the old and the new voters', () => {
@@ -82,13 +82,13 @@ describe('configuration entry in the Raft log', () => {
     const { raft, now } = follower('n2');
     const changes = [append(1, 0, 0, [run(1, 1, ['a'])]), append(1, 1, 1, [runOf(1, 2, next)])].map((message) => {
       raft.receive('n2', message, 1, now);
-      return raft.take().changed;
+      return raft.takeOutbox().changed;
     });
     expect(changes).to.deep.equal([false, true]);
     raft.receive('n2', append(2, 1, 1), 1, now);
-    raft.take();
+    raft.takeOutbox();
     raft.receive('n2', append(2, 1, 1, [run(2, 2, ['b'])]), 1, now);
-    expect(raft.take().changed).to.equal(true);
+    expect(raft.takeOutbox().changed).to.equal(true);
   });
 
   it('reverts to the previous configuration when the entry is truncated', () => {

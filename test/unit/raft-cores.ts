@@ -1,8 +1,8 @@
 /** Several cores with simulated links, disks and time: everything that can happen between them, from one seed, checked after each event. */
 import type { RaftGroup } from '../../node/raft/group.js';
 import type { MultiRaft } from '../../node/raft/multi.js';
-import type { Run } from '../../node/raft/run.js';
-import type { Random, ReadResult } from '../../node/raft/state.js';
+import type { EntryBatch } from '../../node/raft/run.js';
+import type { RandomSource, ReadIndexResult } from '../../node/raft/state.js';
 import {
   type Configuration,
   DEFAULT_RAFT_SETTINGS,
@@ -45,7 +45,7 @@ const ASK_MS = 20;
 
 /** The cores with their machines, and how messages, disks and timers go on between them. */
 export class Cores {
-  readonly random: Random;
+  readonly random: RandomSource;
   readonly ids: readonly NodeId[];
   readonly checks: Checks;
   readonly weather: Weather = { lose: 0, double: 0, latency_ms: 1 };
@@ -136,11 +136,13 @@ export class Cores {
   protected turn(machine: Machine): void {
     const { multi } = machine;
     if (multi === null) return;
-    multi.beat(this.now);
+    multi.sendHeartbeatsIfDue(this.now);
     for (const raft of multi.groups.values()) {
-      const out = raft.take();
+      const out = raft.takeOutbox();
       if (out.changed)
-        this.note(`${machine.id} ${raft.id} ${raft.view().role} term ${raft.term} leader ${raft.leader} ${out.reason}`);
+        this.note(
+          `${machine.id} ${raft.id} ${raft.view().role} term ${raft.term} leader ${raft.leader} ${out.stepDownReason}`,
+        );
       for (const { to, message } of out.messages) this.#send(machine, to, message);
       for (const run of out.loads) this.#load(machine, raft, run);
       for (const peer of out.snapshots) this.#sendSnapshot(machine, raft, peer);
@@ -148,17 +150,18 @@ export class Cores {
       for (const result of out.reads) this.#answered(machine, result);
       machine.apply(raft);
     }
-    for (const { to, message } of multi.take()) this.#send(machine, to, message);
+    for (const { to, message } of multi.takeMessages()) this.#send(machine, to, message);
     machine.pump(this.now);
     this.checks.after(machine);
-    if (multi.groups.get(GROUP) !== undefined && this.group(machine.id).timeAt(this.now) > this.now)
+    if (multi.groups.get(GROUP) !== undefined && this.group(machine.id).clusterTimeAt(this.now) > this.now)
       throw new Broken('cluster time is ahead of simulated time');
   }
 
-  #load(machine: Machine, raft: RaftGroup, run: Run): void {
-    const place = run.place as Buffer;
+  #load(machine: Machine, raft: RaftGroup, run: EntryBatch): void {
+    const place = run.location as Buffer;
     this.after(1, () => {
-      if (machine.multi?.groups.get(raft.id) === raft) this.happen(machine.id, () => raft.loaded(run, place, this.now));
+      if (machine.multi?.groups.get(raft.id) === raft)
+        this.happen(machine.id, () => raft.onBatchLoaded(run, place, this.now));
     });
   }
 
@@ -171,7 +174,7 @@ export class Cores {
     const leaderTerm = raft.term;
     const offer_ms = 1 + this.pick(this.weather.latency_ms);
     this.onLink(to, machine.id, offer_ms, (multi) => {
-      if (multi.groups.get(raft.id)?.heartbeat(machine.id, leaderTerm, 0, 0, this.now) === null)
+      if (multi.groups.get(raft.id)?.onHeartbeat(machine.id, leaderTerm, 0, 0, this.now) === null)
         this.machine(to).suspend(raft.id);
     });
     this.onLink(
@@ -181,7 +184,8 @@ export class Cores {
       () => this.#takeSnapshot(this.machine(to), raft.id, machine.id, checkpoint, leaderTerm),
     );
     this.after(SNAPSHOT_MS_MAX, () => {
-      if (machine.multi?.groups.get(raft.id) === raft) this.happen(machine.id, () => raft.snapshotFailed(to, this.now));
+      if (machine.multi?.groups.get(raft.id) === raft)
+        this.happen(machine.id, () => raft.onSnapshotFailed(to, this.now));
     });
   }
 
@@ -197,7 +201,7 @@ export class Cores {
     }
     if (raft.commit < checkpoint.index) return;
     this.onLink(from, machine.id, 1 + this.pick(this.weather.latency_ms), (multi) =>
-      multi.groups.get(group)?.snapshotSent(machine.id, checkpoint.index, this.now),
+      multi.groups.get(group)?.onSnapshotSent(machine.id, checkpoint.index, this.now),
     );
   }
 
@@ -213,7 +217,7 @@ export class Cores {
           this.onLink(machine.id, id, 1 + this.pick(this.weather.latency_ms), () => {
             if (machine.multi?.groups.get(raft.id) !== raft || terms.size === others.length) return;
             terms.set(id, Math.max(term, terms.get(id) ?? 0));
-            if (terms.size === others.length) raft.repairTerm(Math.max(...terms.values()), this.now);
+            if (terms.size === others.length) raft.enterRepairTerm(Math.max(...terms.values()), this.now);
           });
         });
       this.after(ASK_MS, ask);
@@ -230,7 +234,7 @@ export class Cores {
       this.repairs++;
       this.note(`${machine.id} is repaired`);
       if (this.pick(8) === 0) this.crash(machine.id);
-      else this.happen(machine.id, () => raft.repairDone());
+      else this.happen(machine.id, () => raft.endRepair());
     });
   }
 
@@ -258,8 +262,8 @@ export class Cores {
     // What was coming over it comes no more.
     for (const id of [a, b])
       for (const group of this.machine(id).multi?.groups.keys() ?? []) this.machine(id).resume(group);
-    this.happen(a, (multi) => multi.disconnected(b, this.now));
-    this.happen(b, (multi) => multi.disconnected(a, this.now));
+    this.happen(a, (multi) => multi.onDisconnected(b, this.now));
+    this.happen(b, (multi) => multi.onDisconnected(a, this.now));
   }
 
   // Something happens to a node, now or when it runs again; never to its next life.
@@ -276,7 +280,7 @@ export class Cores {
     else machine.waiting.push(happen);
   }
 
-  #answered(machine: Machine, result: ReadResult): void {
+  #answered(machine: Machine, result: ReadIndexResult): void {
     const asked = machine.asked[result.context - 1];
     if (asked === undefined || asked.result !== null) throw new Broken(`unexpected response to read ${result.context}`);
     asked.result = result;

@@ -1,11 +1,11 @@
 /** A disk of one group for tests of several cores: hard state, runs and the newest checkpoint; what recovery finds there, and what damage takes. */
-import { decodeRun, lastOf, type Run } from '../../node/raft/run.js';
-import type { Checkpoint } from '../../node/raft/snapshots.js';
-import type { Save } from '../../node/raft/state.js';
+import { decodeEntryBatch, type EntryBatch, lastIndexOf } from '../../node/raft/run.js';
+import type { RaftCheckpoint } from '../../node/raft/snapshots.js';
+import type { LogWrite } from '../../node/raft/state.js';
 import type { HardState } from '../../node/raft/types.js';
 
 /** A checkpoint with the state it stands for: all entries that were applied. */
-export interface StateStore extends Checkpoint {
+export interface StateStore extends RaftCheckpoint {
   readonly applied: readonly string[];
 }
 
@@ -15,7 +15,7 @@ export type Damage = (typeof DAMAGES)[number];
 
 export class GroupDisk {
   state: HardState = { term: 0, vote: '' };
-  runs: Run[] = [];
+  runs: EntryBatch[] = [];
   checkpoint: StateStore | null = null;
   /** The identity says so: part of what stood here was lost. */
   repairing = false;
@@ -26,27 +26,29 @@ export class GroupDisk {
   #lostCheckpoint = 0;
 
   /** Hard state first, then a new start, then runs; `bytes` are those that the runs had when the write began. */
-  write({ state, start, runs }: Save, bytes: readonly (Buffer | null)[]): void {
-    if (state !== null) this.state = state;
+  write({ hardState, start, batches }: LogWrite, bytes: readonly (Buffer | null)[]): void {
+    if (hardState !== null) this.state = hardState;
     if (start !== null) {
-      if (this.termAt(start.index) === start.term) this.runs = this.runs.filter((run) => lastOf(run) > start.index);
+      if (this.termAt(start.index) === start.term)
+        this.runs = this.runs.filter((run) => lastIndexOf(run) > start.index);
       else this.runs = [];
       this.#begin = start.index;
     }
-    runs.forEach((run, i) => {
+    batches.forEach((run, i) => {
       const place = bytes[i] ?? Buffer.alloc(0);
-      run.place = place;
+      run.location = place;
       this.#append(place);
     });
   }
 
   /** Entries up to `index` may go: whole runs do. */
   release(index: number): void {
-    while (this.runs[0] !== undefined && lastOf(this.runs[0]) <= index) this.#begin = lastOf(this.runs.shift() as Run);
+    while (this.runs[0] !== undefined && lastIndexOf(this.runs[0]) <= index)
+      this.#begin = lastIndexOf(this.runs.shift() as EntryBatch);
   }
 
   /** What a start begins with: a log that does not agree with its checkpoint, or ends before it, counts for nothing. */
-  recovered(): Run[] {
+  recovered(): EntryBatch[] {
     const { checkpoint } = this;
     const follows = checkpoint !== null && this.runs[0]?.first === checkpoint.index + 1;
     if (checkpoint !== null && !follows && this.termAt(checkpoint.index) !== checkpoint.term) return [];
@@ -56,7 +58,7 @@ export class GroupDisk {
   /** Takes something away. `from`: the first entry that is gone from the end of the log. */
   damage(what: Damage, from = 1): void {
     for (const run of this.runs)
-      for (let index = run.first; index <= lastOf(run); index++) this.#lost.set(index, run.term);
+      for (let index = run.first; index <= lastIndexOf(run); index++) this.#lost.set(index, run.term);
     this.#lostCheckpoint = Math.max(this.#lostCheckpoint, this.checkpoint?.index ?? 0);
     this.repairing = true;
     if (what === 'all' || what === 'log') this.state = { term: 0, vote: '' };
@@ -77,7 +79,7 @@ export class GroupDisk {
 
   /** Term of an entry in the log; undefined when it is not there. */
   termAt(index: number): number | undefined {
-    return this.runs.find((run) => run.first <= index && index <= lastOf(run))?.term;
+    return this.runs.find((run) => run.first <= index && index <= lastIndexOf(run))?.term;
   }
 
   /** Whether an entry, of that term if it is committed, is here: in the checkpoint or in the log. */
@@ -91,11 +93,11 @@ export class GroupDisk {
   }
 
   // What replay will find: later runs cut earlier ones.
-  #append(place: Buffer): void {
-    const run = { ...decodeRun(place), bytes: null, place };
+  #append(location: Buffer): void {
+    const run = { ...decodeEntryBatch(location), bytes: null, location };
     this.#cut(run.first);
     const last = this.runs.at(-1);
-    const next = (last === undefined ? this.#begin : lastOf(last)) + 1;
+    const next = (last === undefined ? this.#begin : lastIndexOf(last)) + 1;
     if (run.first > next)
       throw new Error(`gap on disk: an entry batch starts at ${run.first}, but the log ends at ${next - 1}`);
     this.runs.push(run);

@@ -10,7 +10,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
     expect(core.role).to.equal('precandidate');
     expect(core.take('vote_request')).to.deep.equal([request(5, 0, 0, { pre: true }), request(5, 0, 0, { pre: true })]);
     expect(core.raft.term).to.equal(4);
-    expect(core.raft.takeSave(core.now), 'nothing needs to be persisted').to.equal(null);
+    expect(core.raft.takeWrite(core.now), 'nothing needs to be persisted').to.equal(null);
   });
 
   it("does not change the voter's term, vote or election timer", () => {
@@ -18,7 +18,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
     const before = { ...core.raft.view(), deadline: core.raft.deadline() };
     core.hear('n2', request(9, 0, 0, { pre: true }));
     expect({ ...core.raft.view(), deadline: core.raft.deadline() }).to.deep.equal(before);
-    expect(core.raft.takeSave(core.now)).to.equal(null);
+    expect(core.raft.takeWrite(core.now)).to.equal(null);
     expect(core.only('vote_reply', 'n2')).to.deep.equal(grant(9, true));
   });
 
@@ -75,7 +75,7 @@ describe('Raft voting (paper 5.2)', () => {
       .startSave()
       .hear('n2', request(3, 0, 0));
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.state).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
     expect(core.finishSave().only('vote_reply', 'n2')).to.deep.equal(grant(3));
   });
 
@@ -237,7 +237,7 @@ describe('Raft election with slow disks', () => {
 
   it('does not reveal a new term to the old leader before that term is durable', () => {
     const core = follower('n2').hear('n3', request(5, 0, 0, { transfer: true }));
-    const beat = () => core.raft.heartbeat('n2', 1, 0, 0, core.now);
+    const beat = () => core.raft.onHeartbeat('n2', 1, 0, 0, core.now);
     expect(beat()).to.equal(1);
     expect(core.hear('n2', append(1, 0, 0, [])).take('append_reply')).to.deep.equal([]);
     core.sync();

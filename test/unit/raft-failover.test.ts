@@ -61,7 +61,7 @@ describe('failover in a simulated Raft group', () => {
     const old = cluster.leader();
     cluster.isolate(old);
     cluster.until(() => cluster.leader() !== old && cluster.leader() !== '');
-    cluster.until(() => !cluster.group(old).leads);
+    cluster.until(() => !cluster.group(old).isLeader);
     expect(cluster.group(old).leader, 'the old leader knows no leader').to.equal('');
   });
 
@@ -131,7 +131,7 @@ describe('failover in a simulated Raft group', () => {
     const mute = cluster.leader();
     for (const id of cluster.ids) cluster.block(mute, id);
     cluster.until(() => cluster.leader() !== mute && cluster.leader() !== '');
-    cluster.until(() => !cluster.group(mute).leads);
+    cluster.until(() => !cluster.group(mute).isLeader);
   });
 
   it('elects only a node that has all committed entries', () => {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { encodeRun, type Run, RunError } from '../../node/raft/run.js';
-import { CONFIGURATION, ForgottenError, InvariantError, NOOP } from '../../node/raft/types.js';
+import { type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/run.js';
+import { CONFIGURATION_ENTRY, InvariantError, LostEntriesError, NOOP_ENTRY } from '../../node/raft/types.js';
 import { ack, append, Core, follower, GROUP, logOf, reject, run } from './raft-harness.js';
 
 describe('Raft follower', () => {
@@ -22,7 +22,7 @@ describe('Raft follower', () => {
     const cut = message.runs[0]?.length;
     const core = follower('n2').hear('n2', { ...message, runs: [frame.subarray(0, cut), frame.subarray(cut)] });
     frame.fill(0);
-    expect([1, 2].map((index) => core.raft.log.runAt(index)?.bytes)).to.deep.equal(runs().map(({ bytes }) => bytes));
+    expect([1, 2].map((index) => core.raft.log.batchAt(index)?.bytes)).to.deep.equal(runs().map(({ bytes }) => bytes));
   });
 
   it('acknowledges nothing in a new term until the term is durable', () => {
@@ -202,7 +202,7 @@ describe('commit index of a Raft follower', () => {
     const core = follower('n2', { log: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
     expect(core.raft.commit).to.equal(2);
-    expect(() => core.heartbeat('n2', 1, 4), 'the follower has lost acknowledged entries').to.throw(ForgottenError);
+    expect(() => core.heartbeat('n2', 1, 4), 'the follower has lost acknowledged entries').to.throw(LostEntriesError);
   });
 });
 
@@ -234,21 +234,21 @@ describe('Raft log truncation during a pending write', () => {
     const core = follower('n2').hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b']), run(1, 3, ['c'])]));
     core.hear('n3', append(2, 1, 1, [run(2, 2, ['x'])])).startSave();
     const [save] = core.saving;
-    expect(save?.runs.map(({ first, count, term }) => [first, count, term])).to.deep.equal([
+    expect(save?.batches.map(({ first, count, term }) => [first, count, term])).to.deep.equal([
       [1, 1, 1],
       [2, 1, 2],
     ]);
-    expect(save?.state?.term).to.equal(2);
+    expect(save?.hardState?.term).to.equal(2);
   });
 });
 
 describe('malformed Raft append', () => {
-  const bytes = (one: Run) => one.bytes ?? Buffer.alloc(0);
+  const bytes = (one: EntryBatch) => one.bytes ?? Buffer.alloc(0);
   const garbage: [string, Buffer[]][] = [
     ['an undecodable entry batch', [Buffer.from('nonsense')]],
     [
       'an entry batch of another Raft group',
-      [bytes(encodeRun('other', 1, 2, 0, [{ kind: NOOP, payload: Buffer.alloc(0) }]))],
+      [bytes(encodeEntryBatch('other', 1, 2, 0, [{ kind: NOOP_ENTRY, payload: Buffer.alloc(0) }]))],
     ],
     ['a gap', [bytes(run(1, 3, ['x']))]],
     ['a gap between two entry batches', [bytes(run(1, 2, ['x'])), bytes(run(1, 4, ['x']))]],
@@ -256,14 +256,17 @@ describe('malformed Raft append', () => {
     ['decreasing terms', [bytes(run(3, 2, ['x'])), bytes(run(2, 3, ['x']))]],
     [
       'an unparsable configuration',
-      [bytes(run(1, 2, ['x'])), bytes(encodeRun(GROUP, 1, 3, 0, [{ kind: CONFIGURATION, payload: Buffer.from('{') }]))],
+      [
+        bytes(run(1, 2, ['x'])),
+        bytes(encodeEntryBatch(GROUP, 1, 3, 0, [{ kind: CONFIGURATION_ENTRY, payload: Buffer.from('{') }])),
+      ],
     ],
     [
       'a configuration without voters',
       [
         bytes(
-          encodeRun(GROUP, 1, 2, 0, [
-            { kind: CONFIGURATION, payload: encodeConfiguration({ voters: [], outgoing: [], learners: [] }) },
+          encodeEntryBatch(GROUP, 1, 2, 0, [
+            { kind: CONFIGURATION_ENTRY, payload: encodeConfiguration({ voters: [], outgoing: [], learners: [] }) },
           ]),
         ),
       ],
@@ -272,8 +275,8 @@ describe('malformed Raft append', () => {
       'a configuration with numeric node IDs',
       [
         bytes(
-          encodeRun(GROUP, 1, 2, 0, [
-            { kind: CONFIGURATION, payload: Buffer.from('{"voters":[1],"outgoing":[],"learners":[]}') },
+          encodeEntryBatch(GROUP, 1, 2, 0, [
+            { kind: CONFIGURATION_ENTRY, payload: Buffer.from('{"voters":[1],"outgoing":[],"learners":[]}') },
           ]),
         ),
       ],
@@ -283,7 +286,7 @@ describe('malformed Raft append', () => {
     it(`is rejected without changing state if it has ${what}`, () => {
       const core = follower('n2', { log: [1] });
       const before = core.raft.view();
-      expect(() => core.hear('n2', { ...append(3, 1, 1), runs })).to.throw(RunError);
+      expect(() => core.hear('n2', { ...append(3, 1, 1), runs })).to.throw(EntryBatchError);
       expect(core.raft.view()).to.deep.equal(before);
     });
 });

@@ -1,19 +1,19 @@
 /** One replica by itself, for tests: the test plays its peers, its clock and its disk by hand. Nothing happens unless it is told to. */
 import { expect } from 'chai';
 import { RaftGroup } from '../../node/raft/group.js';
-import { decodeRun, encodeRun, lastOf, type Run } from '../../node/raft/run.js';
-import type { Checkpoint, Snapshot } from '../../node/raft/snapshots.js';
-import type { ConfigurationAt, ReadResult, Save } from '../../node/raft/state.js';
+import { decodeEntryBatch, type EntryBatch, encodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
+import type { RaftCheckpoint, RaftSnapshot } from '../../node/raft/snapshots.js';
+import type { IndexedConfiguration, LogWrite, ReadIndexResult } from '../../node/raft/state.js';
 import {
-  type Append,
   type AppendReply,
+  type AppendRequest,
   type Configuration,
   DEFAULT_RAFT_SETTINGS,
   type GroupMessage,
   type HardState,
-  NOOP,
+  NOOP_ENTRY,
   type NodeId,
-  type Outgoing,
+  type OutgoingMessage,
   type Proposal,
   type RaftSettings,
   type VoteReply,
@@ -35,11 +35,11 @@ export interface CoreOptions {
   /** Terms of the entries that are on its disk, one run each. */
   readonly log?: readonly number[];
   /** Or the runs themselves. */
-  readonly runs?: readonly Run[];
+  readonly runs?: readonly EntryBatch[];
   /** Configurations in those. */
-  readonly configurations?: readonly ConfigurationAt[];
+  readonly configurations?: readonly IndexedConfiguration[];
   /** What it starts from. */
-  readonly start?: Checkpoint;
+  readonly start?: RaftCheckpoint;
   readonly repairing?: boolean;
   readonly seed?: number;
 }
@@ -49,10 +49,10 @@ export class Core {
   readonly raft: RaftGroup;
   now = 10_000;
   /** What left it and has not been looked at, in order. */
-  sent: Outgoing[] = [];
-  reads: ReadResult[] = [];
+  sent: OutgoingMessage[] = [];
+  reads: ReadIndexResult[] = [];
   /** Runs that it wants read from its disk. */
-  loads: Run[] = [];
+  loads: EntryBatch[] = [];
   /** Followers that it wants sent a snapshot. */
   snapshots: NodeId[] = [];
   /** How often it said that it is whole again. */
@@ -60,7 +60,7 @@ export class Core {
   /** How often it said that its role, term, leader or configuration is another one. */
   changed = 0;
   /** Saves that were begun and are not durable yet. */
-  readonly saving: Save[] = [];
+  readonly saving: LogWrite[] = [];
   #round = 0;
 
   constructor(options: CoreOptions = {}) {
@@ -75,9 +75,9 @@ export class Core {
       settings: { ...DEFAULT_RAFT_SETTINGS, ...options.settings },
       random: seededRandom(options.seed ?? 1),
       hardState: options.hardState ?? { term: lastTerm, vote: '' },
-      runs: runs.map((run) => ({ ...run, bytes: null, place: run.bytes })),
+      batches: runs.map((run) => ({ ...run, bytes: null, location: run.bytes })),
       configurations: options.configurations ?? [],
-      start: options.start ?? null,
+      checkpoint: options.start ?? null,
       repairing: options.repairing ?? false,
       now: this.now,
     });
@@ -93,18 +93,18 @@ export class Core {
 
   /** A heartbeat of `from`. Returns what the answer says of this group. */
   heartbeat(from: NodeId, term: number, commit = 0, time = 0): number | null {
-    const stray = this.raft.heartbeat(from, term, commit, time, this.now);
+    const stray = this.raft.onHeartbeat(from, term, commit, time, this.now);
     this.#collect();
     return stray;
   }
 
   link(...peers: NodeId[]): this {
-    for (const peer of peers) this.raft.connected(peer, this.now);
+    for (const peer of peers) this.raft.onConnected(peer, this.now);
     return this.#collect();
   }
 
   unlink(peer: NodeId): this {
-    this.raft.disconnected(peer, this.now);
+    this.raft.onDisconnected(peer, this.now);
     return this.#collect();
   }
 
@@ -133,28 +133,28 @@ export class Core {
 
   /** Asks for a read; its result comes to `reads`. */
   read(context: number): this {
-    this.raft.read(context, this.#round + 1, this.now);
+    this.raft.requestReadIndex(context, this.#round + 1, this.now);
     return this.#collect();
   }
 
   /** Cluster time as it knows it. */
   get time(): number {
-    return this.raft.timeAt(this.now);
+    return this.raft.clusterTimeAt(this.now);
   }
 
   /** Says what the group is to become. */
   aim(voters: readonly NodeId[], learners: readonly NodeId[] = []): this {
-    this.raft.aim({ voters, learners }, this.now);
+    this.raft.setTargetMembers({ voters, learners }, this.now);
     return this.#collect();
   }
 
   /** Whom it would hand over to. */
   get transferTarget(): NodeId {
-    return this.raft.transferTarget(this.now);
+    return this.raft.bestTransferTarget(this.now);
   }
 
   transfer(to: NodeId): boolean {
-    const begun = this.raft.transfer(to, this.now);
+    const begun = this.raft.transferLeadership(to, this.now);
     this.#collect();
     return begun;
   }
@@ -168,7 +168,7 @@ export class Core {
   /** `from` answers a round, the last one if nothing is said, sent just now. */
   answerRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
     const { round = this.#round, sentAt = this.now, stray = null } = options;
-    this.raft.heartbeatReply(from, round, sentAt, stray, this.now);
+    this.raft.onHeartbeatReply(from, round, sentAt, stray, this.now);
     return this.#collect();
   }
 
@@ -176,7 +176,7 @@ export class Core {
 
   /** Begins a save, if there is anything to save. */
   startSave(): this {
-    const save = this.raft.takeSave(this.now);
+    const save = this.raft.takeWrite(this.now);
     if (save !== null) this.saving.push(save);
     return this;
   }
@@ -185,8 +185,8 @@ export class Core {
   finishSave(): this {
     const save = this.saving.shift();
     if (save === undefined) throw new Error('no write is pending');
-    for (const run of save.runs) run.place = run.bytes;
-    this.raft.saved(save.sequence, this.now);
+    for (const run of save.batches) run.location = run.bytes;
+    this.raft.onWriteDurable(save.sequence, this.now);
     return this.#collect();
   }
 
@@ -199,28 +199,31 @@ export class Core {
   /** Reads from disk what it asked for, all or as many as said. */
   load(count = this.loads.length): this {
     for (const run of this.loads.splice(0, count)) {
-      this.raft.loaded(run, run.place as Buffer, this.now);
+      this.raft.onBatchLoaded(run, run.location as Buffer, this.now);
       this.#collect();
     }
     return this;
   }
 
   /** A snapshot as of `index`, whose last entry is of `term`, counts. */
-  install(index: number, term: number, more: Partial<Snapshot> = {}): boolean {
+  install(index: number, term: number, more: Partial<RaftSnapshot> = {}): boolean {
     const { configuration } = this.raft.view();
-    const installed = this.raft.install({ index, term, time: 0, configuration, leaderTerm: term, ...more }, this.now);
+    const installed = this.raft.installSnapshot(
+      { index, term, time: 0, configuration, leaderTerm: term, ...more },
+      this.now,
+    );
     this.#collect();
     return installed;
   }
 
   /** What it wanted sent to `peer` is there. */
   snapshotSent(peer: NodeId, index: number): this {
-    this.raft.snapshotSent(peer, index, this.now);
+    this.raft.onSnapshotSent(peer, index, this.now);
     return this.#collect();
   }
 
   snapshotFailed(peer: NodeId): this {
-    this.raft.snapshotFailed(peer, this.now);
+    this.raft.onSnapshotFailed(peer, this.now);
     return this.#collect();
   }
 
@@ -231,18 +234,18 @@ export class Core {
   }
 
   repairTerm(term: number): this {
-    this.raft.repairTerm(term, this.now);
+    this.raft.enterRepairTerm(term, this.now);
     return this.#collect();
   }
 
   repairDone(): this {
-    this.raft.repairDone();
+    this.raft.endRepair();
     return this.#collect();
   }
 
   /** Everything that is committed has been applied. */
   apply(): this {
-    this.raft.applied(this.raft.commit);
+    this.raft.onApplied(this.raft.commit);
     return this;
   }
 
@@ -250,7 +253,7 @@ export class Core {
 
   /** Takes what was sent of one kind, to one peer or to all. */
   take<K extends GroupMessage['kind']>(kind: K, to?: NodeId): Extract<GroupMessage, { kind: K }>[] {
-    const wanted = (one: Outgoing) => one.message.kind === kind && (to === undefined || one.to === to);
+    const wanted = (one: OutgoingMessage) => one.message.kind === kind && (to === undefined || one.to === to);
     const taken = this.sent.filter(wanted);
     this.sent = this.sent.filter((one) => !wanted(one));
     return taken.map(({ message }) => message as Extract<GroupMessage, { kind: K }>);
@@ -274,14 +277,14 @@ export class Core {
   }
 
   #collect(): this {
-    const { messages, reads, loads, snapshots, repaired, changed } = this.raft.take();
+    const { messages, reads, loads, snapshots, repaired, changed } = this.raft.takeOutbox();
     this.snapshots.push(...snapshots);
     if (repaired) this.repaired++;
     if (changed) this.changed++;
     this.sent.push(...messages);
     this.reads.push(...reads);
     this.loads.push(...loads);
-    this.raft.check();
+    this.raft.checkInvariants();
     return this;
   }
 }
@@ -325,19 +328,19 @@ export function word(text: string): Proposal {
 }
 
 /** A checkpoint of the usual three as of an entry. */
-export function checkpoint(index: number, term: number, more: Partial<Checkpoint> = {}): Checkpoint {
+export function checkpoint(index: number, term: number, more: Partial<RaftCheckpoint> = {}): RaftCheckpoint {
   return { index, term, time: 0, configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] }, ...more };
 }
 
 /** A run of words. */
-export function run(term: number, first: number, words: readonly string[], time = 0): Run {
-  return encodeRun(GROUP, term, first, time, words.map(word));
+export function run(term: number, first: number, words: readonly string[], time = 0): EntryBatch {
+  return encodeEntryBatch(GROUP, term, first, time, words.map(word));
 }
 
 /** One run for each entry of these terms. */
-export function logOf(terms: readonly number[], first = 1): Run[] {
+export function logOf(terms: readonly number[], first = 1): EntryBatch[] {
   return terms.map((term, i) =>
-    encodeRun(GROUP, term, first + i, 0, [{ kind: NOOP, payload: Buffer.from(`${first + i}`) }]),
+    encodeEntryBatch(GROUP, term, first + i, 0, [{ kind: NOOP_ENTRY, payload: Buffer.from(`${first + i}`) }]),
   );
 }
 
@@ -346,9 +349,9 @@ export function append(
   term: number,
   previousIndex: number,
   previousTerm: number,
-  runs: readonly Run[] = [],
+  runs: readonly EntryBatch[] = [],
   commit = 0,
-): Append {
+): AppendRequest {
   const bytes = runs.map((one) => one.bytes ?? Buffer.alloc(0));
   return { kind: 'append', group: GROUP, term, previousIndex, previousTerm, commit, runs: bytes };
 }
@@ -385,9 +388,9 @@ export function refuse(term: number, pre = false): VoteReply {
 }
 
 /** Index of the last entry of an append, or of what it follows. */
-export function endOf(message: Append): number {
+export function endOf(message: AppendRequest): number {
   const last = message.runs.at(-1);
-  return last === undefined ? message.previousIndex : lastOf(decodeRun(last));
+  return last === undefined ? message.previousIndex : lastIndexOf(decodeEntryBatch(last));
 }
 
 function others(core: Core): NodeId[] {

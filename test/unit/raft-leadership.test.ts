@@ -10,7 +10,7 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
   it('steps down and reports no leader after an election timeout without replies from a majority', () => {
     const core = settledLeader().pass(1.5 * ELECTION_MS);
     expect(core.raft.view()).to.include({ role: 'follower', leader: '', term: 1 });
-    expect(core.raft.take().reason).to.equal('');
+    expect(core.raft.takeOutbox().stepDownReason).to.equal('');
   });
 
   it('keeps leading while a majority replies to heartbeats', () => {
@@ -86,12 +86,15 @@ describe('Raft leader and slow disks', () => {
 
   it("does not consider a member a fast transfer target if the leader's or the member's disk is slow", () => {
     const core = settledLeader();
-    expect(core.raft.isQuick('n2', core.now)).to.equal(true);
+    expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
     core.propose('a');
     busy(core.startSave().hear('n2', ack(1, 2)), ELECTION_MS / 2, 'n2', 'n3');
-    expect(core.raft.isQuick('n2', core.now), 'its own disk').to.equal(false);
+    expect(core.raft.canTransferQuickly('n2', core.now), 'its own disk').to.equal(false);
     core.finishSave();
-    expect([core.raft.isQuick('n2', core.now), core.raft.isQuick('n3', core.now)]).to.deep.equal([true, false]);
+    expect([core.raft.canTransferQuickly('n2', core.now), core.raft.canTransferQuickly('n3', core.now)]).to.deep.equal([
+      true,
+      false,
+    ]);
   });
 
   it('considers a slow member fast again after a period without writes', () => {
@@ -100,18 +103,21 @@ describe('Raft leader and slow disks', () => {
     busy(core.sync(), ELECTION_MS / 2, 'n2', 'n3')
       .hear('n2', ack(1, 2))
       .hear('n3', ack(1, 2));
-    expect(core.raft.isQuick('n2', core.now)).to.equal(false);
+    expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(false);
     busy(core, 3000, 'n2', 'n3');
-    expect(core.raft.isQuick('n2', core.now)).to.equal(true);
+    expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
   });
 
   it('does not consider a member a fast transfer target while it lacks committed entries', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().hear('n3', ack(1, 2));
-    expect([core.raft.isQuick('n2', core.now), core.raft.isQuick('n3', core.now)]).to.deep.equal([false, true]);
+    expect([core.raft.canTransferQuickly('n2', core.now), core.raft.canTransferQuickly('n3', core.now)]).to.deep.equal([
+      false,
+      true,
+    ]);
     core.hear('n2', ack(1, 2));
-    expect(core.raft.isQuick('n2', core.now)).to.equal(true);
+    expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
   });
 
   it('does not transfer leadership while idle', () => {
@@ -196,7 +202,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     cluster.block(old, transferTarget);
     cluster.transfer(old, transferTarget);
     for (const id of cluster.ids) cluster.block(id, old);
-    cluster.until(() => !cluster.group(old).leads);
+    cluster.until(() => !cluster.group(old).isLeader);
     cluster.heal();
     cluster.until(() => cluster.agrees());
     if (cluster.leader() !== old) {
@@ -292,7 +298,7 @@ describe('Raft leader resignation', () => {
   it('steps down, reports the reason, and then follows the next leader', () => {
     const core = settledLeader();
     core.raft.resign('the disk is full', core.now);
-    expect(core.raft.take()).to.include({ changed: true, reason: 'the disk is full' });
+    expect(core.raft.takeOutbox()).to.include({ changed: true, stepDownReason: 'the disk is full' });
     expect(core.role).to.equal('follower');
     expect(core.hear('n2', append(2, 1, 1)).raft.leader).to.equal('n2');
   });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
-import { decodeRun, eachEntry, lastOf, type Run } from '../../node/raft/run.js';
+import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../node/raft/run.js';
 import { run } from './raft-harness.js';
 
 /** What can be done to both. */
@@ -56,9 +56,9 @@ export class Pair {
   applied = 0;
   /** What lies at or below it is purged. */
   start = 0;
-  #unsaved: Run[] = [];
+  #unsaved: EntryBatch[] = [];
   /** What is being written: runs, and up to where it proves the log. */
-  #saving: { runs: { run: Run; bytes: Buffer }[]; last: number } | null = null;
+  #saving: { runs: { run: EntryBatch; bytes: Buffer }[]; last: number } | null = null;
   #number = 0;
 
   constructor(cacheMax: number) {
@@ -108,18 +108,18 @@ export class Pair {
         break;
       case 'saved':
         if (this.#saving === null) return;
-        for (const { run: written, bytes } of this.#saving.runs) written.place = bytes;
-        log.saved(this.#saving.last);
+        for (const { run: written, bytes } of this.#saving.runs) written.location = bytes;
+        log.markDurable(this.#saving.last);
         this.durable = Math.max(this.durable, this.#saving.last);
         this.#saving = null;
         break;
       case 'apply':
         this.applied = this.durable;
-        log.shrink(this.applied);
+        log.evict(this.applied);
         break;
       case 'load': {
-        const found = log.runAt(one.at);
-        if (found?.bytes === null) expect(log.load(found, found.place as Buffer)).to.equal(true);
+        const found = log.batchAt(one.at);
+        if (found?.bytes === null) expect(log.load(found, found.location as Buffer)).to.equal(true);
         break;
       }
       case 'slice':
@@ -134,7 +134,7 @@ export class Pair {
     const { log, model } = this;
     const here = log.termAt(index);
     const term = agrees && here !== undefined ? here : log.lastTerm + 1;
-    expect(log.begin({ index, term }), 'later entries are kept only if the terms match').to.equal(term === here);
+    expect(log.moveStart({ index, term }), 'later entries are kept only if the terms match').to.equal(term === here);
     this.start = index;
     this.applied = index;
     this.durable = Math.max(index, term === here ? this.durable : 0);
@@ -144,27 +144,29 @@ export class Pair {
       model[index - 1] = { term, what: '' };
       if (this.#saving !== null) this.#saving.last = Math.min(this.#saving.last, index);
     }
-    this.#unsaved = this.#unsaved.filter((unsaved) => log.holds(unsaved));
+    this.#unsaved = this.#unsaved.filter((unsaved) => log.contains(unsaved));
     const [first] = this.#unsaved;
-    if (first !== undefined && first.first <= index) this.#unsaved[0] = log.behead();
+    if (first !== undefined && first.first <= index) this.#unsaved[0] = log.trimFirstBatch();
   }
 
   #slice(from: number, bytes_max: number, runs_max: number): void {
     if (from > this.log.last || from <= this.start) return;
-    const { runs, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
-    expect(runs.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
+    const { batches, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
+    expect(batches.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
     if (missing.length > 0) {
-      expect(this.log.runAt(from)).to.equal(missing[0]);
+      expect(this.log.batchAt(from)).to.equal(missing[0]);
       for (const one of missing) expect(one.bytes).to.equal(null);
       return;
     }
-    expect(runs.length).to.be.at.most(runs_max);
-    if (runs.length > 1) expect(bytes).to.be.at.most(bytes_max);
-    expect(bytes).to.equal(runs.reduce((sum, one) => sum + one.length, 0));
+    expect(batches.length).to.be.at.most(runs_max);
+    if (batches.length > 1) expect(bytes).to.be.at.most(bytes_max);
+    expect(bytes).to.equal(batches.reduce((sum, one) => sum + one.length, 0));
     let next = from;
-    for (const one of runs) {
-      expect(decodeRun(one).first, 'a slice from the middle of a batch starts at the requested index').to.equal(next);
-      for (const what of wordsOf(decodeRun(one))) expect(what).to.equal(this.model[next++ - 1]?.what);
+    for (const one of batches) {
+      expect(decodeEntryBatch(one).first, 'a slice from the middle of a batch starts at the requested index').to.equal(
+        next,
+      );
+      for (const what of wordsOf(decodeEntryBatch(one))) expect(what).to.equal(this.model[next++ - 1]?.what);
     }
     expect(last).to.equal(next - 1);
   }
@@ -181,25 +183,27 @@ export class Pair {
     }
     let cached = 0;
     for (let index = log.first; index <= log.last; ) {
-      const one = log.runAt(index);
+      const one = log.batchAt(index);
       if (one === undefined) throw new Error(`no entry batch at ${index}`);
       if (index > log.first) expect(one.first).to.equal(index);
-      expect(log.holds(one)).to.equal(true);
-      if (one.bytes === null) expect(one.place, 'an evicted batch must be on disk').not.to.equal(null);
+      expect(log.contains(one)).to.equal(true);
+      if (one.bytes === null) expect(one.location, 'an evicted batch must be on disk').not.to.equal(null);
       else {
         const words = wordsOf(one).slice(index - one.first);
-        expect(words).to.deep.equal(model.slice(index - 1, lastOf(one)).map(({ what }) => what));
+        expect(words).to.deep.equal(model.slice(index - 1, lastIndexOf(one)).map(({ what }) => what));
         cached += one.bytes.length;
       }
-      index = lastOf(one) + 1;
+      index = lastIndexOf(one) + 1;
     }
-    expect(log.cached, 'bytes in memory').to.equal(cached);
+    expect(log.cachedBytes, 'bytes in memory').to.equal(cached);
   }
 }
 
 /** The entries of a run. */
-export function wordsOf(one: Run): string[] {
+export function wordsOf(one: EntryBatch): string[] {
   const words: string[] = [];
-  eachEntry(one.bytes ?? Buffer.alloc(0), one.first, lastOf(one), (_, entry) => words.push(entry.toString('utf8', 1)));
+  forEachEntry(one.bytes ?? Buffer.alloc(0), one.first, lastIndexOf(one), (_, entry) =>
+    words.push(entry.toString('utf8', 1)),
+  );
   return words;
 }

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RaftLog } from '../../node/raft/log.js';
-import { decodeRun, encodeRun, type Run, RunError } from '../../node/raft/run.js';
+import { decodeEntryBatch, type EntryBatch, EntryBatchError, encodeEntryBatch } from '../../node/raft/run.js';
 import { InvariantError } from '../../node/raft/types.js';
 import { append, follower, logOf, run, settledLeader, word } from './raft-harness.js';
 import { type Command, command, Pair, wordsOf } from './raft-log-pair.js';
@@ -43,10 +43,10 @@ describe('RaftLog', () => {
     }
     const pieces = new Set<ArrayBufferLike>();
     for (const log of logs)
-      for (let at = log.runAt(log.last); at !== undefined; at = log.runAt(at.first - 1))
+      for (let at = log.batchAt(log.last); at !== undefined; at = log.batchAt(at.first - 1))
         if (at.bytes !== null) pieces.add(at.bytes.buffer);
     const held = [...pieces].reduce((sum, { byteLength }) => sum + byteLength, 0);
-    expect(held).to.be.below(2 * logs.reduce((sum, { cached }) => sum + cached, 0) + 100_000);
+    expect(held).to.be.below(2 * logs.reduce((sum, { cachedBytes }) => sum + cachedBytes, 0) + 100_000);
   });
 
   it('finds the highest index up to a limit whose term is at most a given term', () => {
@@ -58,7 +58,7 @@ describe('RaftLog', () => {
         const log = new RaftLog(logOf(terms), 0, 0);
         let expected = Math.min(index, terms.length);
         while (expected > 0 && (terms[expected - 1] ?? 0) > limit) expected--;
-        expect(log.lastAtOrBelow(index, limit)).to.equal(expected);
+        expect(log.lastPossibleMatch(index, limit)).to.equal(expected);
       }),
     );
   });
@@ -66,14 +66,14 @@ describe('RaftLog', () => {
   it('returns an index before the start if the logs can only match in the compacted range', () => {
     const log = new RaftLog(logOf([1, 1, 2, 4, 4, 6]), 0, 0);
     log.compact(3);
-    expect(log.lastAtOrBelow(6, 4)).to.equal(5);
-    expect(log.lastAtOrBelow(6, 3), 'the start itself').to.equal(3);
-    expect(log.lastAtOrBelow(6, 1), 'before the start').to.equal(2);
-    expect(log.lastAtOrBelow(2, 9), 'before the start').to.equal(2);
+    expect(log.lastPossibleMatch(6, 4)).to.equal(5);
+    expect(log.lastPossibleMatch(6, 3), 'the start itself').to.equal(3);
+    expect(log.lastPossibleMatch(6, 1), 'before the start').to.equal(2);
+    expect(log.lastPossibleMatch(2, 9), 'before the start').to.equal(2);
   });
 
   it('starts at its checkpoint, or at the earliest older entry whose preceding term is known', () => {
-    const begin = (runs: Run[], index: number, term: number) => {
+    const begin = (runs: EntryBatch[], index: number, term: number) => {
       const log = new RaftLog(runs, 0, 0, { index, term });
       return [log.start.index, log.start.term, log.last, log.durable];
     };
@@ -91,11 +91,11 @@ describe('RaftLog', () => {
 
   it('keeps an entry batch that the checkpoint covers only partly, and reloads it from disk', () => {
     const whole = run(2, 4, ['a', 'b', 'c', 'd']);
-    const log = new RaftLog([{ ...whole, bytes: null, place: 'somewhere' }], 0, 1 << 20, { index: 5, term: 2 });
+    const log = new RaftLog([{ ...whole, bytes: null, location: 'somewhere' }], 0, 1 << 20, { index: 5, term: 2 });
     expect([log.termAt(4), log.termAt(5), log.termAt(6)]).to.deep.equal([undefined, 2, 2]);
     const { missing } = log.slice(6, 1000, 1);
-    expect(log.load(missing[0] as Run, whole.bytes as Buffer)).to.equal(true);
-    expect(log.slice(6, 1000, 1).runs.map((bytes) => wordsOf(decodeRun(bytes)))).to.deep.equal([['c', 'd']]);
+    expect(log.load(missing[0] as EntryBatch, whole.bytes as Buffer)).to.equal(true);
+    expect(log.slice(6, 1000, 1).batches.map((bytes) => wordsOf(decodeEntryBatch(bytes)))).to.deep.equal([['c', 'd']]);
   });
 
   it('compacts only whole, durable entry batches', () => {
@@ -103,12 +103,12 @@ describe('RaftLog', () => {
     for (const one of [run(1, 1, ['a', 'b']), run(1, 3, ['c', 'd']), run(2, 5, ['e'])]) log.append(one);
     log.compact(5);
     expect(log.start.index, 'nothing is durable').to.equal(0);
-    log.saved(4);
+    log.markDurable(4);
     log.compact(3);
     expect(log.start).to.deep.equal({ index: 2, term: 1 });
     log.compact(5);
     expect(log.start).to.deep.equal({ index: 4, term: 1 });
-    expect(log.runs).to.equal(1);
+    expect(log.batchCount).to.equal(1);
     expect(() => log.truncate(4)).to.throw(InvariantError, 'purged');
   });
 
@@ -116,12 +116,12 @@ describe('RaftLog', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
       const one = run(1, index, ['0123456789']);
-      one.place = one.bytes;
+      one.location = one.bytes;
       log.append(one);
     }
-    log.saved(5);
-    log.shrink(Number.POSITIVE_INFINITY);
-    expect([1, 2, 3, 4, 5, 6].filter((index) => log.runAt(index)?.bytes != null)).to.deep.equal([5, 6]);
+    log.markDurable(5);
+    log.evict(Number.POSITIVE_INFINITY);
+    expect([1, 2, 3, 4, 5, 6].filter((index) => log.batchAt(index)?.bytes != null)).to.deep.equal([5, 6]);
   });
 
   it('rejects an append with a gap, an overlap or a lower term', () => {
@@ -132,7 +132,7 @@ describe('RaftLog', () => {
   });
 
   it('rejects data from disk that is not the requested entry batch', () => {
-    const [first, second] = logOf([1, 1]) as [Run, Run];
+    const [first, second] = logOf([1, 1]) as [EntryBatch, EntryBatch];
     const log = new RaftLog(
       [
         { ...first, bytes: null },
@@ -141,18 +141,18 @@ describe('RaftLog', () => {
       0,
       0,
     );
-    const asked = log.runAt(1) as Run;
-    expect(() => log.load(asked, second.bytes as Buffer)).to.throw(RunError);
+    const asked = log.batchAt(1) as EntryBatch;
+    expect(() => log.load(asked, second.bytes as Buffer)).to.throw(EntryBatchError);
     expect(() =>
-      log.load(asked, encodeRun('other', 1, 1, 0, [{ kind: 0, payload: Buffer.alloc(0) }]).bytes as Buffer),
-    ).to.throw(RunError);
+      log.load(asked, encodeEntryBatch('other', 1, 1, 0, [{ kind: 0, payload: Buffer.alloc(0) }]).bytes as Buffer),
+    ).to.throw(EntryBatchError);
     expect(log.load(asked, first.bytes as Buffer)).to.equal(true);
   });
 
   it('ignores data from disk for an entry batch that has since been truncated', () => {
     const first = run(1, 1, ['a']);
-    const log = new RaftLog([{ ...first, bytes: null, place: 'somewhere' }], 0, 0);
-    const asked = log.runAt(1) as Run;
+    const log = new RaftLog([{ ...first, bytes: null, location: 'somewhere' }], 0, 0);
+    const asked = log.batchAt(1) as EntryBatch;
     log.truncate(1);
     log.append(run(2, 1, ['b']));
     expect(log.load(asked, first.bytes as Buffer)).to.equal(false);
@@ -161,10 +161,10 @@ describe('RaftLog', () => {
 
   it('reloads only the entries of a partly truncated batch that are still in the log', () => {
     const whole = run(1, 1, ['a', 'b', 'c']);
-    const log = new RaftLog([{ ...whole, bytes: null, place: 'somewhere' }], 0, 0);
+    const log = new RaftLog([{ ...whole, bytes: null, location: 'somewhere' }], 0, 0);
     log.truncate(3);
     log.append(run(2, 3, ['d']));
-    const cut = log.runAt(1) as Run;
+    const cut = log.batchAt(1) as EntryBatch;
     expect(log.load(cut, whole.bytes as Buffer)).to.equal(true);
     expect(wordsOf(cut)).to.deep.equal(['a', 'b']);
   });
@@ -174,47 +174,47 @@ describe('RaftLog', () => {
     const written = run(1, 1, ['a', 'b', 'c']);
     log.append(written);
     log.truncate(3);
-    written.place = 'somewhere';
-    log.saved(2);
-    log.shrink(2);
-    expect(log.runAt(1)?.bytes).to.equal(null);
-    expect(log.runAt(1)?.place).to.equal('somewhere');
+    written.location = 'somewhere';
+    log.markDurable(2);
+    log.evict(2);
+    expect(log.batchAt(1)?.bytes).to.equal(null);
+    expect(log.batchAt(1)?.location).to.equal('somewhere');
   });
 
   it('evicts only entries that are durable, applied and above the cache limit', () => {
     const log = new RaftLog([], 100, 0);
     for (let index = 1; index <= 6; index++) {
       const one = run(1, index, ['0123456789']);
-      one.place = 'somewhere';
+      one.location = 'somewhere';
       log.append(one);
     }
-    const inMemory = () => [1, 2, 3, 4, 5, 6].filter((index) => log.runAt(index)?.bytes != null);
-    log.shrink(6);
+    const inMemory = () => [1, 2, 3, 4, 5, 6].filter((index) => log.batchAt(index)?.bytes != null);
+    log.evict(6);
     expect(inMemory(), 'nothing is durable').to.deep.equal([1, 2, 3, 4, 5, 6]);
-    log.saved(6);
-    log.shrink(2);
+    log.markDurable(6);
+    log.evict(2);
     expect(inMemory(), 'two are applied').to.deep.equal([3, 4, 5, 6]);
-    log.shrink(6);
+    log.evict(6);
     expect(inMemory(), 'two fit').to.deep.equal([5, 6]);
-    expect(log.cached).to.be.at.most(100);
+    expect(log.cachedBytes).to.be.at.most(100);
   });
 
   it('bounds the memory of reloaded entries, and does not evict recent entries for them', () => {
     const log = new RaftLog([], 150, 100);
     for (let index = 1; index <= 20; index++) {
       const one = run(1, index, ['0123456789']);
-      one.place = one.bytes;
+      one.location = one.bytes;
       log.append(one);
     }
-    log.saved(20);
-    log.shrink(20);
+    log.markDurable(20);
+    log.evict(20);
     for (let index = 1; index <= 15; index++) {
-      const one = log.runAt(index) as Run;
-      log.load(one, one.place as Buffer);
-      log.shrink(20);
+      const one = log.batchAt(index) as EntryBatch;
+      log.load(one, one.location as Buffer);
+      log.evict(20);
       expect(one.bytes, 'the last loaded batch is in memory').not.to.equal(null);
-      expect(log.runAt(20)?.bytes, 'the newest batch is in memory').not.to.equal(null);
-      expect(log.cached).to.be.at.most(250);
+      expect(log.batchAt(20)?.bytes, 'the newest batch is in memory').not.to.equal(null);
+      expect(log.cachedBytes).to.be.at.most(250);
     }
   });
 
@@ -224,7 +224,7 @@ describe('RaftLog', () => {
       0,
       0,
     );
-    const size = log.runAt(1)?.size ?? 0;
+    const size = log.batchAt(1)?.size ?? 0;
     expect(log.slice(2, 3 * size, 10).missing.map(({ first }) => first)).to.deep.equal([2, 3, 4]);
     expect(
       log.slice(2, 1, 10).missing.map(({ first }) => first),

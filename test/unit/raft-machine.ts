@@ -1,9 +1,9 @@
 /** A machine for tests of several cores: a disk that outlives the process, what is on its way to it, and a state machine that remembers all. */
-import { configurationIn } from '../../node/raft/configuration.js';
+import { readConfiguration } from '../../node/raft/configuration.js';
 import { RaftGroup } from '../../node/raft/group.js';
 import { MultiRaft } from '../../node/raft/multi.js';
-import { eachEntry, lastOf } from '../../node/raft/run.js';
-import type { Random, ReadResult, Save } from '../../node/raft/state.js';
+import { forEachEntry, lastIndexOf } from '../../node/raft/run.js';
+import type { LogWrite, RandomSource, ReadIndexResult } from '../../node/raft/state.js';
 import type { Configuration, NodeId, RaftSettings } from '../../node/raft/types.js';
 import { Broken, type Witness } from './raft-checks.js';
 import { GroupDisk, type StateStore } from './raft-disk.js';
@@ -13,19 +13,19 @@ export interface Asked {
   readonly at: NodeId;
   /** What was committed when it was asked. */
   readonly floor: number;
-  result: ReadResult | null;
+  result: ReadIndexResult | null;
 }
 
 export interface MachineOptions {
   readonly groups: readonly string[];
   readonly configuration: Configuration;
   readonly settings: RaftSettings;
-  readonly random: Random;
+  readonly random: RandomSource;
 }
 
 interface Saving {
   readonly group: RaftGroup;
-  readonly save: Save;
+  readonly save: LogWrite;
   /** As handed over: a run may be cut while it is being written. */
   readonly bytes: (Buffer | null)[];
 }
@@ -80,12 +80,15 @@ export class Machine implements Witness {
   /** When it has something to do by itself. */
   get due(): number {
     if (this.waiting !== null) return Number.POSITIVE_INFINITY;
-    const { beatAt, tickAt } = this.multi ?? { beatAt: Number.POSITIVE_INFINITY, tickAt: Number.POSITIVE_INFINITY };
-    return Math.min(this.savedAt, beatAt, tickAt);
+    const { nextHeartbeatAt, nextTickAt } = this.multi ?? {
+      nextHeartbeatAt: Number.POSITIVE_INFINITY,
+      nextTickAt: Number.POSITIVE_INFINITY,
+    };
+    return Math.min(this.savedAt, nextHeartbeatAt, nextTickAt);
   }
 
   /** What is being written. */
-  get saving(): readonly Save[] {
+  get saving(): readonly LogWrite[] {
     return this.#saving.map(({ save }) => save);
   }
 
@@ -109,8 +112,8 @@ export class Machine implements Witness {
   pump(now: number): void {
     if (this.#saving.length > 0) return;
     for (const group of this.multi?.groups.values() ?? []) {
-      const save = group.takeSave(now);
-      if (save !== null) this.#saving.push({ group, save, bytes: save.runs.map(({ bytes }) => bytes) });
+      const save = group.takeWrite(now);
+      if (save !== null) this.#saving.push({ group, save, bytes: save.batches.map(({ bytes }) => bytes) });
     }
     if (this.#saving.length > 0) this.savedAt = now + this.disk_ms;
   }
@@ -119,7 +122,7 @@ export class Machine implements Witness {
   saved(now: number): void {
     this.#write();
     this.savedAt = Number.POSITIVE_INFINITY;
-    for (const { group, save } of this.#saving.splice(0)) group.saved(save.sequence, now);
+    for (const { group, save } of this.#saving.splice(0)) group.onWriteDurable(save.sequence, now);
   }
 
   /** Applies what is committed. */
@@ -128,17 +131,17 @@ export class Machine implements Witness {
     this.#states.set(raft.id, state);
     const paused = this.#suspended.has(raft.id);
     while (!paused && state.length < raft.commit) {
-      const run = raft.log.runAt(state.length + 1);
+      const run = raft.log.batchAt(state.length + 1);
       if (run === undefined)
         throw new Broken(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
-      const bytes = run.bytes ?? (run.place as Buffer);
+      const bytes = run.bytes ?? (run.location as Buffer);
       const { term } = run;
-      eachEntry(bytes, state.length + 1, Math.min(raft.commit, lastOf(run)), (_, entry) =>
+      forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(run)), (_, entry) =>
         state.push(`${term}:${entry.toString('base64')}`),
       );
     }
-    if (paused) raft.hold();
-    else raft.applied(state.length);
+    if (paused) raft.evictUnapplied();
+    else raft.onApplied(state.length);
   }
 
   // --- checkpoints and snapshots ------------------------------------------------------------------------------------------------------
@@ -150,7 +153,13 @@ export class Machine implements Witness {
     const term = raft.log.termAt(index);
     if (index <= (this.diskOf(raft.id).checkpoint?.index ?? 0) || this.#suspended.has(raft.id)) return null;
     if (raft.durableTerm < raft.term || term === undefined) return null;
-    return { index, term, time: raft.timeAt(0), configuration: raft.configurationAt(index), applied: [...applied] };
+    return {
+      index,
+      term,
+      time: raft.clusterTimeAt(0),
+      configuration: raft.configurationAt(index),
+      applied: [...applied],
+    };
   }
 
   /** A checkpoint is on its way to the disk. */
@@ -181,11 +190,11 @@ export class Machine implements Witness {
   /** The rows of a snapshot are durable: they count, unless the core has gone on. */
   install(raft: RaftGroup, checkpoint: StateStore, leaderTerm: number, now: number): boolean {
     this.#suspended.delete(raft.id);
-    if (!raft.mayInstall(checkpoint.index, leaderTerm)) return false;
+    if (!raft.canInstall(checkpoint.index, leaderTerm)) return false;
     this.#flushing.delete(raft.id);
     this.diskOf(raft.id).checkpoint = checkpoint;
     const { index, term, time, configuration } = checkpoint;
-    if (!raft.install({ index, term, time, configuration, leaderTerm }, now))
+    if (!raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
       throw new Broken('Raft rejected a snapshot that it had allowed');
     this.#states.set(raft.id, [...checkpoint.applied]);
     return true;
@@ -198,23 +207,23 @@ export class Machine implements Witness {
   #recover(group: string, now: number): RaftGroup {
     const { configuration, settings, random } = this.#options;
     const { state, checkpoint, repairing } = this.diskOf(group);
-    const runs = this.diskOf(group).recovered();
+    const batches = this.diskOf(group).recovered();
     this.#states.set(group, [...(checkpoint?.applied ?? [])]);
-    const configurations = runs.flatMap((run) => {
-      const found = configurationIn({ ...run, bytes: run.place as Buffer });
+    const configurations = batches.flatMap((run) => {
+      const found = readConfiguration({ ...run, bytes: run.location as Buffer });
       return found === null ? [] : [{ index: run.first, configuration: found }];
     });
     return new RaftGroup({
       group,
       self: this.id,
-      order: this.#options.groups.indexOf(group),
+      groupNumber: this.#options.groups.indexOf(group),
       configuration,
       settings,
       random,
       hardState: state,
-      runs,
+      batches,
       configurations,
-      start: checkpoint,
+      checkpoint,
       repairing,
       now,
     });

@@ -30,15 +30,15 @@ class Node {
           self: 'n1',
           configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] },
           settings: SETTINGS,
-          underWay: (to) => this.multi.underWay(to, this.multi.groups.get(group)),
+          bytesInFlightTo: (to) => this.multi.bytesInFlightTo(to, this.multi.groups.get(group)),
           random,
           hardState: { term: 0, vote: '' },
-          runs: [],
+          batches: [],
           configurations: [],
           now: 0,
         }),
       );
-    for (const peer of peers) this.multi.connected(peer, 0);
+    for (const peer of peers) this.multi.onConnected(peer, 0);
     this.pass(300);
     for (const group of GROUPS) {
       this.hear('n2', { kind: 'vote_reply', group, term: 1, pre: true, granted: true });
@@ -61,8 +61,8 @@ class Node {
 
   sync(): void {
     for (const group of this.multi.groups.values())
-      for (let save = group.takeSave(this.now); save !== null; save = group.takeSave(this.now))
-        group.saved(save.sequence, this.now);
+      for (let save = group.takeWrite(this.now); save !== null; save = group.takeWrite(this.now))
+        group.onWriteDurable(save.sequence, this.now);
   }
 
   /** Lets time pass without a beat. */
@@ -73,8 +73,8 @@ class Node {
 
   /** The end of a turn: what heartbeats it sends. */
   beat(): { to: string; message: Heartbeat }[] {
-    this.multi.beat(this.now);
-    return this.multi.take().map(({ to, message }) => ({ to, message: message as Heartbeat }));
+    this.multi.sendHeartbeatsIfDue(this.now);
+    return this.multi.takeMessages().map(({ to, message }) => ({ to, message: message as Heartbeat }));
   }
 
   answer(from: string, round: number, strays: [string, number][] = []): void {
@@ -97,18 +97,18 @@ describe('heartbeats shared by Raft groups', () => {
     expect(node.beat()).to.deep.equal([]);
     node.pass(99);
     expect(node.beat()).to.deep.equal([]);
-    expect(Math.min(node.multi.beatAt, node.multi.tickAt) - node.now).to.equal(1);
+    expect(Math.min(node.multi.nextHeartbeatAt, node.multi.nextTickAt) - node.now).to.equal(1);
     node.pass(1);
     expect(node.beat()).to.have.length(2);
   });
 
   it('shortens the interval for a peer with a shorter election timeout', () => {
     const node = new Node('n2');
-    node.multi.connected('n3', node.now, 200);
+    node.multi.onConnected('n3', node.now, 200);
     node.beat();
     node.pass(50);
     expect(node.beat()).to.have.length(2);
-    node.multi.disconnected('n3', node.now);
+    node.multi.onDisconnected('n3', node.now);
     node.pass(50);
     expect(node.beat()).to.have.length(1);
     node.pass(50);
@@ -118,11 +118,11 @@ describe('heartbeats shared by Raft groups', () => {
   it('sends one round for all groups immediately if reads are waiting', () => {
     const node = new Node('n2', 'n3');
     node.beat();
-    for (const group of GROUPS) node.group(group).read(7, node.multi.nextRound, node.now);
+    for (const group of GROUPS) node.group(group).requestReadIndex(7, node.multi.nextRound, node.now);
     expect(node.beat().map(({ message }) => message.round)).to.deep.equal([2, 2]);
     expect(node.beat()).to.deep.equal([]);
     node.answer('n2', 2);
-    for (const group of GROUPS) expect(node.group(group).take().reads).to.have.length(1);
+    for (const group of GROUPS) expect(node.group(group).takeOutbox().reads).to.have.length(1);
   });
 
   it("limits each group's commit index to the peer's match index", () => {
@@ -137,7 +137,7 @@ describe('heartbeats shared by Raft groups', () => {
 
   it('sends nothing to disconnected peers, or if the node leads no group', () => {
     const node = new Node('n2', 'n3');
-    node.multi.disconnected('n3', node.now);
+    node.multi.onDisconnected('n3', node.now);
     expect(node.beat().map(({ to }) => to)).to.deep.equal(['n2']);
     for (const group of GROUPS) node.group(group).resign('', node.now);
     node.pass(500);
@@ -149,18 +149,18 @@ describe('replication of many Raft groups to one peer', () => {
   it('shares one in-flight byte limit, and eventually replicates all entries', () => {
     const node = new Node('n2', 'n3');
     const entries = Array.from({ length: 30 }, () => ({ kind: 16, payload: Buffer.alloc(9000) }));
-    for (const group of GROUPS) node.group(group).take();
+    for (const group of GROUPS) node.group(group).takeOutbox();
     for (const group of GROUPS) node.group(group).propose(entries, node.now);
     node.sync();
-    const matches = () => GROUPS.map((group) => node.group(group).matches()['n2']);
+    const matches = () => GROUPS.map((group) => node.group(group).matchIndexes()['n2']);
     for (let rounds = 0; matches().some((match) => match !== 31); rounds++) {
       expect(rounds).to.be.below(100);
-      expect(node.multi.underWay('n2')).to.be.within(9000, WINDOW + GROUPS.length * 10_000);
+      expect(node.multi.bytesInFlightTo('n2')).to.be.within(9000, WINDOW + GROUPS.length * 10_000);
       for (const group of GROUPS)
-        for (const { to, message } of node.group(group).take().messages)
+        for (const { to, message } of node.group(group).takeOutbox().messages)
           if (to === 'n2' && message.kind === 'append') node.hear('n2', { ...ack(1, endOf(message)), group });
     }
-    expect(node.multi.underWay('n2')).to.equal(0);
+    expect(node.multi.bytesInFlightTo('n2')).to.equal(0);
   });
 });
 
@@ -176,7 +176,7 @@ describe('reply to a shared Raft heartbeat', () => {
         ['unknown', 3, 0, 0],
       ],
     });
-    expect(node.multi.take()).to.deep.equal([
+    expect(node.multi.takeMessages()).to.deep.equal([
       {
         to: 'n3',
         message: {
@@ -189,24 +189,24 @@ describe('reply to a shared Raft heartbeat', () => {
         },
       },
     ]);
-    expect([node.group('a').leads, node.group('a').term]).to.deep.equal([false, 7]);
-    expect([node.group('b').leads, node.group('c').leads]).to.deep.equal([true, true]);
+    expect([node.group('a').isLeader, node.group('a').term]).to.deep.equal([false, 7]);
+    expect([node.group('b').isLeader, node.group('c').isLeader]).to.deep.equal([true, true]);
   });
 
   it('confirms reads only for the groups that the peer follows', () => {
     const node = new Node('n2', 'n3');
     node.beat();
-    for (const group of GROUPS) node.group(group).read(7, node.multi.nextRound, node.now);
+    for (const group of GROUPS) node.group(group).requestReadIndex(7, node.multi.nextRound, node.now);
     node.beat();
     node.answer('n2', 2, [['b', 0]]);
-    expect(GROUPS.map((group) => node.group(group).take().reads.length)).to.deep.equal([1, 0, 1]);
+    expect(GROUPS.map((group) => node.group(group).takeOutbox().reads.length)).to.deep.equal([1, 0, 1]);
   });
 
   it('deposes the leader only in the group for which it reports a higher term', () => {
     const node = new Node('n2', 'n3');
     node.beat();
     node.answer('n2', 1, [['b', 5]]);
-    expect(GROUPS.map((group) => [node.group(group).leads, node.group(group).term])).to.deep.equal([
+    expect(GROUPS.map((group) => [node.group(group).isLeader, node.group(group).term])).to.deep.equal([
       [true, 1],
       [false, 5],
       [true, 1],
@@ -219,17 +219,17 @@ describe('reply to a shared Raft heartbeat', () => {
       for (const { to, message } of node.beat()) if (to === 'n2') node.answer('n2', message.round, [['b', 0]]);
       node.pass(100);
     }
-    expect(GROUPS.map((group) => node.group(group).leads)).to.deep.equal([true, false, true]);
+    expect(GROUPS.map((group) => node.group(group).isLeader)).to.deep.equal([true, false, true]);
   });
 
   it('lets an idle leader sleep until its next heartbeat round', () => {
     const node = new Node('n2', 'n3');
     for (let i = 0; i < 20; i++) {
       const sent = node.beat();
-      expect(node.multi.tickAt, `round ${i}`).to.be.above(node.multi.beatAt);
+      expect(node.multi.nextTickAt, `round ${i}`).to.be.above(node.multi.nextHeartbeatAt);
       for (const { to, message } of sent) node.answer(to, message.round);
       // Timers ring a little late.
-      node.pass(node.multi.beatAt + 2 - node.now);
+      node.pass(node.multi.nextHeartbeatAt + 2 - node.now);
     }
   });
 
@@ -240,24 +240,24 @@ describe('reply to a shared Raft heartbeat', () => {
       node.answer('n2', 1);
       node.pass(100);
     }
-    expect(GROUPS.map((group) => node.group(group).leads)).to.deep.equal([false, false, false]);
+    expect(GROUPS.map((group) => node.group(group).isLeader)).to.deep.equal([false, false, false]);
   });
 
   it('is accepted even if hundreds of rounds were sent since, so heavy reads do not depose a leader', () => {
     const node = new Node('n2', 'n3');
     const late: number[] = [];
     for (let turn = 0; turn < 6000; turn++) {
-      node.group('a').read(turn, node.multi.nextRound, node.now);
+      node.group('a').requestReadIndex(turn, node.multi.nextRound, node.now);
       late.push(node.beat()[0]?.message.round ?? 0);
       node.pass(0.5);
       // It takes 500 turns until an answer is back.
       if (turn >= 500) node.answer('n2', late[turn - 500] ?? 0);
     }
-    expect(node.group('a').leads).to.equal(true);
+    expect(node.group('a').isLeader).to.equal(true);
     expect(
       node
         .group('a')
-        .take()
+        .takeOutbox()
         .reads.filter(({ refused }) => !refused),
     ).to.have.length(5500);
   });
@@ -265,9 +265,9 @@ describe('reply to a shared Raft heartbeat', () => {
   it('is ignored if its round was never sent', () => {
     const node = new Node('n2', 'n3');
     node.beat();
-    node.group('a').read(7, node.multi.nextRound, node.now);
+    node.group('a').requestReadIndex(7, node.multi.nextRound, node.now);
     node.answer('n2', 99);
-    expect(node.group('a').take().reads).to.deep.equal([]);
+    expect(node.group('a').takeOutbox().reads).to.deep.equal([]);
   });
 });
 

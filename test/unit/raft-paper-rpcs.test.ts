@@ -31,14 +31,14 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
   it('currentTerm, votedFor: sends a vote only after both are on disk', () => {
     const core = new Core().hear('n2', request(3, 0, 0)).startSave();
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.state).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
     expect(core.finishSave().only('vote_reply', 'n2')).to.deep.equal(grant(3));
   });
 
   it('votedFor: persists a vote before sending it, even if the term is already on disk', () => {
     const core = new Core({ hardState: { term: 3, vote: '' } }).hear('n2', request(3, 0, 0)).startSave();
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.state).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
     expect(core.finishSave().only('vote_reply', 'n2')).to.deep.equal(grant(3));
   });
 
@@ -47,7 +47,7 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
     core.take('vote_request');
     core.hear('n2', grant(1, true)).startSave();
     expect(core.take('vote_request')).to.deep.equal([]);
-    expect(core.saving[0]?.state).to.deep.equal({ term: 1, vote: 'n1' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 1, vote: 'n1' });
     expect(core.finishSave().take('vote_request')).to.have.length(2);
   });
 
@@ -55,7 +55,7 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
     const core = new Core({ hardState: { term: 3, vote: 'n2' } });
     expect(core.hear('n3', request(3, 0, 0)).only('vote_reply')).to.deep.equal(refuse(3));
     core.hear('n2', append(4, 0, 0)).startSave();
-    expect(core.saving[0]?.state).to.deep.equal({ term: 4, vote: '' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 4, vote: '' });
   });
 
   it('log[]: acknowledges entries only after they are on disk', () => {
@@ -63,7 +63,7 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
       .hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b'])]))
       .startSave();
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.runs.map(({ first, count }) => [first, count])).to.deep.equal([[1, 2]]);
+    expect(core.saving[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[1, 2]]);
     core.hear('n2', append(1, 2, 1, [run(1, 3, ['c'])]));
     expect(core.finishSave().only('append_reply', 'n2'), 'only the durable entries are acknowledged').to.deep.equal(
       ack(1, 2),
@@ -88,10 +88,10 @@ describe('Raft paper figure 2, volatile state', () => {
 
   it('lastApplied: never exceeds commitIndex', () => {
     const core = follower('n2', { log: [1, 1, 1] }).hear('n2', append(1, 3, 1, [], 2));
-    core.raft.applied(2);
-    core.raft.check();
-    core.raft.applied(3);
-    expect(() => core.raft.check()).to.throw(InvariantError, 'applied');
+    core.raft.onApplied(2);
+    core.raft.checkInvariants();
+    core.raft.onApplied(3);
+    expect(() => core.raft.checkInvariants()).to.throw(InvariantError, 'applied');
   });
 
   it('nextIndex[] "initialized to leader last log index + 1"', () => {
@@ -105,13 +105,13 @@ describe('Raft paper figure 2, volatile state', () => {
     const core = settledLeader();
     core.propose('a');
     core.hear('n2', ack(1, 2)).hear('n2', ack(1, 1));
-    expect(core.raft.matches()['n2']).to.equal(2);
+    expect(core.raft.matchIndexes()['n2']).to.equal(2);
     core
       .hear('n3', append(2, 0, 0))
       .sync()
       .timeOut();
     core.hear('n3', grant(3, true)).sync().hear('n3', grant(3));
-    expect(core.raft.matches()).to.deep.include({ n2: 0, n3: 0 });
+    expect(core.raft.matchIndexes()).to.deep.include({ n2: 0, n3: 0 });
   });
 });
 
@@ -172,7 +172,7 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
     const core = follower('n2', { log: [1, 1] });
     core.hear('n2', append(1, 0, 0, [run(1, 1, ['a', 'b', 'c', 'd'])])).startSave();
     expect(core.terms).to.deep.equal([1, 1, 1, 1]);
-    expect(core.saving[0]?.runs.map(({ first, count }) => [first, count])).to.deep.equal([[3, 2]]);
+    expect(core.saving[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[3, 2]]);
   });
 
   for (const [what, commit, expected] of [

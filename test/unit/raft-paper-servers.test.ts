@@ -190,8 +190,8 @@ describe('Raft paper figure 2, leaders', () => {
       expect(message).to.include({ term: 2, previousIndex: 1, previousTerm: 1 });
       expect(endOf(message)).to.equal(2);
     }
-    expect(core.raft.settled, 'no earlier entry is known to be committed yet (8)').to.equal(false);
-    expect(core.sync().hear('n2', ack(2, 2)).raft.settled).to.equal(true);
+    expect(core.raft.isEstablishedLeader, 'no earlier entry is known to be committed yet (8)').to.equal(false);
+    expect(core.sync().hear('n2', ack(2, 2)).raft.isEstablishedLeader).to.equal(true);
   });
 
   it('"repeat during idle periods to prevent election timeouts" (5.2)', () => {
@@ -227,7 +227,7 @@ describe('Raft paper figure 2, leaders', () => {
     const core = settledLeader();
     core.propose('a');
     core.hear('n2', ack(1, 2)).sent = [];
-    expect(core.raft.matches()).to.deep.include({ n2: 2, n3: 1 });
+    expect(core.raft.matchIndexes()).to.deep.include({ n2: 2, n3: 1 });
     core.propose('b');
     expect(core.only('append', 'n2').previousIndex).to.equal(2);
   });

@@ -1,75 +1,75 @@
 /** What a leader knows of a follower. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Progress } from '../../node/raft/progress.js';
+import { FollowerProgress } from '../../node/raft/progress.js';
 
-const probing = (next = 1) => new Progress(next, 0, true);
+const probing = (next = 1) => new FollowerProgress(next, 0, true);
 const replicating = (match: number) => {
   const progress = probing(match + 1);
-  progress.acknowledged(match, 0);
+  progress.onAcknowledged(match, 0);
   return progress;
 };
 
 describe('Raft replication progress of a follower', () => {
   it('allows one append at a time while probing for the match index', () => {
     const progress = probing(5);
-    expect(progress.maySend(8, 1000)).to.equal(true);
-    progress.sent(7, 10, 0);
-    expect(progress.maySend(8, 1000)).to.equal(false);
+    expect(progress.canSend(8, 1000)).to.equal(true);
+    progress.onSent(7, 10, 0);
+    expect(progress.canSend(8, 1000)).to.equal(false);
     expect(progress.next, 'the entries may have to be resent').to.equal(5);
   });
 
   it('pipelines appends once the logs match, up to a count and byte limit', () => {
     const progress = replicating(4);
     for (let i = 0; i < 3; i++) {
-      expect(progress.maySend(3, 1000)).to.equal(true);
-      progress.sent(5 + i, 10, 0);
+      expect(progress.canSend(3, 1000)).to.equal(true);
+      progress.onSent(5 + i, 10, 0);
     }
-    expect(progress.maySend(3, 1000), 'number').to.equal(false);
-    expect(progress.maySend(4, 30), 'bytes').to.equal(false);
-    expect(progress.maySend(4, 31)).to.equal(true);
-    progress.acknowledged(6, 0);
-    expect(progress.inFlight).to.equal(1);
-    expect(progress.maySend(2, 11)).to.equal(true);
+    expect(progress.canSend(3, 1000), 'number').to.equal(false);
+    expect(progress.canSend(4, 30), 'bytes').to.equal(false);
+    expect(progress.canSend(4, 31)).to.equal(true);
+    progress.onAcknowledged(6, 0);
+    expect(progress.appendsInFlight).to.equal(1);
+    expect(progress.canSend(2, 11)).to.equal(true);
   });
 
   it('sends nothing while the follower is disconnected or its entries are being loaded from disk', () => {
     const progress = replicating(4);
-    progress.connected = false;
-    expect(progress.maySend(8, 1000)).to.equal(false);
-    progress.connected = true;
-    progress.loading = true;
-    expect(progress.maySend(8, 1000)).to.equal(false);
+    progress.isConnected = false;
+    expect(progress.canSend(8, 1000)).to.equal(false);
+    progress.isConnected = true;
+    progress.isLoading = true;
+    expect(progress.canSend(8, 1000)).to.equal(false);
   });
 
   it('ignores stale and duplicate acknowledgements', () => {
     const progress = replicating(4);
-    progress.sent(6, 10, 0);
-    expect(progress.acknowledged(6, 0)).to.equal(true);
-    expect(progress.acknowledged(5, 0)).to.equal(false);
-    expect(progress.acknowledged(6, 0)).to.equal(false);
+    progress.onSent(6, 10, 0);
+    expect(progress.onAcknowledged(6, 0)).to.equal(true);
+    expect(progress.onAcknowledged(5, 0)).to.equal(false);
+    expect(progress.onAcknowledged(6, 0)).to.equal(false);
     expect(progress.match).to.equal(6);
   });
 
   it('never probes below the match index', () => {
     const progress = replicating(4);
-    progress.sent(9, 10, 0);
-    progress.probe(2);
+    progress.onSent(9, 10, 0);
+    progress.becomeProbe(2);
     expect(progress.next).to.equal(5);
     expect(progress.state).to.equal('probe');
-    expect(progress.inFlight, 'appends in flight are forgotten').to.equal(0);
+    expect(progress.appendsInFlight, 'appends in flight are forgotten').to.equal(0);
   });
 
   it('distinguishes a stale rejection from a rejection of the current append', () => {
     const probe = probing(9);
-    expect(probe.isStale(8)).to.equal(false);
-    expect(probe.isStale(7)).to.equal(true);
+    expect(probe.isStaleRejection(8)).to.equal(false);
+    expect(probe.isStaleRejection(7)).to.equal(true);
     const replicate = replicating(4);
-    replicate.sent(9, 10, 0);
-    expect(replicate.isStale(4)).to.equal(true);
-    expect(replicate.isStale(9)).to.equal(false);
-    replicate.probe(5);
-    expect(replicate.isStale(4), 'a matched index cannot be rejected').to.equal(true);
+    replicate.onSent(9, 10, 0);
+    expect(replicate.isStaleRejection(4)).to.equal(true);
+    expect(replicate.isStaleRejection(9)).to.equal(false);
+    replicate.becomeProbe(5);
+    expect(replicate.isStaleRejection(4), 'a matched index cannot be rejected').to.equal(true);
   });
 
   it('never resends acknowledged entries or lowers the match index, in any order of events', () => {
@@ -83,13 +83,13 @@ describe('Raft replication progress of a follower', () => {
         const progress = probing(3);
         let best = 0;
         for (const one of events) {
-          if (one.do === 'send' && progress.maySend(3, 1000)) progress.sent(progress.next + one.count, 10, 0);
-          else if (one.do === 'ack') progress.acknowledged(one.match, 0);
-          else if (one.do === 'probe') progress.probe(one.next);
+          if (one.do === 'send' && progress.canSend(3, 1000)) progress.onSent(progress.next + one.count, 10, 0);
+          else if (one.do === 'ack') progress.onAcknowledged(one.match, 0);
+          else if (one.do === 'probe') progress.becomeProbe(one.next);
           if (one.do === 'ack') best = Math.max(best, one.match);
           expect(progress.match).to.equal(best);
           expect(progress.next).to.be.greaterThan(progress.match);
-          expect(progress.inFlight).to.be.at.most(3);
+          expect(progress.appendsInFlight).to.be.at.most(3);
         }
       }),
     );

@@ -1,7 +1,7 @@
 /** Words for tests of logs that do not reach back to the beginning. */
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { encodeRun } from '../../node/raft/run.js';
-import { CONFIGURATION, type Configuration } from '../../node/raft/types.js';
+import { encodeEntryBatch } from '../../node/raft/run.js';
+import { CONFIGURATION_ENTRY, type Configuration } from '../../node/raft/types.js';
 import { ack, type Core, GROUP, leader } from './raft-harness.js';
 
 export const ALONE: Configuration = { voters: ['n1'], outgoing: [], learners: [] };
@@ -9,7 +9,7 @@ export const JOINT: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1
 
 /** An entry that brings a configuration. */
 export const runOf = (term: number, first: number, configuration: Configuration) =>
-  encodeRun(GROUP, term, first, 0, [{ kind: CONFIGURATION, payload: encodeConfiguration(configuration) }]);
+  encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 /** A leader of term 2 with five entries of term 1 and its no-op, all applied, that has purged its log up to `index`. */
 export function purged(index = 4): Core {

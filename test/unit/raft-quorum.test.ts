@@ -1,7 +1,7 @@
 /** Majorities, simple and joint. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { everyone, isQuorum, isVoter, reached, tally } from '../../node/raft/quorum.js';
+import { allMembers, isQuorum, isVoter, quorumValue, tallyVotes } from '../../node/raft/quorum.js';
 import type { Configuration } from '../../node/raft/types.js';
 
 const ids = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7'];
@@ -66,7 +66,7 @@ describe('Raft vote tally', () => {
         const has = (id: string, open: boolean) => given[id] ?? open;
         const won = isQuorum(configuration, (id) => has(id, false));
         const lost = !isQuorum(configuration, (id) => has(id, true));
-        expect(tally(configuration, (id) => given[id])).to.equal(won ? 'won' : lost ? 'lost' : 'open');
+        expect(tallyVotes(configuration, (id) => given[id])).to.equal(won ? 'won' : lost ? 'lost' : 'open');
       }),
     );
   });
@@ -81,7 +81,7 @@ describe('Raft quorum index', () => {
         let expected = 0;
         for (let value = 0; value <= 9; value++)
           if (isQuorum(configuration, (id) => indexOf(id) >= value)) expected = value;
-        expect(reached(configuration, indexOf)).to.equal(expected);
+        expect(quorumValue(configuration, indexOf)).to.equal(expected);
       }),
     );
   });
@@ -91,8 +91,8 @@ describe('Raft quorum index', () => {
     fc.assert(
       fc.property(some(1), values, (voters, at) => {
         const indexOf = (id: string) => at[ids.indexOf(id)] ?? 0;
-        const simple = reached({ voters, outgoing: [], learners: [] }, indexOf);
-        expect(reached({ voters, outgoing: voters, learners: [] }, indexOf)).to.equal(simple);
+        const simple = quorumValue({ voters, outgoing: [], learners: [] }, indexOf);
+        expect(quorumValue({ voters, outgoing: voters, learners: [] }, indexOf)).to.equal(simple);
         expect(simple).to.be.at.most(9);
       }),
     );
@@ -102,7 +102,7 @@ describe('Raft quorum index', () => {
 describe('members of a Raft configuration', () => {
   it('lists voters, outgoing voters and learners once each, and does not count learners as voters', () => {
     const configuration: Configuration = { voters: ['n1', 'n2'], outgoing: ['n2', 'n3'], learners: ['n4'] };
-    expect(everyone(configuration)).to.deep.equal(['n1', 'n2', 'n3', 'n4']);
+    expect(allMembers(configuration)).to.deep.equal(['n1', 'n2', 'n3', 'n4']);
     expect(ids.filter((id) => isVoter(configuration, id))).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });

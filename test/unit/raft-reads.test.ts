@@ -28,13 +28,13 @@ describe('read index request on the Raft leader', () => {
     core.beat('n2', 'n3');
     core.read(7).answerRound('n2').answerRound('n3');
     expect(core.reads).to.deep.equal([]);
-    expect(core.raft.wantsRound(2), 'it requests the next round').to.equal(true);
+    expect(core.raft.needsHeartbeatRound(2), 'it requests the next round').to.equal(true);
   });
 
   it('does not trigger a heartbeat round if it is not urgent, and is confirmed by the next round', () => {
     const core = settledLeader();
-    core.raft.read(7, 1, core.now, false);
-    expect(core.raft.wantsRound(1)).to.equal(false);
+    core.raft.requestReadIndex(7, 1, core.now, false);
+    expect(core.raft.needsHeartbeatRound(1)).to.equal(false);
     core.beat('n2', 'n3');
     expect(core.answerRound('n2').reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
@@ -106,7 +106,7 @@ describe('read index request on the Raft leader', () => {
     expect(core.only('read_index_reply', 'n2')).to.include({ context: 8, refused: true });
     const resigned = settledLeader().read(7);
     resigned.raft.resign('full', resigned.now);
-    expect(resigned.raft.take().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
+    expect(resigned.raft.takeOutbox().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
   it('is rejected once timeout_now has been sent to a transfer target', () => {

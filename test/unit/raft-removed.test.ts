@@ -1,14 +1,14 @@
 /** Replicas outside of the configuration: not in it yet, or not any more; and what a leader has to do with them. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { encodeRun, type Run } from '../../node/raft/run.js';
-import { CONFIGURATION, type Configuration, type NodeId } from '../../node/raft/types.js';
+import { type EntryBatch, encodeEntryBatch } from '../../node/raft/run.js';
+import { CONFIGURATION_ENTRY, type Configuration, type NodeId } from '../../node/raft/types.js';
 import { Cluster } from './raft-cluster.js';
 import { ack, append, Core, endOf, GROUP, grant, leader, reject, request, run, settledLeader } from './raft-harness.js';
 
 const simple = (voters: NodeId[], learners: NodeId[] = []): Configuration => ({ voters, outgoing: [], learners });
-const runOf = (term: number, first: number, configuration: Configuration): Run =>
-  encodeRun(GROUP, term, first, 0, [{ kind: CONFIGURATION, payload: encodeConfiguration(configuration) }]);
+const runOf = (term: number, first: number, configuration: Configuration): EntryBatch =>
+  encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 describe('Raft replica outside the configuration', () => {
   const outside = (log: number[] = []) => new Core({ id: 'n4', log }).link('n1', 'n2', 'n3');
@@ -86,7 +86,7 @@ describe('Raft member that is being removed', () => {
 
   it('is dropped by the leader once it has acknowledged its removal', () => {
     const core = parting().hear('n2', ack(1, 3));
-    expect(core.raft.matches()).to.have.keys('n1', 'n2');
+    expect(core.raft.matchIndexes()).to.have.keys('n1', 'n2');
     core.hear('n3', ack(1, 3)).take('append');
     core.propose('a');
     expect(core.take('append', 'n3')).to.deep.equal([]);

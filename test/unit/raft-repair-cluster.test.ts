@@ -19,7 +19,7 @@ describe('Raft group with a replica that lost data', () => {
       cluster.crash(one);
       expect(cluster.damage(one, damage, 22)).to.equal(true);
       cluster.start(one);
-      expect(cluster.group(one).repairing).to.equal(true);
+      expect(cluster.group(one).isRepairing).to.equal(true);
       cluster.until(() => cluster.start().agrees());
       expect(cluster.repairs).to.equal(1);
       expect(cluster.machine(one).state(GROUP)).to.deep.equal(cluster.machine(cluster.leader()).state(GROUP));

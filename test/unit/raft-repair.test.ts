@@ -63,7 +63,7 @@ describe('Raft replica that lost data, before it learns the current term', () =>
     const core = damaged({ log: [1, 2], hardState: { term: 0, vote: '' } })
       .repairTerm(5)
       .startSave();
-    expect(core.saving[0]?.state).to.deep.equal({ term: 5, vote: 'n1' });
+    expect(core.saving[0]?.hardState).to.deep.equal({ term: 5, vote: 'n1' });
     expect(
       core
         .sync()
@@ -77,7 +77,7 @@ describe('Raft replica that lost data, before it learns the current term', () =>
       const core = damaged({ hardState: { term: 7, vote } })
         .repairTerm(5)
         .startSave();
-      expect(core.saving[0]?.state).to.deep.equal({ term: 7, vote: 'n1' });
+      expect(core.saving[0]?.hardState).to.deep.equal({ term: 7, vote: 'n1' });
     }
   });
 
@@ -290,15 +290,15 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
 
   it("resets the match index, and probes for the end of the follower's log", () => {
     const core = deceived().hear('n2', repairing(reject(1, 5, 2, 1)));
-    expect(core.raft.matches()['n2']).to.equal(0);
+    expect(core.raft.matchIndexes()['n2']).to.equal(0);
     expect(core.only('append', 'n2').previousIndex).to.equal(2);
     core.hear('n2', repairing(ack(1, 5)));
-    expect(core.raft.matches()['n2']).to.equal(5);
+    expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
   it('treats the rejection as stale if the follower is not under repair', () => {
     const core = deceived().hear('n2', reject(1, 5, 2, 1));
-    expect(core.raft.matches()['n2']).to.equal(5);
+    expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
   it('does not count the lost entries towards a commit', () => {
@@ -319,7 +319,7 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
       .compact(4)
       .hear('n2', repairing(reject(1, 5, 0, 0)));
     expect(core.snapshots).to.deep.equal(['n2']);
-    expect(core.raft.matches()['n2']).to.equal(0);
+    expect(core.raft.matchIndexes()['n2']).to.equal(0);
     core.snapshotSent('n2', 5);
     expect(core.only('append', 'n2').previousIndex).to.equal(5);
   });

@@ -1,25 +1,25 @@
 /** The leader: what it sends, what it counts, and how it finds where a follower's log agrees. Sections are those of the Raft paper. */
 import { expect } from 'chai';
 import { encodeConfiguration } from '../../node/raft/configuration.js';
-import { decodeRun, lastOf } from '../../node/raft/run.js';
-import { type Append, CONFIGURATION, InvariantError } from '../../node/raft/types.js';
+import { decodeEntryBatch, lastIndexOf } from '../../node/raft/run.js';
+import { type AppendRequest, CONFIGURATION_ENTRY, InvariantError } from '../../node/raft/types.js';
 import { Cluster } from './raft-cluster.js';
 import { ack, Core, endOf, grant, leader, reject, run, settledLeader, word } from './raft-harness.js';
 
 function runsOf(core: Core): string[] {
   const runs: string[] = [];
-  for (let run = core.raft.log.runAt(1); run !== undefined; run = core.raft.log.runAt(lastOf(run) + 1))
-    runs.push(`${run.first}-${lastOf(run)}`);
+  for (let run = core.raft.log.batchAt(1); run !== undefined; run = core.raft.log.batchAt(lastIndexOf(run) + 1))
+    runs.push(`${run.first}-${lastIndexOf(run)}`);
   return runs;
 }
 
-const spanOf = (message: Append) => `${message.previousIndex + 1}-${endOf(message)}`;
+const spanOf = (message: AppendRequest) => `${message.previousIndex + 1}-${endOf(message)}`;
 
 describe('newly elected Raft leader', () => {
   it('appends a no-op entry of its own term', () => {
     const core = leader({ log: [1, 1] });
     expect(core.terms).to.deep.equal([1, 1, 2]);
-    expect(decodeRun(core.raft.log.runAt(3)?.bytes as Buffer).count).to.equal(1);
+    expect(decodeEntryBatch(core.raft.log.batchAt(3)?.bytes as Buffer).count).to.equal(1);
   });
 
   it('sends its no-op entry before it is durable locally', () => {
@@ -115,7 +115,7 @@ describe('Raft leader', () => {
   it('puts a configuration entry into its own entry batch', () => {
     const core = settledLeader();
     const { configuration } = core.raft.view();
-    const change = { kind: CONFIGURATION, payload: encodeConfiguration(configuration) };
+    const change = { kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) };
     core.raft.propose([word('a'), word('b'), change, word('c'), word('d')], core.now);
     expect(runsOf(core)).to.deep.equal(['1-1', '2-3', '4-4', '5-6']);
   });
@@ -196,7 +196,7 @@ describe('replication to a Raft follower with a divergent log', () => {
           for (const answer of behind.hear('n1', message).sync().take('append_reply')) lead.hear('n2', answer);
         }
       expect(behind.terms).to.deep.equal([...LOG, 8]);
-      expect(lead.raft.matches()['n2']).to.equal(11);
+      expect(lead.raft.matchIndexes()['n2']).to.equal(11);
       expect(appends, 'one append per conflicting term, not per entry').to.be.at.most(5);
       expect(agreeing(behind.terms)).to.equal(10);
     });
@@ -294,7 +294,7 @@ describe('replication to a Raft follower that lags far behind', () => {
       for (const id of ['n2', 'n3'])
         for (const message of core.take('append', id)) core.hear(id, ack(2, endOf(message)));
     }
-    for (const id of ['n2', 'n3']) expect(core.raft.matches()[id]).to.be.greaterThan(60);
+    for (const id of ['n2', 'n3']) expect(core.raft.matchIndexes()[id]).to.be.greaterThan(60);
   });
 
   it('sends prefetched entries as they load, and coalesces those loaded while the in-flight limit was reached', () => {
@@ -342,7 +342,7 @@ describe('replication to a Raft follower that lags far behind', () => {
     cluster.until(() => cluster.agrees(), 5000);
     expect(cluster.group('n3').log.last).to.be.at.least(3100);
     expect(cluster.group('n3').term, 'no election took place').to.equal(begin);
-    expect(cluster.group(cluster.leader()).log.cached, 'memory stays bounded').to.be.below(8 * (512 << 10));
+    expect(cluster.group(cluster.leader()).log.cachedBytes, 'memory stays bounded').to.be.below(8 * (512 << 10));
   });
 
   it('does not trigger a leadership transfer while commits wait for the follower to catch up', () => {

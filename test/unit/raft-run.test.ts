@@ -2,16 +2,16 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {
-  decodeRun,
+  decodeEntryBatch,
   ENTRIES_VERSION,
-  eachEntry,
-  encodeRun,
+  type EntryBatch,
+  EntryBatchError,
+  encodeEntryBatch,
   firstEntry,
-  keptRun,
-  lastOf,
-  type Run,
-  RunError,
-  sliceRun,
+  forEachEntry,
+  lastIndexOf,
+  retainBatch,
+  sliceBatch,
 } from '../../node/raft/run.js';
 import type { Proposal } from '../../node/raft/types.js';
 
@@ -28,16 +28,19 @@ const anyRun = fc
     u48,
     fc.array(entry, { minLength: 1, maxLength: 20 }),
   )
-  .map(([group, term, first, time, entries]) => ({ run: encodeRun(group, term, first, time, entries), entries }));
+  .map(([group, term, first, time, entries]) => ({
+    run: encodeEntryBatch(group, term, first, time, entries),
+    entries,
+  }));
 
-function bytesOf(run: Run): Buffer {
+function bytesOf(run: EntryBatch): Buffer {
   if (run.bytes === null) throw new Error('no bytes');
   return run.bytes;
 }
 
-function entriesOf(run: Run, from = run.first, to = lastOf(run)): [number, number, string][] {
+function entriesOf(run: EntryBatch, from = run.first, to = lastIndexOf(run)): [number, number, string][] {
   const found: [number, number, string][] = [];
-  eachEntry(bytesOf(run), from, to, (index, one, time) => found.push([index, time, one.toString('hex')]));
+  forEachEntry(bytesOf(run), from, to, (index, one, time) => found.push([index, time, one.toString('hex')]));
   return found;
 }
 
@@ -46,7 +49,7 @@ const hex = ({ kind, payload }: Proposal) => Buffer.concat([Buffer.from([kind]),
 describe('memory of Raft entry batches', () => {
   it('is shared only within one Raft group, because each log frees its oldest entries first', () => {
     const memoryOf = (group: string) =>
-      encodeRun(group, 1, 1, 0, [{ kind: 1, payload: Buffer.alloc(9) }]).bytes?.buffer;
+      encodeEntryBatch(group, 1, 1, 0, [{ kind: 1, payload: Buffer.alloc(9) }]).bytes?.buffer;
     const [one, other] = [memoryOf('s1'), memoryOf('s2')];
     expect([memoryOf('s1') === one, memoryOf('s2') === other, one === other]).to.deep.equal([true, true, false]);
   });
@@ -56,7 +59,7 @@ describe('Raft entry batch', () => {
   it('round-trips through encoding and decoding', () => {
     fc.assert(
       fc.property(anyRun, ({ run, entries }) => {
-        expect(decodeRun(bytesOf(run))).to.deep.equal(run);
+        expect(decodeEntryBatch(bytesOf(run))).to.deep.equal(run);
         expect(entriesOf(run)).to.deep.equal(entries.map((one, i) => [run.first + i, run.time, hex(one)]));
         expect(firstEntry(bytesOf(run)).toString('hex')).to.equal(hex(entries[0] as Proposal));
       }),
@@ -77,31 +80,31 @@ describe('Raft entry batch', () => {
     fc.assert(
       fc.property(anyRun, fc.nat(), fc.nat(), ({ run }, a, b) => {
         const from = run.first + (a % run.count);
-        const to = from + (b % (lastOf(run) - from + 1));
-        run.place = 'on disk';
-        const part = sliceRun(run, from, to);
+        const to = from + (b % (lastIndexOf(run) - from + 1));
+        run.location = 'on disk';
+        const part = sliceBatch(run, from, to);
         expect(entriesOf(part)).to.deep.equal(entriesOf(run, from, to));
-        if (from === run.first && to === lastOf(run)) expect(part).to.equal(run);
-        else expect(decodeRun(bytesOf(part))).to.deep.equal(part);
+        if (from === run.first && to === lastIndexOf(run)) expect(part).to.equal(run);
+        else expect(decodeEntryBatch(bytesOf(part))).to.deep.equal(part);
       }),
     );
   });
 
   it('keeps its entry version when sliced', () => {
-    const run = encodeRun('g', 1, 1, 0, [
+    const run = encodeEntryBatch('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
     ]);
     bytesOf(run).writeUInt16BE(ENTRIES_VERSION - 1, 2 + 1 + 18);
-    expect(bytesOf(sliceRun(run, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
+    expect(bytesOf(sliceBatch(run, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
   });
 
   it('cannot be sliced while it is evicted from memory', () => {
-    const run = encodeRun('g', 1, 1, 0, [
+    const run = encodeEntryBatch('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
     ]);
-    expect(() => sliceRun({ ...run, bytes: null }, 2, 2)).to.throw(RunError);
+    expect(() => sliceBatch({ ...run, bytes: null }, 2, 2)).to.throw(EntryBatchError);
   });
 
   it('throws no other error type than its own when decoding random bytes', () => {
@@ -121,10 +124,10 @@ describe('Raft entry batch', () => {
 
   it("reuses the frame's memory only if it is large and fills the frame, and is otherwise copied", () => {
     const isCopied = (payload_bytes: number, around_bytes: number) => {
-      const bytes = bytesOf(encodeRun('g', 1, 1, 0, [{ kind: 16, payload: Buffer.alloc(payload_bytes, 7) }]));
+      const bytes = bytesOf(encodeEntryBatch('g', 1, 1, 0, [{ kind: 16, payload: Buffer.alloc(payload_bytes, 7) }]));
       const frame = Buffer.alloc(around_bytes + bytes.length);
       bytes.copy(frame, around_bytes);
-      const kept = bytesOf(keptRun(decodeRun(frame.subarray(around_bytes))));
+      const kept = bytesOf(retainBatch(decodeEntryBatch(frame.subarray(around_bytes))));
       expect(kept.equals(bytes)).to.equal(true);
       return kept.buffer !== frame.buffer;
     };
@@ -132,7 +135,7 @@ describe('Raft entry batch', () => {
   });
 
   it('is rejected if it has a newer version, term 0, index 0, no entries or inconsistent lengths', () => {
-    const good = () => bytesOf(encodeRun('g', 1, 1, 0, [{ kind: 16, payload: Buffer.from('a') }]));
+    const good = () => bytesOf(encodeEntryBatch('g', 1, 1, 0, [{ kind: 16, payload: Buffer.from('a') }]));
     const head = 2 + 1;
     const wrong: [string, (bytes: Buffer) => void][] = [
       ['format', (bytes) => bytes.writeUInt8(2, 0)],
@@ -144,20 +147,20 @@ describe('Raft entry batch', () => {
       ['an entry without a kind', (bytes) => bytes.writeUInt32BE(0, head + 24)],
       ['a longer entry', (bytes) => bytes.writeUInt32BE(3, head + 24)],
     ];
-    expect(() => decodeRun(good())).not.to.throw();
+    expect(() => decodeEntryBatch(good())).not.to.throw();
     for (const [what, change] of wrong) {
       const bytes = good();
       change(bytes);
-      expect(() => decodeRun(bytes), what).to.throw(RunError);
+      expect(() => decodeEntryBatch(bytes), what).to.throw(EntryBatchError);
     }
   });
 });
 
 function readsOrRefuses(bytes: Buffer): void {
   try {
-    const run = decodeRun(bytes);
+    const run = decodeEntryBatch(bytes);
     expect(entriesOf(run)).to.have.length(run.count);
   } catch (error) {
-    if (!(error instanceof RunError)) throw error;
+    if (!(error instanceof EntryBatchError)) throw error;
   }
 }

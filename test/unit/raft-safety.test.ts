@@ -5,7 +5,7 @@
  * work again, and be what it was to become.
  */
 import { expect } from 'chai';
-import { CONFIGURATION, type Members } from '../../node/raft/types.js';
+import { CONFIGURATION_ENTRY, type Members } from '../../node/raft/types.js';
 import { Cluster } from './raft-cluster.js';
 import { DAMAGES } from './raft-disk.js';
 import { GROUP } from './raft-harness.js';
@@ -128,7 +128,7 @@ function shuffled(cluster: Cluster, ids: readonly string[]): string[] {
 }
 
 function isConfiguration(entry: string): boolean {
-  return Buffer.from(entry.slice(entry.indexOf(':') + 1), 'base64')[0] === CONFIGURATION;
+  return Buffer.from(entry.slice(entry.indexOf(':') + 1), 'base64')[0] === CONFIGURATION_ENTRY;
 }
 
 // Checkpoints that take their time, and disks of the dead that lose what they held.

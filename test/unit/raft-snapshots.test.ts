@@ -35,7 +35,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
       core.take('append', 'n3').map(({ previousIndex, previousTerm }) => [previousIndex, previousTerm]),
     ).to.deep.equal([[5, 1]]);
     core.hear('n3', ack(2, 6));
-    expect(core.raft.matches()['n3']).to.equal(6);
+    expect(core.raft.matchIndexes()['n3']).to.equal(6);
   });
 
   it("sends no snapshot if the follower's log can match at the compaction point", () => {
@@ -67,7 +67,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
     const core = purged(4)
       .hear('n3', reject(2, 5, 2, 1))
       .hear('n3', ack(2, 2));
-    expect(core.raft.matches()['n3']).to.equal(2);
+    expect(core.raft.matchIndexes()['n3']).to.equal(2);
     expect(core.take('append', 'n3')).to.deep.equal([]);
     core.propose('a');
     core.hear('n3', ack(2, 5));
@@ -111,7 +111,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
 
   it('withdraws a snapshot request from the same loop iteration on a disconnection or resignation', () => {
     for (const end of [
-      (core: Core) => core.raft.disconnected('n3', core.now),
+      (core: Core) => core.raft.onDisconnected('n3', core.now),
       (core: Core) => core.raft.resign('enough', core.now),
     ]) {
       const core = purged(4);
@@ -150,10 +150,10 @@ describe('Raft leader whose follower needs compacted entries', () => {
     const [reading] = core.loads.splice(0);
     core.compact(4).load();
     expect(core.only('append', 'n3').previousIndex).to.equal(4);
-    expect(reading !== undefined && core.raft.log.holds(reading)).to.equal(false);
-    core.raft.loaded(reading as never, Buffer.from('whatever'), core.now);
+    expect(reading !== undefined && core.raft.log.contains(reading)).to.equal(false);
+    core.raft.onBatchLoaded(reading as never, Buffer.from('whatever'), core.now);
     core.hear('n3', ack(2, 5));
-    expect(core.raft.matches()['n3']).to.equal(5);
+    expect(core.raft.matchIndexes()['n3']).to.equal(5);
   });
 
   it('does not choose that follower, or one under repair, as a transfer target', () => {
@@ -189,7 +189,7 @@ describe('Raft follower that receives a snapshot', () => {
   it('declines a snapshot at or below its commit index, and never installs one at or below its applied index', () => {
     const core = follower('n2', { log: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
-    expect([1, 2, 3].map((index) => core.raft.mayInstall(index, 1))).to.deep.equal([false, false, true]);
+    expect([1, 2, 3].map((index) => core.raft.canInstall(index, 1))).to.deep.equal([false, false, true]);
     core.apply();
     expect([core.install(1, 1), core.install(2, 1)]).to.deep.equal([false, false]);
     expect(core.startSave().saving).to.deep.equal([]);
@@ -198,7 +198,7 @@ describe('Raft follower that receives a snapshot', () => {
 
   it('installs an accepted snapshot even if it committed those entries or became leader during the write', () => {
     const core = follower('n2', { log: [1, 1, 1] });
-    expect(core.raft.mayInstall(2, 1)).to.equal(true);
+    expect(core.raft.canInstall(2, 1)).to.equal(true);
     core.heartbeat('n2', 1, 3);
     expect(core.install(2, 1)).to.equal(true);
     expect(core.raft.view()).to.include({ first: 3, snapshot: 2, commit: 3, last: 3 });
@@ -253,7 +253,7 @@ describe('Raft follower that receives a snapshot', () => {
     const [save] = core.startSave().saving;
     expect(save?.start).to.deep.equal({ index: 4, term: 1 });
     expect(
-      save?.runs.map(({ first, count }) => [first, count]),
+      save?.batches.map(({ first, count }) => [first, count]),
       'entries in the snapshot are not written',
     ).to.deep.equal([
       [5, 1],
@@ -261,7 +261,7 @@ describe('Raft follower that receives a snapshot', () => {
     ]);
     core.finishSave();
     expect(core.raft.log.durable).to.equal(6);
-    expect(core.raft.log.runAt(5)?.place).not.to.equal(null);
+    expect(core.raft.log.batchAt(5)?.location).not.to.equal(null);
   });
 
   it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
@@ -281,13 +281,13 @@ describe('Raft follower that receives a snapshot', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.hear('n2', append(3, 2, 1, [run(2, 3, ['c', 'd', 'e', 'f'])])).heartbeat('n3', 4);
     expect(core.install(4, 3)).to.equal(true);
-    expect(core.startSave().saving[0]).to.deep.include({ start: { index: 4, term: 3 }, runs: [] });
+    expect(core.startSave().saving[0]).to.deep.include({ start: { index: 4, term: 3 }, batches: [] });
   });
 
   it("rejects a snapshot until the leader's term is durable", () => {
     const core = follower('n2', { log: [1, 1] });
     core.heartbeat('n3', 5);
-    expect(core.raft.mayInstall(9, 5)).to.equal(false);
+    expect(core.raft.canInstall(9, 5)).to.equal(false);
     expect(core.install(9, 4, { leaderTerm: 5 })).to.equal(false);
     core.sync();
     expect(core.raft.durableTerm).to.equal(5);
@@ -295,7 +295,7 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it('declines a snapshot if it is itself the leader', () => {
-    expect(leader().raft.mayInstall(9, 1)).to.equal(false);
+    expect(leader().raft.canInstall(9, 1)).to.equal(false);
   });
 
   it('installs a second snapshot before the first is persisted', () => {
@@ -304,7 +304,7 @@ describe('Raft follower that receives a snapshot', () => {
     core.hear('n2', append(1, 5, 1, [run(1, 6, ['x'])]));
     expect(core.install(9, 1, { configuration: JOINT })).to.equal(true);
     const [save] = core.startSave().saving;
-    expect(save).to.deep.include({ start: { index: 9, term: 1 }, runs: [] });
+    expect(save).to.deep.include({ start: { index: 9, term: 1 }, batches: [] });
     core.finishSave();
     expect(core.startSave().saving, 'once').to.deep.equal([]);
     expect(core.raft.view()).to.deep.include({ first: 10, last: 9, durable: 9, commit: 9, configuration: JOINT });

@@ -115,7 +115,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
   it('transfers leadership to a deferred follower without delay', () => {
     const core = busyLeader();
     command(core);
-    expect(core.raft.isQuick('n3', core.now)).to.equal(true);
+    expect(core.raft.canTransferQuickly('n3', core.now)).to.equal(true);
     expect(core.transfer('n3')).to.equal(true);
     core.hear('n3', ack(core.raft.term, endOf(core.only('append', 'n3'))));
     expect(core.take('timeout_now', 'n3')).to.have.length(1);
@@ -170,11 +170,11 @@ describe('pending Raft output at the end of a loop iteration', () => {
     const { raft } = core.startSave();
     const stirs = (event: () => void) => {
       event();
-      const { stirred } = raft;
-      core.apply().raft.take();
-      return stirred;
+      const { isDirty } = raft;
+      core.apply().raft.takeOutbox();
+      return isDirty;
     };
-    const saved = () => raft.saved(core.saving[0]?.sequence ?? 0, core.now);
+    const saved = () => raft.onWriteDurable(core.saving[0]?.sequence ?? 0, core.now);
     const answered = (from: string) => () => raft.receive(from, ack(raft.term, index), 1, core.now);
     expect([saved, answered('n2'), answered('n3')].map(stirs)).to.deep.equal([false, true, false]);
   });

@@ -67,7 +67,7 @@ describe('cluster time of a Raft group', () => {
     core.unlink('n2');
     const electedAt = core.now;
     expect(elect(core).time).to.be.within(5000, 5000 + core.now - electedAt);
-    expect(core.raft.log.runAt(2)?.time).to.be.at.least(5000);
+    expect(core.raft.log.batchAt(2)?.time).to.be.at.least(5000);
   });
 
   it('ignores a higher time from an earlier leader if a later leader has appended entries', () => {
@@ -77,7 +77,7 @@ describe('cluster time of a Raft group', () => {
     expect(core.time).to.equal(3000);
     const electedAt = core.now;
     elect(core.unlink('n3'));
-    expect(core.raft.log.runAt(3)?.time).to.be.within(3000, 3000 + core.now - electedAt);
+    expect(core.raft.log.batchAt(3)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
   it('ignores the time sent by a leader from which no entry has arrived', () => {
@@ -86,7 +86,7 @@ describe('cluster time of a Raft group', () => {
     core.heartbeat('n3', 2, 0, 5000);
     const electedAt = core.now;
     elect(core.unlink('n3'));
-    expect(core.raft.log.runAt(2)?.time).to.be.within(3000, 3000 + core.now - electedAt);
+    expect(core.raft.log.batchAt(2)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
   it('ignores the times of truncated entries', () => {
@@ -94,12 +94,12 @@ describe('cluster time of a Raft group', () => {
     core.hear('n3', append(3, 1, 1, [run(1, 2, ['c'], 2000)]));
     const electedAt = core.now;
     elect(core.unlink('n3'));
-    expect(core.raft.log.runAt(3)?.time).to.be.within(2000, 2000 + core.now - electedAt);
+    expect(core.raft.log.batchAt(3)?.time).to.be.within(2000, 2000 + core.now - electedAt);
   });
 
   it('continues after a restart from the highest time on disk', () => {
     const core = elect(new Core({ runs: [run(1, 1, ['a'], 9000)] }));
-    expect(core.raft.log.runAt(2)?.time).to.be.within(9000, 9001);
+    expect(core.raft.log.batchAt(2)?.time).to.be.within(9000, 9001);
   });
 
   it('does not count the time without a leader', () => {
@@ -116,7 +116,7 @@ describe('cluster time of a Raft group', () => {
     const { rows } = core.beat('n2');
     expect(rows).to.deep.equal([[GROUP, 1, 1, core.time]]);
     core.propose('a');
-    expect(core.raft.log.runAt(2)?.time).to.equal(core.time);
+    expect(core.raft.log.batchAt(2)?.time).to.equal(core.time);
   });
 
   it('never decreases between entries or runs ahead of real time across leader changes', () => {
@@ -135,7 +135,7 @@ describe('cluster time of a Raft group', () => {
       const { log } = cluster.group(cluster.leader());
       let time = 0;
       for (let index = 1; index <= log.last; index++) {
-        const at = log.runAt(index)?.time ?? -1;
+        const at = log.batchAt(index)?.time ?? -1;
         expect(at, `entry ${index}`).to.be.within(time, cluster.now);
         time = at;
       }

@@ -115,7 +115,7 @@ describe('client reads on a node', () => {
     const asked = ask();
     world.turn();
     world.unreached.clear();
-    raft.transfer('n2', world.now);
+    raft.transferLeadership('n2', world.now);
     world.until(() => raft.leader === 'n2');
     expect(client.said[asked]).to.be.oneOf(['RETRY', 'NO_LEADER']);
   });

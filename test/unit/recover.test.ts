@@ -1,6 +1,6 @@
 /** How `recover` chooses a replica, and how it replays entries that throw. */
 import { expect } from 'chai';
-import { encodeRun } from '../../node/raft/run.js';
+import { encodeEntryBatch } from '../../node/raft/run.js';
 import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
 import { replay } from '../../node/recover/replay.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
@@ -53,7 +53,7 @@ describe('recover: replay of a surviving log', () => {
     const place = { group: 'c', session: 0, lane: 0, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal: '' };
     const open = { ...place, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
     const proposals = Array.from({ length: 20 }, () => proposalOf(commandEntry(encodeEnvelope(open))));
-    const run = encodeRun('c', 1, 1, 0, proposals);
+    const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
     const survivor = { store: { begin: () => write }, readRun: async () => run.bytes };
     const replica = { survivor, group: 'c', runs: [run], checkpoint: { space: 1, index: 0 } };

@@ -19,7 +19,7 @@ function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
   const { log } = world.replica('n1', 'c').raft;
   const runs: { place: Buffer; run: RecoveredEntryBatch }[] = [];
   for (let at = 1; at <= log.last; ) {
-    const place = log.runAt(at)?.place as Buffer;
+    const place = log.batchAt(at)?.location as Buffer;
     const run = describeEntryBatch(place);
     runs.push({ place, run });
     at = run.first + run.count;
@@ -74,12 +74,12 @@ describe('log replay after a restart', () => {
 
   /** Becomes leader of `c`, or of a shard, whose log is committed with that. */
   function lead({ raft } = groups.coordination): void {
-    for (; !raft.settled; now += 10) {
+    for (; !raft.isEstablishedLeader; now += 10) {
       groups.multiRaft.tick(now);
-      const save = raft.takeSave(now);
+      const save = raft.takeWrite(now);
       if (save === null) continue;
-      for (const run of save.runs) run.place = run.bytes;
-      raft.saved(save.sequence, now);
+      for (const run of save.batches) run.location = run.bytes;
+      raft.onWriteDurable(save.sequence, now);
     }
   }
 

@@ -22,7 +22,7 @@ function led(start: number, version = 4) {
   const proposals: Buffer[] = [];
   const problems: string[] = [];
   const leader = {
-    raft: { settled: true, term: 1, id: 's0' },
+    raft: { isEstablishedLeader: true, term: 1, id: 's0' },
     get applied() {
       return replica.index;
     },

@@ -22,7 +22,7 @@ describe('queue scheduling', () => {
     const clock = { wall };
     const proposals: Buffer[] = [];
     const leader = {
-      raft: { settled: true, term: 1 },
+      raft: { isEstablishedLeader: true, term: 1 },
       get applied() {
         return jobs.replica.index;
       },

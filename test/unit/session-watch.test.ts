@@ -112,7 +112,7 @@ describe('session expiry on the leader', () => {
 
   it('expires sessions on time in an idle cluster with a long election timeout', () => {
     world = new GroupsWorld(['n1'], { election_ms: 60_000 });
-    world.until(() => world.replica('n1', 'c').raft.settled, 200_000);
+    world.until(() => world.replica('n1', 'c').raft.isEstablishedLeader, 200_000);
     const [kept, silent] = [world.open('n1', TTL_MS), world.open('n1', TTL_MS)];
     world.pass(TTL_MS / 2);
     keepAlive(kept);
@@ -181,13 +181,13 @@ describe('session expiry on the leader', () => {
     const { raft } = world.replica('n2', 'c');
     // From its election on nothing becomes durable anywhere.
     world.onTurn = () => {
-      if (raft.leads) for (const id of ['n1', 'n2', 'n3']) world.stalled.add(`${id}/c`);
+      if (raft.isLeader) for (const id of ['n1', 'n2', 'n3']) world.stalled.add(`${id}/c`);
     };
-    world.replica('n1', 'c').raft.transfer('n2', world.now);
-    world.until(() => raft.leads);
+    world.replica('n1', 'c').raft.transferLeadership('n2', world.now);
+    world.until(() => raft.isLeader);
     const asked = ask(session, 'n2');
     world.pass(300);
-    expect([raft.leads, raft.settled, client.said[asked]]).to.deep.equal([true, false, undefined]);
+    expect([raft.isLeader, raft.isEstablishedLeader, client.said[asked]]).to.deep.equal([true, false, undefined]);
     world.onTurn = () => {};
     world.stalled.clear();
     world.until(() => client.said[asked] !== undefined);

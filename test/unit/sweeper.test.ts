@@ -132,7 +132,7 @@ describe('sweep of ended sessions from a shard', () => {
     world.pass(TTL_MS - 200);
     // While it hands over, a leader takes nothing; its transfer target never hears of it.
     world.unreached.add('n3/s0');
-    expect(world.replica('n1', 's0').raft.transfer('n3', world.now)).to.equal(true);
+    expect(world.replica('n1', 's0').raft.transferLeadership('n3', world.now)).to.equal(true);
     world.until(() => !world.node('n1').sessions.alive(session));
     world.pass(1000);
     expect(lanes(), 'the sweep was rejected').to.deep.equal([session]);

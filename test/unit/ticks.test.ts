@@ -58,11 +58,11 @@ describe('a waiting dequeue in an idle shard', () => {
     const { raft } = world.replica('n1', 's0');
     world.pass(WAIT_MS - 200);
     world.unreached.add('n2/s0');
-    expect(raft.transfer('n2', world.now)).to.equal(true);
+    expect(raft.transferLeadership('n2', world.now)).to.equal(true);
     world.pass(600);
     expect(outcomes(), 'the leader proposes nothing during the transfer').to.deep.equal([]);
     world.until(() => outcomes().length > 0, 2000);
-    expect([outcomes(), raft.leads]).to.deep.equal([[[1, null]], true]);
+    expect([outcomes(), raft.isLeader]).to.deep.equal([[[1, null]], true]);
   });
 
   it('sends its outcome on the newest connection, even if a request and the close of an older connection arrive later', () => {

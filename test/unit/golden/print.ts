@@ -1,10 +1,10 @@
 /** The notation of golden traces: messages, entries, saves and changes of state in a few words. test/golden/raft/README.md explains it. */
 import type { RaftGroup } from '../../../node/raft/group.js';
-import { decodeRun, eachEntry, lastOf, type Run } from '../../../node/raft/run.js';
-import type { ReadResult, Save } from '../../../node/raft/state.js';
+import { decodeEntryBatch, type EntryBatch, forEachEntry, lastIndexOf } from '../../../node/raft/run.js';
+import type { LogWrite, ReadIndexResult } from '../../../node/raft/state.js';
 import {
-  CONFIGURATION,
-  NOOP,
+  CONFIGURATION_ENTRY,
+  NOOP_ENTRY,
   type NodeId,
   type PeerMessage,
   type Proposal,
@@ -62,7 +62,7 @@ export function messageText(message: PeerMessage): string {
     case 'vote_reply':
       return `vote_reply t${message.term}${message.pre ? ' pre' : ''} ${message.granted ? 'granted' : 'refused'}`;
     case 'append': {
-      const entries = message.runs.map((bytes) => runText(decodeRun(bytes))).join(', ');
+      const entries = message.runs.map((bytes) => runText(decodeEntryBatch(bytes))).join(', ');
       const head = `append t${message.term} after ${message.previousIndex}/${message.previousTerm}, commit ${message.commit}`;
       return `${head}: ${entries || 'nothing'}`;
     }
@@ -88,7 +88,7 @@ export function messageText(message: PeerMessage): string {
   }
 }
 
-export function readText({ context, index, refused }: ReadResult): string {
+export function readText({ context, index, refused }: ReadIndexResult): string {
   return `${contextText(context)} ${refused ? 'refused' : `at ${index}`}`;
 }
 
@@ -97,19 +97,19 @@ function contextText(context: number): string {
   return context > Number.MAX_SAFE_INTEGER / 2 ? 'for its repair' : `read ${context}`;
 }
 
-export function saveText({ state, start, runs }: Save): string {
-  const parts = runs.map((run) => runText(run));
+export function saveText({ hardState, start, batches }: LogWrite): string {
+  const parts = batches.map((run) => runText(run));
   if (start !== null) parts.unshift(`log begins behind ${start.index}/${start.term}`);
-  if (state !== null) parts.unshift(`t${state.term} vote ${state.vote || 'none'}`);
+  if (hardState !== null) parts.unshift(`t${hardState.term} vote ${hardState.vote || 'none'}`);
   return parts.join(', ');
 }
 
 /** A run, from an entry on, as index/term and what its entries say: "4/2 x, 5/2 y". */
-export function runText(run: Run, from = run.first): string {
-  const bytes = run.bytes ?? (run.place as Buffer);
+export function runText(run: EntryBatch, from = run.first): string {
+  const bytes = run.bytes ?? (run.location as Buffer);
   const entries: string[] = [];
-  eachEntry(bytes, from, lastOf(run), (index, entry) => {
-    entries.push(`${index}/${run.term} ${proposalText({ kind: entry[0] ?? NOOP, payload: entry.subarray(1) })}`);
+  forEachEntry(bytes, from, lastIndexOf(run), (index, entry) => {
+    entries.push(`${index}/${run.term} ${proposalText({ kind: entry[0] ?? NOOP_ENTRY, payload: entry.subarray(1) })}`);
   });
   return entries.join(', ');
 }
@@ -117,14 +117,14 @@ export function runText(run: Run, from = run.first): string {
 /** All entries of a replica's log. */
 export function entriesOf({ log }: RaftGroup): string[] {
   const entries: string[] = [];
-  for (let run = log.runAt(log.first); run !== undefined; run = log.runAt(lastOf(run) + 1))
+  for (let run = log.batchAt(log.first); run !== undefined; run = log.batchAt(lastIndexOf(run) + 1))
     entries.push(...runText(run, Math.max(run.first, log.first)).split(', '));
   return entries;
 }
 
 export function proposalText({ kind, payload }: Proposal): string {
-  if (kind === NOOP) return 'no-op';
-  if (kind !== CONFIGURATION) return payload.toString();
+  if (kind === NOOP_ENTRY) return 'no-op';
+  if (kind !== CONFIGURATION_ENTRY) return payload.toString();
   const configuration: Record<string, readonly NodeId[]> = JSON.parse(payload.toString());
   const parts = Object.entries(configuration).filter(([, ids]) => ids.length > 0);
   return `{${parts.map(([part, ids]) => `${part} ${ids.join(' ')}`).join('; ')}}`;

@@ -69,7 +69,7 @@ export class World {
   campaign(id: NodeId): void {
     const now = this.#now(id);
     const due = this.#group(id).deadline();
-    if (this.#group(id).leads) throw new Error(`${id} is the leader and has no election timeout`);
+    if (this.#group(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
     this.#clocks.set(id, due);
     this.#happen(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
   }
@@ -79,7 +79,7 @@ export class World {
     const begin = this.#now(id);
     const { multi } = this.#machine(id);
     const deadline = () =>
-      Math.min(multi?.beatAt ?? Number.POSITIVE_INFINITY, multi?.tickAt ?? Number.POSITIVE_INFINITY);
+      Math.min(multi?.nextHeartbeatAt ?? Number.POSITIVE_INFINITY, multi?.nextTickAt ?? Number.POSITIVE_INFINITY);
     for (let steps = 0; multi !== null && !this.#paused.has(id) && deadline() <= begin + ms; steps++) {
       if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} keep firing`);
       const due = Math.max(this.#now(id), deadline());
@@ -156,7 +156,7 @@ export class World {
     this.deliver(({ from, to }) => from === id || to === id, 'drop', false);
     for (const peer of this.ids)
       if (this.#links.delete(pair(id, peer)))
-        this.#happen(peer, `${peer} loses ${id}`, (multi) => multi.disconnected(id, this.#now(peer)), true);
+        this.#happen(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
   }
 
   /** A process starts from what is on its disk, and everyone who is up connects with it. */
@@ -188,7 +188,7 @@ export class World {
     const leaderTerm = this.#group(from).term;
     const text = `a snapshot t${leaderTerm} as of ${checkpoint.index}/${checkpoint.term}`;
     const offer = `${from} offers ${to} ${text}`;
-    this.#happen(to, offer, () => void this.#group(to).heartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
+    this.#happen(to, offer, () => void this.#group(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
     const taken = () => this.#machine(to).install(this.#group(to), checkpoint, leaderTerm, this.#now(to));
     let done = false;
     this.#happen(to, `${to} has all of ${text}`, () => {
@@ -197,7 +197,7 @@ export class World {
     });
     if (!done) return;
     this.#happen(from, `${from} hears that ${to} has it`, () =>
-      this.#group(from).snapshotSent(to, checkpoint.index, this.#now(from)),
+      this.#group(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
     );
   }
 
@@ -213,7 +213,7 @@ export class World {
     const others = this.ids.filter((one) => one !== id);
     const term = Math.max(...others.map((one) => this.#group(one).term));
     this.#happen(id, `${id} hears that no other is beyond t${term}`, () =>
-      this.#group(id).repairTerm(term, this.#now(id)),
+      this.#group(id).enterRepairTerm(term, this.#now(id)),
     );
   }
 
@@ -222,7 +222,7 @@ export class World {
     const machine = this.#machine(id);
     machine.diskOf(GROUP).repaired();
     this.#checks.repaired(machine, this.#group(id));
-    this.#happen(id, `${id} has written down that it is whole`, () => this.#group(id).repairDone());
+    this.#happen(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
   }
 
   // --- what users do --------------------------------------------------------------------------------------------------------------
@@ -236,19 +236,21 @@ export class World {
 
   /** A node is told what the group is to become. */
   aim(id: NodeId, target: Members): void {
-    this.#happen(id, `${id} is told what the group is to become`, () => this.#group(id).aim(target, this.#now(id)));
+    this.#happen(id, `${id} is told what the group is to become`, () =>
+      this.#group(id).setTargetMembers(target, this.#now(id)),
+    );
   }
 
   read(id: NodeId): void {
     const context = ++this.#contexts;
     this.#happen(id, `${id} is asked for read ${context}`, (multi) =>
-      this.#group(id).read(context, multi.nextRound, this.#now(id)),
+      this.#group(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
     );
   }
 
   transfer(id: NodeId, to: NodeId): void {
     this.#happen(id, `${id} is told to hand over to ${to}`, () =>
-      this.#group(id).transfer(to, this.#now(id)) ? null : 'refuses',
+      this.#group(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
     );
   }
 
@@ -302,7 +304,7 @@ export class World {
     if (multi === null) return;
     const before = portraitOf(this.#group(id));
     const said = what(multi);
-    multi.beat(this.#now(id));
+    multi.sendHeartbeatsIfDue(this.#now(id));
     const news = [
       ...(typeof said === 'string' ? [said] : []),
       ...changes(before, portraitOf(this.#group(id))),
@@ -316,19 +318,19 @@ export class World {
   #takeOut(machine: Machine, multi: MultiRaft): string[] {
     const group = this.#group(machine.id);
     const news: string[] = [];
-    for (let out = group.take(), more = true; more; out = group.take()) {
-      if (out.reason !== '') news.push(`because ${out.reason}`);
+    for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
+      if (out.stepDownReason !== '') news.push(`because ${out.stepDownReason}`);
       for (const { to, message } of out.messages) news.push(this.#send(machine, to, message));
       for (const result of out.reads) news.push(`answers ${readText(result)}`);
       for (const run of out.loads) {
         news.push(`reads ${runText(run)} from its disk`);
-        group.loaded(run, run.place as Buffer, this.#now(machine.id));
+        group.onBatchLoaded(run, run.location as Buffer, this.#now(machine.id));
       }
       for (const peer of out.snapshots) news.push(`wants a snapshot sent to ${peer}`);
       if (out.repaired) news.push('holds everything again');
       more = out.loads.length > 0;
     }
-    for (const { to, message } of multi.take()) news.push(this.#send(machine, to, message));
+    for (const { to, message } of multi.takeMessages()) news.push(this.#send(machine, to, message));
     machine.apply(group);
     return news;
   }
@@ -352,8 +354,8 @@ export class World {
   #connect(a: NodeId, b: NodeId): void {
     if (a === b || !this.#isUp(a) || !this.#isUp(b) || this.#links.has(pair(a, b)) || this.#cut.has(pair(a, b))) return;
     this.#links.add(pair(a, b));
-    this.#happen(a, `${a} meets ${b}`, (multi) => multi.connected(b, this.#now(a)), true);
-    this.#happen(b, `${b} meets ${a}`, (multi) => multi.connected(a, this.#now(b)), true);
+    this.#happen(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
+    this.#happen(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
   }
 
   #reachable({ to }: Flight): boolean {
