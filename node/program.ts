@@ -299,7 +299,7 @@ function errorCodeOf(error: Error): string {
 
 const [command, ...args] = process.argv.slice(2);
 if (command === 'recover' || command === 'verify-backup')
-  void import('./recover/commands.js').then(({ runOffline }) => runOffline(command, args));
+  void import('./recover/commands.js').then(({ runOfflineCommand }) => runOfflineCommand(command, args));
 else if (command === 'setup') import('./setup/setup.js').then(({ setUp }) => setUp(args, main)).catch(exitWithError);
 else if (command === 'reset') import('./setup/reset.js').then(({ reset }) => reset(args)).catch(exitWithError);
 else void main(process.argv.slice(2));

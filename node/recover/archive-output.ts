@@ -12,7 +12,7 @@ import { isStandardOutput } from '../../protocol/standard-paths.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { usage } from '../startup/own-identity.js';
 
-const HEAD_BYTES = 16;
+const MAGIC_PROBE_BYTES = 16;
 
 export class ArchiveOutput {
   readonly isStandardOutput: boolean;
@@ -24,10 +24,10 @@ export class ArchiveOutput {
   constructor(path: string) {
     this.#path = path;
     this.isStandardOutput = isStandardOutput(path);
-    const found = this.isStandardOutput ? undefined : statSync(path, { throwIfNoEntry: false });
-    if (found?.isDirectory()) throw usage(`--output must name a file, but ${path} is a directory`);
-    if (this.isStandardOutput || found?.isFile() === false) this.file = null;
-    else this.file = found === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
+    const stats = this.isStandardOutput ? undefined : statSync(path, { throwIfNoEntry: false });
+    if (stats?.isDirectory()) throw usage(`--output must name a file, but ${path} is a directory`);
+    if (this.isStandardOutput || stats?.isFile() === false) this.file = null;
+    else this.file = stats === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
   }
 
   /** Where temporary files go. Next to the output file they need no second disk, and a rename completes the output. */
@@ -40,22 +40,24 @@ export class ArchiveOutput {
     if (this.isStandardOutput && isatty(1)) throw terminalError();
     const scratch = realpathSync(this.scratchParent);
     const isInside = (directory: string) => relative(realpathSync(directory), scratch).split(sep)[0] !== '..';
-    const around = dataDirectories.find((directory) => existsSync(`${directory}/identity.json`) && isInside(directory));
-    if (around !== undefined)
-      throw usage(`recover does not write to the data directory ${around}: choose another --output`);
+    const enclosing = dataDirectories.find(
+      (directory) => existsSync(`${directory}/identity.json`) && isInside(directory),
+    );
+    if (enclosing !== undefined)
+      throw usage(`recover does not write to the data directory ${enclosing}: choose another --output`);
     if (this.file === null || !existsSync(this.file)) return;
     const handle = await open(this.file);
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEAD_BYTES)).finally(() => handle.close());
+    const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
     if (bytesRead > 0 && !isBackup(buffer))
       throw usage(`${this.#path} exists and is not a backup: choose another --output`);
   }
 
   /** `scratch`: a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
   async write(archive: AsyncIterable<Buffer>, scratch: string): Promise<void> {
-    const part = join(scratch, 'archive');
+    const partialPath = join(scratch, 'archive');
     try {
-      await pipeline(archive, await this.#open(part));
-      if (this.file !== null) await rename(part, this.file);
+      await pipeline(archive, await this.#open(partialPath));
+      if (this.file !== null) await rename(partialPath, this.file);
     } catch (error) {
       if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
       const name = this.isStandardOutput ? 'standard output' : this.#path;
@@ -63,8 +65,8 @@ export class ArchiveOutput {
     }
   }
 
-  async #open(part: string): Promise<Writable> {
-    if (this.file !== null) return createWriteStream(part, { flags: 'wx', mode: 0o600, flush: true });
+  async #open(partialPath: string): Promise<Writable> {
+    if (this.file !== null) return createWriteStream(partialPath, { flags: 'wx', mode: 0o600, flush: true });
     if (this.isStandardOutput) {
       const isFile = statSync('/dev/fd/1', { throwIfNoEntry: false })?.isFile();
       // `process.stdout` ignores a partial write to a file, which a full disk causes.

@@ -15,7 +15,7 @@ import { readOnlyFiles } from './read-only-files.js';
 
 export class ChunkReader {
   readonly #packs: PackFiles;
-  readonly #places = new ChunkIndex(() => {});
+  readonly #chunkIndex = new ChunkIndex(() => {});
 
   private constructor(directory: string) {
     this.#packs = new PackFiles(readOnlyFiles, directory);
@@ -23,14 +23,15 @@ export class ChunkReader {
 
   static async open(directory: string): Promise<ChunkReader> {
     const reader = new ChunkReader(directory);
-    for (const pack of await called<readonly number[]>((done) => reader.#packs.list(done))) await reader.#index(pack);
+    for (const pack of await called<readonly number[]>((done) => reader.#packs.list(done)))
+      await reader.#indexPack(pack);
     return reader;
   }
 
   /** Returns null if the chunk is missing or corrupt. */
   async read(chunk: ChunkHash): Promise<Buffer | null> {
     const parts: Buffer[] = [];
-    for (const { location, length } of this.#places.piecesOf(chunk))
+    for (const { location, length } of this.#chunkIndex.piecesOf(chunk))
       parts.unshift(await this.#readBytes(location.pack.number, location.offset, length));
     const data = Buffer.concat(parts);
     return matchesChunkHash(chunk, data) ? data : null;
@@ -40,17 +41,17 @@ export class ChunkReader {
     return new Promise((resolve) => this.#packs.close(resolve));
   }
 
-  async #index(pack: number): Promise<void> {
+  async #indexPack(pack: number): Promise<void> {
     const length = packHeaderLength(await this.#readBytes(pack, 0, PACK_PREAMBLE_BYTES));
     if (length === 0 || length > PACK_BYTES_MAX) return;
     const usable: PackEntry[] = [];
     for (const packed of decodePackHeader(await this.#readBytes(pack, 0, length)) ?? []) {
       // A crash while packs are merged can leave a torn second copy, which must not hide the intact one.
-      const isCopy = this.#places.get(packed.chunk) !== undefined;
-      if (!isCopy || isEntryIntact(packed, await this.#readBytes(pack, packed.offset, packed.length)))
+      const isDuplicate = this.#chunkIndex.get(packed.chunk) !== undefined;
+      if (!isDuplicate || isEntryIntact(packed, await this.#readBytes(pack, packed.offset, packed.length)))
         usable.push(packed);
     }
-    if (usable.length > 0) this.#places.add(pack, usable);
+    if (usable.length > 0) this.#chunkIndex.add(pack, usable);
   }
 
   /** Returns no bytes after a read error, so that the chunk counts as corrupt and another node's copy is used. */

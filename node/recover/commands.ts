@@ -7,24 +7,24 @@ import { ConcordError } from '../../protocol/errors.js';
 import { usage } from '../startup/own-identity.js';
 import { createRealEnvironment } from '../world-real.js';
 import { ArchiveOutput } from './archive-output.js';
-import { ClusterRecovery, type RecoveredGroup } from './recovery.js';
+import { ClusterRecovery, type ReplayedGroup } from './recovery.js';
 import { trialRestore } from './trial-restore.js';
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
 
 /** Runs the subcommand, and sets the exit code. Never rejects. */
-export async function runOffline(word: 'recover' | 'verify-backup', words: readonly string[]): Promise<void> {
+export async function runOfflineCommand(command: 'recover' | 'verify-backup', args: readonly string[]): Promise<void> {
   try {
-    await (word === 'recover' ? recoverCluster(words) : verifyBackup(words));
+    await (command === 'recover' ? recoverCluster(args) : verifyBackup(args));
   } catch (error) {
-    process.stderr.write(`concord-node ${word}: ${(error as Error).message}\n`);
+    process.stderr.write(`concord-node ${command}: ${(error as Error).message}\n`);
     process.exitCode = error instanceof ConcordError && error.code === 'USAGE' ? EXIT_USAGE : EXIT_FAILED;
   }
 }
 
-async function recoverCluster(words: readonly string[]): Promise<void> {
-  const program = parse(
+async function recoverCluster(args: readonly string[]): Promise<void> {
+  const program = parseArguments(
     new Command('concord-node recover')
       .description(
         'Build a backup from the data directories of stopped nodes, after a cluster has lost its majority. The directories are not modified. Restore the backup with `concord-node setup --from`.',
@@ -32,13 +32,13 @@ async function recoverCluster(words: readonly string[]): Promise<void> {
       .argument('<data-directory...>', 'the data directory of each surviving node, or a copy of it')
       .requiredOption('--output <file>', 'where to write the backup; - for standard output')
       .option('--allow-missing-shards', 'leave out shards that have no surviving replica; they are restored empty'),
-    words,
+    args,
   );
   const directories = program.args;
   const { output: path, allowMissingShards = false } = program.opts<{ output: string; allowMissingShards?: true }>();
   const output = new ArchiveOutput(path);
   await output.check(directories);
-  const scratch = makeScratch(output.scratchParent);
+  const scratch = createScratchDirectory(output.scratchParent);
   const warn = (text: string) => void process.stderr.write(`warning: ${text}\n`);
   const recovery = new ClusterRecovery(createRealEnvironment(), { directories, scratch, allowMissingShards, warn });
   try {
@@ -47,34 +47,34 @@ async function recoverCluster(words: readonly string[]): Promise<void> {
   } finally {
     await recovery.close();
   }
-  const report = reportText(recovery, output.file === null ? null : path);
+  const report = formatReport(recovery, output.file === null ? null : path);
   (output.isStandardOutput ? process.stderr : process.stdout).write(report);
 }
 
 /** Prints the contents of the backup as JSON. */
-async function verifyBackup(words: readonly string[]): Promise<void> {
+async function verifyBackup(args: readonly string[]): Promise<void> {
   const program = new Command('concord-node verify-backup')
     .description(
       'Test a backup by restoring it into an empty directory. Use `concord backup --verify`, which runs this command.',
     )
     .argument('<file>', 'the backup; - for standard input')
     .argument('<directory>', 'an empty directory to restore into');
-  const [from = '', data = ''] = parse(program, words).args;
+  const [from = '', data = ''] = parseArguments(program, args).args;
   process.stdout.write(`${JSON.stringify(await trialRestore(createRealEnvironment(), from, data))}\n`);
 }
 
-function parse(program: Command, words: readonly string[]): Command {
+function parseArguments(program: Command, args: readonly string[]): Command {
   return program
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {
       if (error.exitCode === 0) process.exit(0);
       throw usage(`${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
     })
-    .parse([...words], { from: 'user' });
+    .parse([...args], { from: 'user' });
 }
 
 /** Creates a private directory that is removed when the process ends, because it holds the data of the cluster. */
-function makeScratch(parent: string): string {
+function createScratchDirectory(parent: string): string {
   const scratch = mkdtempSync(join(parent, '.concord-recover-'));
   process.once('exit', () => rmSync(scratch, { recursive: true, force: true }));
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
@@ -83,12 +83,12 @@ function makeScratch(parent: string): string {
 }
 
 /** `file`: the path of the backup as the operator typed it; null if it went to a stream. */
-function reportText({ groups, missingShards, missingChunks }: ClusterRecovery, file: string | null): string {
+function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery, file: string | null): string {
   const lines = [`Recovered ${groups.length} of ${groups.length + missingShards.length} Raft groups:`];
-  for (const survivor of new Set(groups.map((one) => one.survivor))) {
-    const used = groups.filter((one) => one.survivor === survivor);
+  for (const survivor of new Set(groups.map((recovered) => recovered.survivor))) {
+    const used = groups.filter((recovered) => recovered.survivor === survivor);
     const names = used.map(({ group }) => group).join(' ');
-    lines.push(`  from ${survivor.identity.node} (${survivor.directory}${lastEntryText(used)}): ${names}`);
+    lines.push(`  from ${survivor.identity.node} (${survivor.directory}${formatLastEntryTime(used)}): ${names}`);
   }
   if (missingShards.length > 0)
     lines.push(`Shards with no surviving replica, which will be empty: ${missingShards.join(' ')}`);
@@ -103,11 +103,11 @@ function reportText({ groups, missingShards, missingChunks }: ClusterRecovery, f
 }
 
 /** Shows the operator if a directory is older than they think. */
-function lastEntryText(groups: readonly RecoveredGroup[]): string {
-  const date = new Date(Math.max(...groups.map((one) => one.date)));
+function formatLastEntryTime(groups: readonly ReplayedGroup[]): string {
+  const date = new Date(Math.max(...groups.map((recovered) => recovered.lastEntryAt)));
   return date.getTime() > 0 ? `, last entry ${date.toISOString().slice(0, 19)}Z` : '';
 }
 
-function shellQuote(word: string): string {
-  return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+function shellQuote(argument: string): string {
+  return /^[\w./-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", "'\\''")}'`;
 }

@@ -6,7 +6,7 @@ import { usage } from '../startup/own-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';
 import type { FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
-import { isDamage } from './survivor.js';
+import { isDataLossError } from './survivor.js';
 
 export interface DataDirectory {
   readonly directory: string;
@@ -30,7 +30,7 @@ export async function identifyDirectories(
     try {
       identity = await called<Identity | null>((done) => readIdentity(readOnlyFiles, directory, done));
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isDataLossError(error)) throw error;
       warn(`${directory} is not used, because its cluster is unknown: ${(error as Error).message}`);
       continue;
     }

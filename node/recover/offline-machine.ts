@@ -17,14 +17,14 @@ import type { World } from '../world/world.js';
 
 /** The limit for each of the caches: rows of paged tables, message bodies, and values of keys. */
 const CACHE_BYTES = 8 << 20;
-const SLICE_BYTES = 1 << 20;
+const FLUSH_BATCH_BYTES = 1 << 20;
 
 export class OfflineMachine {
   readonly machine: GroupMachine;
   readonly #store: StateStore;
   readonly #space: number;
   readonly #tables: Tables;
-  readonly #bodies: readonly Messages[] = [];
+  readonly #bodyCaches: readonly Messages[] = [];
 
   private constructor(store: StateStore, group: string, space: number) {
     this.#store = store;
@@ -43,26 +43,26 @@ export class OfflineMachine {
     const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
     const messages = new Messages((key) => messageRows.get(key));
     const values = new Values((key) => valueRows.get(key));
-    this.#bodies = [messages, values];
+    this.#bodyCaches = [messages, values];
     this.#tables = new Tables(undefined, rowsOf);
     this.machine = shardMachine(group, this.#tables, {}, messages, values);
   }
 
   /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
-  static async load(world: World, store: StateStore, group: string, head: CheckpointHead): Promise<OfflineMachine> {
-    const loaded = new OfflineMachine(store, group, head.space);
-    const source = { scheduler: world.scheduler, store, isClosed: () => false };
-    if (head.index > 0) await called<void>((done) => restoreCheckpoint(source, loaded.machine, head, done));
+  static async load(env: World, store: StateStore, group: string, metadata: CheckpointHead): Promise<OfflineMachine> {
+    const loaded = new OfflineMachine(store, group, metadata.space);
+    const source = { scheduler: env.scheduler, store, isClosed: () => false };
+    if (metadata.index > 0) await called<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));
     return loaded;
   }
 
   /** Decodes the stored rows of all tables. Loading skips those of paged tables. @throws if a row does not decode */
   decodeRows(): void {
     for (const { key, value } of rowsBehind(this.#store, this.#space, Buffer.alloc(0))) {
-      const end = key.indexOf(0);
-      const { form } = this.#tables.describe(key.toString('utf8', 0, end));
+      const nameEnd = key.indexOf(0);
+      const { form } = this.#tables.describe(key.toString('utf8', 0, nameEnd));
       // The empty key holds the table's row count.
-      if (end < key.length - 1) form?.row.unpack(decode(value), form.key.decode(key.subarray(end + 1)));
+      if (nameEnd < key.length - 1) form?.row.unpack(decode(value), form.key.decode(key.subarray(nameEnd + 1)));
     }
   }
 
@@ -70,12 +70,16 @@ export class OfflineMachine {
   async flush(): Promise<void> {
     // Derived tables leave memory only once rows are counted.
     this.machine.countRows();
-    const cut = this.machine.cut();
+    const checkpointView = this.machine.cut();
     const write = this.#store.begin();
-    for (let rows = cut.next(SLICE_BYTES); rows !== null; rows = cut.next(SLICE_BYTES))
+    for (
+      let rows = checkpointView.next(FLUSH_BATCH_BYTES);
+      rows !== null;
+      rows = checkpointView.next(FLUSH_BATCH_BYTES)
+    )
       if (rows.length > 0) write.add(this.#space, rows);
     await called<void>((done) => write.commit(null, done));
-    cut.flushed();
-    for (const bodies of this.#bodies) bodies.shrink(CACHE_BYTES);
+    checkpointView.flushed();
+    for (const cache of this.#bodyCaches) cache.shrink(CACHE_BYTES);
   }
 }

@@ -6,26 +6,28 @@ import fs from 'node:fs';
 import { realFile, realFiles } from '../world/real-files.js';
 import type { Done, File, Files } from '../world/world.js';
 
-const discard = (done: Done): void => void setImmediate(() => done(null));
+const discardChange = (done: Done): void => void setImmediate(() => done(null));
 
 export const readOnlyFiles: Files = {
   list: realFiles.list,
   room: realFiles.room,
-  makeFolder: (_path, done) => discard(done),
-  rename: (_from, _to, done) => discard(done),
-  remove: (_path, done) => discard(done),
-  syncFolder: (_path, done) => discard(done),
+  makeFolder: (_path, done) => discardChange(done),
+  rename: (_from, _to, done) => discardChange(done),
+  remove: (_path, done) => discardChange(done),
+  syncFolder: (_path, done) => discardChange(done),
   open(path, _options, done) {
-    fs.open(path, 'r', (error, fd) => done(error, error === null ? readOnly(realFile(fd)) : (undefined as never)));
+    fs.open(path, 'r', (error, fd) =>
+      done(error, error === null ? toReadOnlyFile(realFile(fd)) : (undefined as never)),
+    );
   },
 };
 
-function readOnly(file: File): File {
+function toReadOnlyFile(file: File): File {
   return {
     size: (done) => file.size(done),
     read: (offset, length, done, room) => file.read(offset, length, done, room),
     close: (done) => file.close(done),
-    write: (_offset, _data, done) => discard(done),
-    sync: discard,
+    write: (_offset, _data, done) => discardChange(done),
+    sync: discardChange,
   };
 }

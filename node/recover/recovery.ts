@@ -17,10 +17,10 @@ import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import type { World } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { identifyDirectories, requireStopped } from './directories.js';
-import { type Replayed, replay } from './replay.js';
-import { isDamage, type SurvivingReplica, Survivor } from './survivor.js';
+import { type ReplayResult, replayReplica } from './replay.js';
+import { isDataLossError, type SurvivingReplica, Survivor } from './survivor.js';
 
-export interface RecoveryOptions {
+export interface ClusterRecoveryOptions {
   readonly directories: readonly string[];
   /** An empty directory for copies of the state stores. */
   readonly scratch: string;
@@ -28,28 +28,28 @@ export interface RecoveryOptions {
   readonly warn: (text: string) => void;
 }
 
-export interface RecoveredGroup {
+export interface ReplayedGroup {
   readonly group: string;
   readonly survivor: Survivor;
-  readonly head: CheckpointHead;
+  readonly metadata: CheckpointHead;
   /** When the last entry was logged, ms since 1970; 0 if that is unknown. */
-  readonly date: number;
+  readonly lastEntryAt: number;
 }
 
 /** Call `prepare`, then consume `archive`, and `close` in every case. */
 export class ClusterRecovery {
   /** The first is `c`. */
-  readonly groups: RecoveredGroup[] = [];
+  readonly groups: ReplayedGroup[] = [];
   readonly missingShards: string[] = [];
   /** Chunks of files that no survivor has intact. Known once the archive is written. */
   missingChunks = 0;
-  readonly #world: World;
-  readonly #options: RecoveryOptions;
+  readonly #env: World;
+  readonly #options: ClusterRecoveryOptions;
   readonly #survivors: Survivor[] = [];
   readonly #chunkReaders: ChunkReader[] = [];
 
-  constructor(world: World, options: RecoveryOptions) {
-    this.#world = world;
+  constructor(env: World, options: ClusterRecoveryOptions) {
+    this.#env = env;
     this.#options = options;
   }
 
@@ -57,7 +57,7 @@ export class ClusterRecovery {
   async prepare(): Promise<void> {
     const { directories, scratch, allowMissingShards, warn } = this.#options;
     for (const [i, { directory, identity }] of (await identifyDirectories(directories, warn)).entries()) {
-      const survivor = new Survivor(this.#world, directory, identity, `${scratch}/${i}`);
+      const survivor = new Survivor(this.#env, directory, identity, `${scratch}/${i}`);
       this.#survivors.push(survivor);
       await survivor.open();
       for (const problem of survivor.problems) warn(`${directory}: ${problem}`);
@@ -86,19 +86,19 @@ export class ClusterRecovery {
 
   async *archive(): AsyncGenerator<Buffer, void, undefined> {
     const writer = new BackupWriter();
-    const [coordination, ...shards] = this.groups as [RecoveredGroup, ...RecoveredGroup[]];
+    const [coordination, ...shards] = this.groups as [ReplayedGroup, ...ReplayedGroup[]];
     yield writer.begin('concord', shards.length + this.missingShards.length);
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
-    for (const { group, survivor, head } of [...shards, coordination]) {
-      yield writer.add(RECORD_KIND.group, encode([group, encodeHead(head)]));
-      const chunks = new Chunks(survivor.store.read(head.space, null));
+    for (const { group, survivor, metadata } of [...shards, coordination]) {
+      yield writer.add(RECORD_KIND.group, encode([group, encodeHead(metadata)]));
+      const chunks = new Chunks(survivor.store.read(metadata.space, null));
       try {
         for (let rows = chunks.take(); rows !== null; rows = chunks.take()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {
         chunks.close();
       }
     }
-    const files = listFileRoots(coordination.survivor.store, coordination.head.space);
+    const files = listFileRoots(coordination.survivor.store, coordination.metadata.space);
     for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
       if (chunk === null) this.missingChunks++;
       else yield writer.add(RECORD_KIND.chunk, chunk);
@@ -107,28 +107,31 @@ export class ClusterRecovery {
   }
 
   async close(): Promise<void> {
-    for (const one of [...this.#chunkReaders, ...this.#survivors]) await one.close();
+    for (const resource of [...this.#chunkReaders, ...this.#survivors]) await resource.close();
   }
 
   /** Replays the best replica that proves to be undamaged. Returns null if there is none. */
-  async #recoverGroup(group: string, isCurrent: (replica: SurvivingReplica) => boolean): Promise<Replayed | null> {
+  async #recoverGroup(group: string, isCurrent: (replica: SurvivingReplica) => boolean): Promise<ReplayResult | null> {
     const { warn } = this.#options;
     // A node that was down during a skip does not know of it.
-    const skipped = this.#survivors.flatMap(({ identity }) => identity.skipped ?? []).filter(([of]) => of === group);
-    const isSkipped = (at: LogPosition) => skipped.some(([, index, term]) => index === at.index && term === at.term);
+    const skipped = this.#survivors
+      .flatMap(({ identity }) => identity.skipped ?? [])
+      .filter(([skippedGroup]) => skippedGroup === group);
+    const isSkipped = (position: LogPosition) =>
+      skipped.some(([, index, term]) => index === position.index && term === position.term);
     const candidates = rankReplicas(this.#survivors.flatMap(({ replicas }) => replicas.get(group) ?? []));
     // A former replica qualifies only if its log is at least as recent as that of a current one.
     for (const replica of candidates.slice(0, candidates.findLastIndex(isCurrent) + 1)) {
       const { survivor } = replica;
       try {
-        const replayed = await replay(this.#world, replica, isSkipped);
-        const { head, machine, faults } = replayed;
-        for (const { index, operation, error } of faults)
+        const replayed = await replayReplica(this.#env, replica, isSkipped);
+        const { metadata, machine, faultyEntries } = replayed;
+        for (const { index, operation, error } of faultyEntries)
           warn(`entry ${index} of ${group} (${operation}) is skipped, because it hit a bug in Concord: ${error}`);
-        this.groups.push({ group, survivor, head, date: machine.dates.wallAt(head.time) });
+        this.groups.push({ group, survivor, metadata, lastEntryAt: machine.dates.wallAt(metadata.time) });
         return replayed;
       } catch (error) {
-        if (!isContainable(error) && !isDamage(error)) throw error;
+        if (!isContainable(error) && !isDataLossError(error)) throw error;
         warn(`${survivor.directory}: the replica of ${group} is corrupt, and not used: ${errorText(error)}`);
       }
     }
@@ -144,7 +147,7 @@ export class ClusterRecovery {
   }
 }
 
-interface Candidate {
+interface RankedReplica {
   readonly lastTerm: number;
   readonly lastIndex: number;
   readonly checkpoint: { readonly index: number };
@@ -154,7 +157,7 @@ interface Candidate {
  * Ranks the surviving replicas of a Raft group, whose logs are never merged. The most recent log by Raft's election
  * rule comes first; of equal logs, the one with the least to replay.
  */
-export function rankReplicas<C extends Candidate>(replicas: readonly C[]): C[] {
+export function rankReplicas<C extends RankedReplica>(replicas: readonly C[]): C[] {
   return replicas.toSorted(
     (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || b.checkpoint.index - a.checkpoint.index,
   );

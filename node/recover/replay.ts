@@ -14,7 +14,7 @@ const FIRST_APPLICATION_KIND = 16;
 /** Changed rows are written to the state store once they exceed this size. */
 const DIRTY_BYTES_MAX = 16 << 20;
 /** If more entries throw, the cause is the replica's state and not the entries. */
-const FAULTS_MAX = 16;
+const FAULTY_ENTRIES_MAX = 16;
 
 /** An entry that threw an exception, and was skipped for that reason. */
 export interface FaultyEntry {
@@ -23,11 +23,11 @@ export interface FaultyEntry {
   readonly error: string;
 }
 
-export interface Replayed {
+export interface ReplayResult {
   /** Describes the rows that the survivor's state store has now. */
-  readonly head: CheckpointHead;
+  readonly metadata: CheckpointHead;
   readonly machine: GroupMachine;
-  readonly faults: readonly FaultyEntry[];
+  readonly faultyEntries: readonly FaultyEntry[];
 }
 
 /**
@@ -35,54 +35,61 @@ export interface Replayed {
  * entry that throws is skipped here in the same way, and reported.
  * @throws if the checkpoint does not load, the log cannot be read, or too many entries throw
  */
-export async function replay(
-  world: World,
+export async function replayReplica(
+  env: World,
   replica: SurvivingReplica,
-  isSkipped: (at: LogPosition) => boolean,
-): Promise<Replayed> {
-  const { survivor, group, runs, configuration } = replica;
-  const faults: FaultyEntry[] = [];
-  let head = replica.checkpoint;
+  isSkipped: (position: LogPosition) => boolean,
+): Promise<ReplayResult> {
+  const { survivor, group, batches, configuration } = replica;
+  const faultyEntries: FaultyEntry[] = [];
+  let metadata = replica.checkpoint;
 
   /** Returns false if the entry threw, which leaves the machine unusable. */
-  const apply = (machine: GroupMachine, entry: Buffer, at: LogPosition): boolean => {
+  const apply = (machine: GroupMachine, entry: Buffer, position: LogPosition): boolean => {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) return true;
-    if (isSkipped(at) || faults.some(({ index }) => index === at.index)) {
-      machine.skipEntry(entry, at);
+    if (isSkipped(position) || faultyEntries.some(({ index }) => index === position.index)) {
+      machine.skipEntry(entry, position);
       return true;
     }
     try {
-      machine.applyEntry(entry, at);
+      machine.applyEntry(entry, position);
       return true;
     } catch (error) {
-      if (!isContainable(error) || faults.length === FAULTS_MAX) throw error;
-      faults.push({ index: at.index, operation: operationNameOf(entry), error: errorText(error) });
+      if (!isContainable(error) || faultyEntries.length === FAULTY_ENTRIES_MAX) throw error;
+      faultyEntries.push({ index: position.index, operation: operationNameOf(entry), error: errorText(error) });
       return false;
     }
   };
 
   /** Continues from the last flush. Returns null if an entry threw. */
-  const attempt = async (): Promise<GroupMachine | null> => {
-    const offline = await OfflineMachine.load(world, survivor.store, group, head);
+  const tryReplay = async (): Promise<GroupMachine | null> => {
+    const offline = await OfflineMachine.load(env, survivor.store, group, metadata);
     const { machine } = offline;
-    for (const run of runs) {
-      const { term } = run;
-      const last = run.first + run.count - 1;
-      if (last <= head.index) continue;
+    for (const batch of batches) {
+      const { term } = batch;
+      const last = batch.first + batch.count - 1;
+      if (last <= metadata.index) continue;
       let isUsable = true;
-      forEachEntry(await survivor.readRun(run.location), run.first, last, (index, entry, time, version) => {
+      forEachEntry(await survivor.readEntryBatch(batch.location), batch.first, last, (index, entry, time, version) => {
         isUsable &&= apply(machine, entry, { index, term, time, version });
       });
       if (!isUsable) return null;
-      if (machine.dirty < DIRTY_BYTES_MAX && run !== runs.at(-1)) continue;
+      if (machine.dirty < DIRTY_BYTES_MAX && batch !== batches.at(-1)) continue;
       await offline.flush();
-      head = { space: head.space, index: last, term, time: machine.time, configuration, rows: machine.rowsVersion };
+      metadata = {
+        space: metadata.space,
+        index: last,
+        term,
+        time: machine.time,
+        configuration,
+        rows: machine.rowsVersion,
+      };
     }
     return machine;
   };
 
   for (;;) {
-    const machine = await attempt();
-    if (machine !== null) return { head, machine, faults };
+    const machine = await tryReplay();
+    if (machine !== null) return { metadata, machine, faultyEntries };
   }
 }

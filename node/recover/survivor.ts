@@ -24,7 +24,7 @@ import type { FileError, World } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
 
 /** No checkpoint uses this space, so inspecting it only opens the state store. */
-const NO_SPACE = 0;
+const UNUSED_KEY_SPACE = 0;
 
 /** What a survivor has of one Raft group. */
 export interface SurvivingReplica {
@@ -33,7 +33,7 @@ export interface SurvivingReplica {
   /** Has index 0 if the replica has no checkpoint. */
   readonly checkpoint: CheckpointHead;
   /** The log after the checkpoint, committed or not. */
-  readonly runs: readonly RecoveredRun<RecoveredEntryBatch>[];
+  readonly batches: readonly RecoveredRun<RecoveredEntryBatch>[];
   readonly lastTerm: number;
   readonly lastIndex: number;
   /** The newest configuration in the log. */
@@ -47,16 +47,16 @@ export class Survivor {
   readonly replicas = new Map<string, SurvivingReplica>();
   /** What cannot be used, and why. */
   readonly problems: string[] = [];
-  readonly #world: World;
+  readonly #env: World;
   readonly #scratch: string;
   readonly #segments: SegmentFiles;
   #store: StateStore | null = null;
 
   /** `scratch`: a directory that does not exist yet. */
-  constructor(world: World, directory: string, identity: Identity, scratch: string) {
+  constructor(env: World, directory: string, identity: Identity, scratch: string) {
     this.directory = directory;
     this.identity = identity;
-    this.#world = world;
+    this.#env = env;
     this.#scratch = scratch;
     this.#segments = new SegmentFiles(readOnlyFiles, `${directory}/log`);
   }
@@ -74,25 +74,29 @@ export class Survivor {
     if (repairing.length > 0) this.problems.push(`${describeGroups(repairing)} under repair, and not used`);
     if (groups.length === 0) return;
     const corrupt = await this.#openStore();
-    const heads = headsOf(this.store);
-    const recovered = await this.#readLog(heads);
+    const checkpoints = headsOf(this.store);
+    const recovered = await this.#readLog(checkpoints);
     if (recovered === null) return;
     // Spaces that no head names hold snapshots that were not received completely.
-    let space = Math.max(NO_SPACE, ...this.store.spaces(), ...[...heads.values()].map((head) => head.space));
-    for (const group of groups.filter((one) => !corrupt.includes(one))) {
-      const checkpoint = heads.get(group) ?? this.#emptyCheckpoint(++space);
-      const runs = recovered.get(group)?.runs ?? [];
-      const last = runs.at(-1);
+    let space = Math.max(
+      UNUSED_KEY_SPACE,
+      ...this.store.spaces(),
+      ...[...checkpoints.values()].map((metadata) => metadata.space),
+    );
+    for (const group of groups.filter((name) => !corrupt.includes(name))) {
+      const checkpoint = checkpoints.get(group) ?? this.#emptyCheckpoint(++space);
+      const batches = recovered.get(group)?.runs ?? [];
+      const last = batches.at(-1);
       const lastIndex = last === undefined ? checkpoint.index : last.first + last.count - 1;
       if (lastIndex === 0) continue;
-      const configuration = runs.findLast((run) => run.configuration)?.configuration ?? checkpoint.configuration;
+      const configuration = batches.findLast((batch) => batch.configuration)?.configuration ?? checkpoint.configuration;
       const lastTerm = (last ?? checkpoint).term;
-      this.replicas.set(group, { survivor: this, group, checkpoint, runs, lastTerm, lastIndex, configuration });
+      this.replicas.set(group, { survivor: this, group, checkpoint, batches, lastTerm, lastIndex, configuration });
     }
   }
 
   /** @throws StorageError ROT */
-  async readRun({ segment, offset, length }: LogPlace): Promise<Buffer> {
+  async readEntryBatch({ segment, offset, length }: LogPlace): Promise<Buffer> {
     const bytes = await called<Buffer>((done) => this.#segments.read(segment, offset, length, done));
     const record = decodeRecord(bytes, segment, offset);
     if (record?.kind === RECORD.run) return record.body;
@@ -111,15 +115,15 @@ export class Survivor {
     // A corrupt page can crash the process that reads it, so a child process reads all rows first.
     const isIntact = (space?: number) => called<boolean>((done) => inspectStore(this.#scratch, done, space));
     const open = async () => {
-      this.#store = await called<StateStore | null>((done) => this.#world.stores.open(this.#scratch, done));
+      this.#store = await called<StateStore | null>((done) => this.#env.stores.open(this.#scratch, done));
     };
     const corrupt: string[] = [];
     if (!isCopied || !(await isIntact())) {
-      if (isCopied && (await isIntact(NO_SPACE))) {
+      if (isCopied && (await isIntact(UNUSED_KEY_SPACE))) {
         await open();
-        const heads = headsOf(this.store);
+        const checkpoints = headsOf(this.store);
         await this.#closeStore();
-        for (const [group, { space }] of heads) if (!(await isIntact(space))) corrupt.push(group);
+        for (const [group, { space }] of checkpoints) if (!(await isIntact(space))) corrupt.push(group);
         if (corrupt.length > 0) this.problems.push(`${describeGroups(corrupt)} corrupt, and not used`);
       } else {
         this.problems.push('the state store is missing or corrupt; the log is used only if it begins at entry 1');
@@ -135,7 +139,7 @@ export class Survivor {
     try {
       await copyFile(`${this.directory}/base/${DATA_FILE}`, copy, constants.COPYFILE_FICLONE);
     } catch (error) {
-      if (isDamage(error)) return false;
+      if (isDataLossError(error)) return false;
       throw error;
     }
     await chmod(copy, 0o600);
@@ -150,18 +154,18 @@ export class Survivor {
 
   /** Returns null if the log is missing or corrupt. A torn last batch was never acknowledged, and is dropped. */
   async #readLog(checkpoints: ReadonlyMap<string, CheckpointHead>): Promise<Recovered<RecoveredEntryBatch> | null> {
-    const folder = `${this.directory}/log`;
-    const { scheduler } = this.#world;
+    const directory = `${this.directory}/log`;
+    const { scheduler } = this.#env;
     try {
-      if (!(await readdir(folder)).some((name) => parseSegmentName(name)?.finished))
-        throw new StorageError('ROT', folder, 0, 'the log is empty');
-      const options = { files: readOnlyFiles, scheduler, folder, checkpoints, describe: describeEntryBatch };
+      if (!(await readdir(directory)).some((name) => parseSegmentName(name)?.finished))
+        throw new StorageError('ROT', directory, 0, 'the log is empty');
+      const options = { files: readOnlyFiles, scheduler, folder: directory, checkpoints, describe: describeEntryBatch };
       const log = await required<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
       for (const segment of [log.current, log.spare])
         if (segment !== null) await called<void>((done) => segment.file.close(done));
       return log.recovered;
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isDataLossError(error)) throw error;
       this.problems.push(`the log is corrupt, so no replica is used: ${(error as Error).message}`);
       return null;
     }
@@ -174,7 +178,7 @@ export class Survivor {
 }
 
 /** True if data is lost or corrupt. The operator can cure other errors, which therefore must not cost a replica. */
-export function isDamage(error: unknown): boolean {
+export function isDataLossError(error: unknown): boolean {
   return ['ROT', 'ENOENT', 'EIO'].includes((error as FileError).code ?? '');
 }
 

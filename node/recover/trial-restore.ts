@@ -15,41 +15,45 @@ import { ChunkReader } from './chunk-reader.js';
 import { OfflineMachine } from './offline-machine.js';
 
 /** `data`: an empty directory, which the caller removes. @throws ConcordError LOCAL_FILE */
-export async function trialRestore(world: World, from: string, data: string): Promise<BackupContents> {
-  const restored = await restoreBackup(world, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
+export async function trialRestore(env: World, from: string, data: string): Promise<BackupContents> {
+  const restored = await restoreBackup(env, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
-  const store = await required<StateStore>((done) => world.stores.open(`${data}/base`, done));
+  const store = await required<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
-    const heads = headsOf(store);
+    const checkpoints = headsOf(store);
     const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };
-    let newest = 0;
-    for (const [group, head] of heads) {
-      const machine = await loadGroup(world, store, group, head);
+    let lastEntryAt = 0;
+    for (const [group, metadata] of checkpoints) {
+      const machine = await loadGroup(env, store, group, metadata);
       const { queues, queue_messages, cache_keys, files, users } = machine.holdings();
       counts.queues += queues?.held ?? 0;
       counts.messages += queue_messages?.held ?? 0;
       counts.keys += cache_keys?.held ?? 0;
       counts.files += files?.held ?? 0;
       counts.users += users?.held ?? 0;
-      newest = Math.max(newest, machine.dates.wallAt(head.time));
+      lastEntryAt = Math.max(lastEntryAt, machine.dates.wallAt(metadata.time));
     }
-    const date = new Date(restored.date ?? newest);
+    const date = new Date(restored.date ?? lastEntryAt);
     return {
       date: date.getTime() > 0 ? date.toISOString() : null,
       bytes: restored.bytes,
-      shards: heads.size - 1,
+      shards: checkpoints.size - 1,
       ...counts,
       missing_shards: restored.missingShards,
-      missing_chunks: await countMissingChunks(store, heads.get(COORDINATION_GROUP) as CheckpointHead, `${data}/files`),
+      missing_chunks: await countMissingChunks(
+        store,
+        checkpoints.get(COORDINATION_GROUP) as CheckpointHead,
+        `${data}/files`,
+      ),
     };
   } finally {
     await new Promise<void>((resolve) => store.close(resolve));
   }
 }
 
-async function loadGroup(world: World, store: StateStore, group: string, head: CheckpointHead) {
+async function loadGroup(env: World, store: StateStore, group: string, metadata: CheckpointHead) {
   try {
-    const offline = await OfflineMachine.load(world, store, group, head);
+    const offline = await OfflineMachine.load(env, store, group, metadata);
     offline.decodeRows();
     return offline.machine;
   } catch (error) {
@@ -57,11 +61,11 @@ async function loadGroup(world: World, store: StateStore, group: string, head: C
   }
 }
 
-async function countMissingChunks(store: StateStore, head: CheckpointHead, directory: string): Promise<number> {
+async function countMissingChunks(store: StateStore, metadata: CheckpointHead, directory: string): Promise<number> {
   const reader = await ChunkReader.open(directory);
   let missing = 0;
   try {
-    for await (const chunk of readChunks(listFileRoots(store, head.space), (hash) => reader.read(hashText(hash))))
+    for await (const chunk of readChunks(listFileRoots(store, metadata.space), (hash) => reader.read(hashText(hash))))
       if (chunk === null) missing++;
   } finally {
     await reader.close();

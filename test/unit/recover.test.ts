@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encodeEntryBatch } from '../../node/raft/run.js';
 import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
-import { replay } from '../../node/recover/replay.js';
+import { replayReplica } from '../../node/recover/replay.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
 import { proposalOf } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';
@@ -55,16 +55,16 @@ describe('recover: replay of a surviving log', () => {
     const proposals = Array.from({ length: 20 }, () => proposalOf(commandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
-    const survivor = { store: { begin: () => write }, readRun: async () => run.bytes };
-    const replica = { survivor, group: 'c', runs: [run], checkpoint: { space: 1, index: 0 } };
-    return replay(createRealEnvironment(), replica as unknown as SurvivingReplica, () => false);
+    const survivor = { store: { begin: () => write }, readEntryBatch: async () => run.bytes };
+    const replica = { survivor, group: 'c', batches: [run], checkpoint: { space: 1, index: 0 } };
+    return replayReplica(createRealEnvironment(), replica as unknown as SurvivingReplica, () => false);
   }
 
   it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {
-    const { head, machine, faults } = await replayOpenings((index) => index === 2);
-    expect(faults).to.deep.equal([{ index: 2, operation: 'session.open', error: 'a bug' }]);
+    const { metadata, machine, faultyEntries } = await replayOpenings((index) => index === 2);
+    expect(faultyEntries).to.deep.equal([{ index: 2, operation: 'session.open', error: 'a bug' }]);
     expect([1, 2, 20].map((session) => machine.service(Sessions)?.alive(session))).to.deep.equal([true, false, true]);
-    expect(head.index).to.equal(20);
+    expect(metadata.index).to.equal(20);
   });
 
   it('fails if every entry throws', async () => {
