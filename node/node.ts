@@ -15,7 +15,7 @@ import type { MetricsRegistry } from './observe/metrics.js';
 import { buildNodeState, catchUpStatus } from './observe/state.js';
 import { EntryBatchError } from './raft/run.js';
 import { LostEntriesError, type PeerMessage } from './raft/types.js';
-import { stoppedError } from './replicas/stop.js';
+import { replicaStoppedError } from './replicas/stop.js';
 import { type Serving, serve } from './requests/requests.js';
 import { OlderCopyError, StorageError } from './storage/errors.js';
 import { Subsystems } from './subsystems.js';
@@ -206,7 +206,7 @@ export class Node {
       );
     const { suspended, stopped, raft } = this.groups.coordination;
     if (!suspended) return null;
-    if (stopped !== null) return stoppedError(raft.id, stopped, true);
+    if (stopped !== null) return replicaStoppedError(raft.id, stopped, true);
     return new ConcordError('NO_LEADER', `${id} is loading the cluster state from a snapshot`);
   }
 

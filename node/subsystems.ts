@@ -200,18 +200,18 @@ export class Subsystems {
       wake: this.wake,
       wall: ({ configuration }) => this.#members.clocks.time(configuration),
       spread: ({ configuration }) => this.#members.clocks.spread(configuration),
-      outdated: (raft, version) => this.#members.features.findOutdated(version, (id) => raft.hasVoter(id)),
-      read: (location, done) => this.#readEntryBatch(location, done),
+      findOutdated: (raft, version) => this.#members.features.findOutdated(version, (id) => raft.hasVoter(id)),
+      readBatch: (location, done) => this.#readEntryBatch(location, done),
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),
       rowsAfter: (group, key) => rowsBehind(store, spaceOf(group), key),
       onUsersChanged: (users) => recheck(this, users),
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
-        failed: this.reportException,
-        stopped: (replica, error) => this.integrity.recovery.onReplicaStopped(replica, error),
+        reportException: this.reportException,
+        onStopped: (replica, error) => this.integrity.recovery.onReplicaStopped(replica, error),
         isSkipped: (group, { index, term }) => skipped.has(group, index, term),
-        digest: (replica, at) => this.integrity.comparer.onDigestEntryApplied(replica, at),
+        onDigestEntryApplied: (replica, at) => this.integrity.comparer.onDigestEntryApplied(replica, at),
         afterOperation: options.faults?.afterOperation,
       },
     });
@@ -289,7 +289,7 @@ export class Subsystems {
       cache: (command, argument, deadline_ms, done) => this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
       files: (command, argument, done) =>
-        groups.coordination.confirm(now() + READ_INDEX_WAIT_MS_MAX, () =>
+        groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>
           this.files.admin.runAdminRequest(command, argument, done),
         ),
       invited: (argument, done) => invitations.answer(argument, done),

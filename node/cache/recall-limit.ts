@@ -95,7 +95,7 @@ export class RecallLimit {
 
   #reclaim(shard: Replica, session: number, asBackup: boolean): void {
     const id = `${shard.raft.id} ${session} ${asBackup}`;
-    if (this.#reclaiming.has(id) || shard.outdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '') return;
+    if (this.#reclaiming.has(id) || shard.findOutdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '') return;
     this.#reclaiming.add(id);
     this.#host.reclaim(shard.raft.id, session, asBackup, (count) => {
       this.#reclaiming.delete(id);

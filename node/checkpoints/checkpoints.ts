@@ -220,7 +220,7 @@ export class Checkpoints {
   #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
     const { raft, machine } = replica;
     const index = replica.applied;
-    if (replica.outdated(ROW_COUNTS_VERSION) === '') machine.countRows();
+    if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.countRows();
     const metadata: CheckpointHead = {
       space: this.#latest.get(raft.id)?.space ?? this.allocateSpace(),
       index,
@@ -253,7 +253,7 @@ export class Checkpoints {
     // A stopped replica may never get that far. The request that waits for it ends by its own timeout.
     const isUnreachable = ({ group, index }: { group: GroupId; index: number }) => {
       const replica = this.#host.replica(group);
-      return replica?.stopped != null && replica.known < index;
+      return replica?.stopped != null && replica.readableIndex < index;
     };
     this.#requests = this.#requests.filter((request) => !satisfied.includes(request) && !isUnreachable(request));
     for (const { group, done } of satisfied) {

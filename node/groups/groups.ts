@@ -48,7 +48,7 @@ export interface GroupsOptions extends SharedRaftOptions {
 
 /** What groups need from their node. */
 export interface GroupsHost
-  extends Pick<ReplicaHost, 'now' | 'wake' | 'read' | 'wall' | 'spread' | 'outdated' | 'integrity'>,
+  extends Pick<ReplicaHost, 'now' | 'wake' | 'readBatch' | 'wall' | 'spread' | 'findOutdated' | 'integrity'>,
     StateMachinesHost,
     LeaderTasksHost {}
 
@@ -251,7 +251,7 @@ export class Groups {
       const { applied: appliedBefore, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
       if (appliedBefore < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica))
-        replica.hold();
+        replica.deferApply();
       else if (replica.apply(deadline)) {
         hasMore = true;
         if (replica.applied !== appliedBefore || wasSuspended) advanced.push(hosted);
@@ -295,9 +295,9 @@ export class Groups {
       for (const to of output.snapshots) snapshots.push({ group: raft.id, to });
       if (output.repaired) repaired.push(raft.id);
       for (const batch of output.loads) this.#loadEntryBatch(replica, batch);
-      if (output.reads.length > 0) replica.reads.onResults(output.reads);
+      if (output.reads.length > 0) replica.reads.onReadIndexResults(output.reads);
       if (!output.changed) continue;
-      replica.onChange();
+      replica.onRaftStateChange();
       replica.counts.elections.observe(raft);
       changes.push(this.#recordRoleChange(raft, output.stepDownReason));
     }
@@ -324,7 +324,7 @@ export class Groups {
       const { replica } = hosted;
       hosted.dueAt = Math.min(replica.deadline(), this.#tasks.deadline(replica));
       this.#dueAt = Math.min(this.#dueAt, hosted.dueAt, replica.raft.deadline());
-      if (!replica.stirs) this.#busyReplicas.delete(hosted);
+      if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
     // A round moves the deadlines of all groups that are led here: a node at rest would wake for the old ones.
     if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.nextHeartbeatAt))
@@ -352,11 +352,11 @@ export class Groups {
         this.#host.wake();
       },
       nextContext: () => ++this.#lastReadContext,
-      nextRound: () => this.multiRaft.nextRound,
+      nextHeartbeatRound: () => this.multiRaft.nextRound,
       self: options.self,
-      trip: (member) => this.multiRaft.roundTripTo(member),
+      roundTripTime: (member) => this.multiRaft.roundTripTo(member),
       slowest: this.#slowest,
-      applied: (source, { ended }) => this.#tasks.onApplied(source, ended),
+      onApplied: (source, { ended }) => this.#tasks.onApplied(source, ended),
     });
     this.#replicas.set(id, replica);
     const hosted: HostedReplica = { replica, dueAt: 0 };
@@ -388,7 +388,7 @@ export class Groups {
   }
 
   #loadEntryBatch(replica: Replica, batch: EntryBatch): void {
-    this.#host.read(batch.location, (bytes) => {
+    this.#host.readBatch(batch.location, (bytes) => {
       replica.raft.onBatchLoaded(batch, bytes, this.#host.now());
       this.#host.wake();
     });

@@ -76,7 +76,7 @@ export class LeaderTasks {
         task.onIterationEnd(now);
       } catch (error) {
         if (this.#host.integrity === undefined) throw error;
-        this.#host.integrity.failed(`a leader task of ${replica.raft.id}`, error);
+        this.#host.integrity.reportException(`a leader task of ${replica.raft.id}`, error);
         entry.notBefore = now + TASK_RETRY_MS;
       }
     }

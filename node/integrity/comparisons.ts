@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-state.js';
 import type { GroupId, NodeId } from '../raft/types.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { DIGEST_VERSION, type TableHashes } from '../services/digest.js';
 import { digestEntry } from '../services/entry.js';
 import type { LogPosition } from '../services/machine.js';
@@ -100,7 +100,7 @@ export class ReplicaComparer {
   /** Compares the replicas of a group that this node leads. `deadline`: monotonic ms. @throws ConcordError */
   requestComparison(replica: Replica, deadline: number, respond: ComparisonCallback): void {
     const { id, log, configuration } = replica.raft;
-    const outdated = replica.outdated(RULES_V4);
+    const outdated = replica.findOutdated(RULES_V4);
     if (outdated !== '')
       throw new ConcordError('UNKNOWN_COMMAND', `cannot compare replicas until ${outdated} runs 0.3.0 or later`);
     if (replica.stopped !== null) {
@@ -184,8 +184,8 @@ export class ReplicaComparer {
       const canCompare = replica.raft.isEstablishedLeader && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
       if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
-      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.outdated(RULES_V4) === '') {
-        replica.propose(proposalOf(digestEntry(), RULES_V4), null);
+      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.findOutdated(RULES_V4) === '') {
+        replica.propose(toProposal(digestEntry(), RULES_V4), null);
         group.nextComparisonAt = now + PEER_DIGEST_WAIT_MS;
       }
     }

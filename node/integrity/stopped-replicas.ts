@@ -9,7 +9,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import type { ReplicaStop } from '../../protocol/node-state.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { isContainable, stopOf } from '../replicas/stop.js';
+import { createReplicaStop, isContainable } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import { isFull } from '../world/done.js';
 import { type IntegrityHost, otherMembers } from './host.js';
@@ -127,13 +127,13 @@ export class ReplicaRecovery {
   }
 
   /** Responds to the poll of a stopped replica. `isTrusted`: this replica is not known to differ from a majority. */
-  onPoll(from: NodeId, { raft, stopped, known }: Replica, isTrusted: boolean): void {
+  onPoll(from: NodeId, { raft, stopped, readableIndex }: Replica, isTrusted: boolean): void {
     const peers = this.#peerStopTimes.get(raft.id) ?? new Map<NodeId, number>();
     this.#peerStopTimes.set(raft.id, peers.set(from, this.#host.now()));
     this.#host.send(from, {
       kind: 'replica_state',
       group: raft.id,
-      applied: isTrusted && stopped?.cause !== 'differs' ? known : 0,
+      applied: isTrusted && stopped?.cause !== 'differs' ? readableIndex : 0,
       stopped: stopped !== null,
       failed: stopped?.cause === 'entry' ? stopped.index : 0,
     });
@@ -150,7 +150,8 @@ export class ReplicaRecovery {
   onRebuildRequest(from: NodeId, replica: Replica, index: number): void {
     const { checkpoints, snapshotSender } = this.#host.storage;
     const { id: group } = replica.raft;
-    if (replica.known >= index) checkpoints.request(group, index, () => snapshotSender.begin(group, from, true));
+    if (replica.readableIndex >= index)
+      checkpoints.request(group, index, () => snapshotSender.begin(group, from, true));
   }
 
   /**
@@ -184,7 +185,7 @@ export class ReplicaRecovery {
     for (const replica of this.#pendingRebuilds.keys()) {
       const { raft, stopped, suspended, applied: index } = replica;
       if (stopped === null && !suspended)
-        replica.stop(stopOf('differs', { index, term: raft.log.termAt(index) ?? 0 }, ''));
+        replica.stop(createReplicaStop('differs', { index, term: raft.log.termAt(index) ?? 0 }, ''));
     }
     let next = Number.POSITIVE_INFINITY;
     for (const recovery of this.#recoveries.values()) {

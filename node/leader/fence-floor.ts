@@ -10,7 +10,7 @@
  * not matter how far this replica of `c` is behind, which node leads the shard, in which order floors arrive, or when they are applied: a shard keeps the
  * highest.
  */
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { fencesEntry } from '../services/entry.js';
 
 /** Locks that a shard remembers before it needs a floor. */
@@ -35,7 +35,7 @@ export class FencePruner {
     this.#nextPruneAt = now + PRUNE_INTERVAL_MS_MIN;
     const lowWaterMark = this.#lowestHeldToken();
     if (this.#shard.machine.fences.lowest < lowWaterMark)
-      this.#shard.propose(proposalOf(fencesEntry(lowWaterMark)), null);
+      this.#shard.propose(toProposal(fencesEntry(lowWaterMark)), null);
   }
 
   deadline(): number {

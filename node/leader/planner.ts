@@ -4,7 +4,7 @@
  */
 import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { PLANS_MAX, planEntry, WALL_PLANS_MAX, type WallPlan, wallPlanEntry } from '../services/entry.js';
 import { compareStrings } from '../services/keys.js';
 import type { Unplanned } from '../services/machine.js';
@@ -176,10 +176,10 @@ export class CronPlanner {
     }
     this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansCut, review };
     this.#nextCheckAt = now + REPROPOSE_MS;
-    if (this.#usesWallClock) shard.propose(proposalOf(wallPlanEntry(batch.plans), RULES_V4), null);
+    if (this.#usesWallClock) shard.propose(toProposal(wallPlanEntry(batch.plans), RULES_V4), null);
     else {
       const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
-      shard.propose(proposalOf(planEntry(wall, plans), PLAN_ENTRY_VERSION), null);
+      shard.propose(toProposal(planEntry(wall, plans), PLAN_ENTRY_VERSION), null);
     }
   }
 

@@ -7,7 +7,7 @@
  * nothing until it has applied its log and compared all claims with the current permissions.
  */
 import { getOrInsert } from '../../protocol/maps.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { type Revocation, revokeEntries } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 import type { Directory } from '../services/sessions.js';
@@ -42,8 +42,8 @@ export class PermissionRevoker {
     const replica = this.#replica;
     // Permissions that a restarted node replays may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
-    if (!isCurrent || !replica.raft.isLeader || replica.outdated(RULES_V4) !== '') this.reset();
-    else for (const entry of revokeEntries(revocations)) replica.propose(proposalOf(entry, RULES_V4), null);
+    if (!isCurrent || !replica.raft.isLeader || replica.findOutdated(RULES_V4) !== '') this.reset();
+    else for (const entry of revokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
   /** Changes of users may have been missed, for example because a snapshot has replaced them. */
@@ -60,12 +60,13 @@ export class PermissionRevoker {
     if (!raft.isLeader || raft.term === this.#verifiedTerm) return;
     const { coordination, requiresLogin, users } = this.#host;
     if (!requiresLogin && users.size === 0) return;
-    if (coordination.stopped !== null || replica.outdated(RULES_V4) !== '') this.#retryAt = now + POSTPONED_RETRY_MS;
+    if (coordination.stopped !== null || replica.findOutdated(RULES_V4) !== '')
+      this.#retryAt = now + POSTPONED_RETRY_MS;
     else if (
       coordination.suspended ||
       !coordination.hasCaughtUp ||
       !raft.isEstablishedLeader ||
-      replica.known < raft.log.last
+      replica.readableIndex < raft.log.last
     ) {
       replica.holdsProposals = true;
       this.#retryAt = now + CATCH_UP_POLL_MS;
@@ -87,11 +88,11 @@ export class PermissionRevoker {
     for (const id of machine.sessions()) {
       const user = sessions.userOf(id);
       if (user !== '') getOrInsert(byUser, user, () => []).push(id);
-      else if (id <= coordination.known && !sessions.alive(id)) ended.push(id);
+      else if (id <= coordination.readableIndex && !sessions.alive(id)) ended.push(id);
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
     // The sessions of a removed user may have ended already, and then no longer name their user.
     const violated = machine.violated([...current, { rights: [], sessions: ended }]);
-    this.#replica.proposeFirst(revokeEntries(violated).map((entry) => proposalOf(entry, RULES_V4)));
+    this.#replica.proposeFirst(revokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
   }
 }

@@ -4,8 +4,8 @@
  * anew. TTLs are counted in cluster time, which may be late but never early.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { OnConfirm } from '../replicas/pending-reads.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import type { ReadCallback } from '../replicas/pending-reads.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, expireEntry } from '../services/entry.js';
 import type { Directory } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
@@ -47,14 +47,14 @@ export class SessionExpirer {
   }
 
   /** Keeps a session alive. `done` gets null, or SESSION_EXPIRED, RETRY while the end of the session is proposed, NOT_LEADER or OVERLOADED. */
-  keepalive(session: number, deadline: number, done: OnConfirm): void {
+  keepalive(session: number, deadline: number, done: ReadCallback): void {
     if (!this.#replica.raft.isLeader) {
       done(new ConcordError('NOT_LEADER'));
       return;
     }
     // Cluster time is rounded down to whole milliseconds. Without this extra one, a session could end before its client's clock says so.
     const arrivedAt = this.#replica.time + 1;
-    const onConfirmed: OnConfirm = (error) => {
+    const onConfirmed: ReadCallback = (error) => {
       if (error !== null || !this.#replica.raft.isEstablishedLeader) {
         done(error?.code === 'OVERLOADED' ? error : new ConcordError('NOT_LEADER'));
         return;
@@ -71,7 +71,7 @@ export class SessionExpirer {
         done(null);
       }
     };
-    this.#replica.confirm(deadline, onConfirmed, this.#isUrgent(session));
+    this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));
   }
 
   // A client that has not heard from this leader yet does not know whether its session lives, and may wait for that.
@@ -89,7 +89,7 @@ export class SessionExpirer {
   /** Called at the end of each turn. */
   onIterationEnd(): void {
     const { raft } = this.#replica;
-    if (!raft.isEstablishedLeader || this.#replica.known < raft.commit || this.#replica.stopped !== null) {
+    if (!raft.isEstablishedLeader || this.#replica.readableIndex < raft.commit || this.#replica.stopped !== null) {
       // A stopped replica accepts no keepalives, so all TTLs must begin again when it resumes.
       if (!raft.isLeader || this.#replica.stopped !== null) this.#stopTracking();
       return;
@@ -146,7 +146,7 @@ export class SessionExpirer {
     if (expired.length === 0) return;
     this.expiredCount += expired.length;
     for (const id of expired) this.#expiryProposedAt.set(id, now);
-    this.#replica.propose(proposalOf(expireEntry(expired)), null);
+    this.#replica.propose(toProposal(expireEntry(expired)), null);
   }
 
   /**

@@ -2,7 +2,7 @@
  * Removes the lanes of ended sessions from shards. Sessions are kept in `c`, their lanes in shards: the leader of a shard looks for lanes of sessions that have
  * ended according to this node's replica of `c`, and proposes to sweep them.
  */
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, sweepEntry } from '../services/entry.js';
 import type { Directory } from '../services/sessions.js';
 
@@ -45,13 +45,13 @@ export class SessionSweeper {
   }
 
   #proposeSweep(now: number): void {
-    const { known } = this.#coordination;
+    const { readableIndex } = this.#coordination;
     const ended: number[] = [];
     for (const id of this.#shard.machine.sessions()) {
-      if (id <= known && !this.#directory.sessions.alive(id)) ended.push(id);
+      if (id <= readableIndex && !this.#directory.sessions.alive(id)) ended.push(id);
       if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
     this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
-    if (ended.length > 0) this.#shard.propose(proposalOf(sweepEntry(known, ended)), null);
+    if (ended.length > 0) this.#shard.propose(toProposal(sweepEntry(readableIndex, ended)), null);
   }
 }

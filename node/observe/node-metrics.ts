@@ -14,7 +14,7 @@ import type { Network } from '../network/network.js';
 import { HELD_MESSAGE_KINDS } from '../raft/durability.js';
 import { lastIndexOf } from '../raft/run.js';
 import type { RaftSettings } from '../raft/types.js';
-import { READS_MAX } from '../replicas/pending-reads.js';
+import { PENDING_READS_MAX } from '../replicas/pending-reads.js';
 import type { Replica } from '../replicas/replica.js';
 import { type Commands, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
 import type { Reads } from '../requests/reads.js';
@@ -126,7 +126,7 @@ function addReplicaMetrics(
   // Each client may have this many commands under way, and all of them may be in one group.
   const requests_max = connections_max * LIMITS.requests_max;
   metrics.addWithLimit('commands_waiting', labels, requests_max, () => replica.commandsWaiting);
-  metrics.addWithLimit('reads_waiting', labels, READS_MAX, () => replica.readsWaiting);
+  metrics.addWithLimit('reads_waiting', labels, PENDING_READS_MAX, () => replica.readsWaiting);
   metrics.add('fenced_total', labels, () => counts.fencedCommands);
   metrics.add('term', labels, () => raft.term);
   metrics.add('leads', labels, () => Number(raft.isLeader));

@@ -70,7 +70,7 @@ export class PlacementManager {
       shards: () => groups.shards(),
       timeInRole: (group) => groups.roleDuration_ms(group),
       refreshMap: (done) =>
-        groups.coordination.confirm(now() + MAP_REFRESH_TIMEOUT_MS, (error) => done(error === null)),
+        groups.coordination.confirmRead(now() + MAP_REFRESH_TIMEOUT_MS, (error) => done(error === null)),
       reportSettled: (shards) => this.#reportSettled(shards),
     });
     this.#zoneReporter = new ZoneReporter(self, zone, {

@@ -5,7 +5,7 @@
  */
 
 import { allMembers } from '../raft/quorum.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Member } from '../services/cluster/members.js';
 import type { Placement } from '../services/cluster/placements.js';
@@ -70,7 +70,7 @@ export class PlacementController {
 
   /** Called at the end of each turn. */
   onIterationEnd(now: number): void {
-    const { raft, known } = this.#coordination;
+    const { raft, readableIndex } = this.#coordination;
     if (!raft.isEstablishedLeader) {
       this.requestCheck();
       // To clear an empty map makes a new table too, and this runs in every turn.
@@ -78,7 +78,7 @@ export class PlacementController {
       return;
     }
     // The decisions of the last leader are committed, and have to be applied first.
-    if (now < this.#nextCheckAt || known < raft.commit) return;
+    if (now < this.#nextCheckAt || readableIndex < raft.commit) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     const map = this.#host.map();
     if (map.facts !== undefined) {
@@ -90,9 +90,11 @@ export class PlacementController {
   }
 
   deadline(): number {
-    const { raft, known } = this.#coordination;
+    const { raft, readableIndex } = this.#coordination;
     // Otherwise the event that it waits for brings a turn.
-    return raft.isEstablishedLeader && known >= raft.commit ? Math.max(this.#nextCheckAt, 0) : Number.POSITIVE_INFINITY;
+    return raft.isEstablishedLeader && readableIndex >= raft.commit
+      ? Math.max(this.#nextCheckAt, 0)
+      : Number.POSITIVE_INFINITY;
   }
 
   /** Leaders report that shards have the replicas that were wanted at these epochs. */
@@ -231,7 +233,7 @@ export class PlacementController {
   }
 
   #propose(entry: Buffer): void {
-    this.#coordination.propose(proposalOf(entry), null);
+    this.#coordination.propose(toProposal(entry), null);
     this.#recheckIn(RECHECK_MS);
   }
 

@@ -7,61 +7,61 @@ import { dateEntry } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 
 /** Dates may be wrong by less than this, ms. */
-const WRONG_MS = 100;
+const ERROR_MS_MAX = 100;
 /**
  * If the clocks jump by more than this against the leader's monotonic clock, they were set, ms. Following a forward jump
  * would make dates early, so its limit is just above the error of a reading. Following a backward jump only delays them.
  */
-const SET_FORWARD_MS = 850;
-const SET_BACK_MS = 60_000;
+const JUMP_FORWARD_MS = 850;
+const JUMP_BACK_MS = 60_000;
 /** If the spread of the clocks has shrunk by more than this, ms, the leader logs that without waiting for a batch. */
-const NARROWED_MS = 1000;
+const SPREAD_DECREASE_MS = 1000;
 
 /** A date that was told, and the counted time then; both ms. */
-export interface Told {
+export interface ClockReading {
   readonly wall: number;
   /** How much later than `wall` the true time can be. */
   readonly spread: number;
   readonly time: number;
 }
 
-export class DateTeller {
+export class TimestampProposer {
   /** The term that all other fields are about. */
   #term = 0;
   /** Date of the majority when it was last known, minus monotonic time; undefined when it has not been known. */
-  #ahead: number | undefined;
+  #wallOffset: number | undefined;
   /** The spread that belongs to `#ahead`. */
   #spread = 0;
-  #told: Told | undefined;
+  #lastProposed: ClockReading | undefined;
   /** True when the next entry has to say that clocks were set: dates then go on from the last one by counted time. */
-  isSet = false;
+  hasJumped = false;
 
   /** True when nothing has been told in that term. */
-  isNewIn(term: number): boolean {
-    return this.#told === undefined || term !== this.#term;
+  isFirstInTerm(term: number): boolean {
+    return this.#lastProposed === undefined || term !== this.#term;
   }
 
   /**
    * The date for the leader of `term`. Its `wall` is 0 if the date is unknown. `clocks`: the date of a majority (`wall`
    * is 0 if there is none) and the counted time. `now`: the monotonic time.
    */
-  look(term: number, clocks: Told, now: number): Told {
+  sample(term: number, clocks: ClockReading, now: number): ClockReading {
     if (term !== this.#term) {
       this.#term = term;
-      this.#ahead = undefined;
-      this.#told = undefined;
-      this.isSet = false;
+      this.#wallOffset = undefined;
+      this.#lastProposed = undefined;
+      this.hasJumped = false;
     }
     const { wall, spread, time } = clocks;
     if (wall === 0) {
-      if (this.#ahead === undefined) return { wall, spread: 0, time };
-      return { wall: Math.floor(now + this.#ahead), spread: this.#spread, time };
+      if (this.#wallOffset === undefined) return { wall, spread: 0, time };
+      return { wall: Math.floor(now + this.#wallOffset), spread: this.#spread, time };
     }
-    const ahead = wall - now;
-    const jump = ahead - (this.#ahead ?? ahead);
+    const offset = wall - now;
+    const jump = offset - (this.#wallOffset ?? offset);
     // A move within the spread is no jump: another clock has become known, and has outvoted the wrong one.
-    if (jump - this.#spread > SET_FORWARD_MS || -jump - spread > SET_BACK_MS) this.isSet = true;
-    this.#ahead = ahead;
+    if (jump - this.#spread > JUMP_FORWARD_MS || -jump - spread > JUMP_BACK_MS) this.hasJumped = true;
+    this.#wallOffset = offset;
     this.#spread = spread;
     return clocks;
   }
@@ -70,31 +70,33 @@ export class DateTeller {
    * True if an entry is needed even though no batch is waiting. `logged`: the spread in the group's last date entry.
    * While that spread is too wide, dates can run slow, and a stop of the cluster is not counted in full.
    */
-  isUrgent(logged: number): boolean {
-    return this.isSet || (this.#ahead !== undefined && logged - this.#spread > NARROWED_MS);
+  isUrgent(loggedSpread: number): boolean {
+    return this.hasJumped || (this.#wallOffset !== undefined && loggedSpread - this.#spread > SPREAD_DECREASE_MS);
   }
 
   /** True when the dates of a batch at that counted time would be wrong without an entry before it. */
-  isWanted({ wall, spread, time }: Told): boolean {
-    const told = this.#told;
-    if (told === undefined || this.isSet) return true;
-    if (told.wall === 0 || wall === 0) return told.wall !== wall;
-    return Math.abs(wall - told.wall - (time - told.time)) >= WRONG_MS || Math.abs(spread - told.spread) >= WRONG_MS;
+  isEntryNeeded({ wall, spread, time }: ClockReading): boolean {
+    const last = this.#lastProposed;
+    if (last === undefined || this.hasJumped) return true;
+    if (last.wall === 0 || wall === 0) return last.wall !== wall;
+    return (
+      Math.abs(wall - last.wall - (time - last.time)) >= ERROR_MS_MAX || Math.abs(spread - last.spread) >= ERROR_MS_MAX
+    );
   }
 
   /** The entry that tells a date. Versions before 4 cannot express a spread, so they log such a date as unknown. */
-  entry({ wall, spread }: Told, version: number): Buffer {
-    return spread > 0 && version < RULES_V4 ? dateEntry(0, this.isSet) : dateEntry(wall, this.isSet, spread);
+  encodeEntry({ wall, spread }: ClockReading, version: number): Buffer {
+    return spread > 0 && version < RULES_V4 ? dateEntry(0, this.hasJumped) : dateEntry(wall, this.hasJumped, spread);
   }
 
   /** That entry has been proposed: dates go on from there. */
-  tells(told: Told): void {
-    this.#told = told;
-    this.isSet = false;
+  onProposed(reading: ClockReading): void {
+    this.#lastProposed = reading;
+    this.hasJumped = false;
   }
 
   /** A batch had to go without such an entry, because some member would not understand it. What the batch dates must not come early. */
-  misses(): void {
-    this.isSet = true;
+  onEntryOmitted(): void {
+    this.hasJumped = true;
   }
 }

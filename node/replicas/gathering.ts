@@ -11,80 +11,80 @@
 const WAIT_MS_MIN = 1;
 const WAIT_MS_MAX = 4;
 /** Of so many bytes a sync is the smaller part, and nothing more is gained. */
-const BYTES_MAX = 256 << 10;
+const BATCH_BYTES_MAX = 256 << 10;
 /** A batch has waited in vain when more than this share of its size comes while it is under way. */
-const LATE_SHARE = 1 / 8;
+const LATE_FRACTION = 1 / 8;
 /** Most batches that leave at once after one that has waited in vain. */
-const AT_ONCE_MAX = 256;
+const SKIPPED_WAITS_MAX = 256;
 
 /** What a leader has in hand. */
-export interface InHand {
+export interface LeaderLoad {
   /** The batch that is not proposed yet. */
   readonly commands: number;
   readonly bytes: number;
   /** Commands that are proposed and not answered. */
-  readonly earlier: number;
+  readonly inFlight: number;
   /** Some of those wait for the disk of this node. */
-  readonly isSaving: boolean;
+  readonly isSyncing: boolean;
 }
 
-export class Gathering {
+export class ProposalBatcher {
   /** Until when the present batch waits at most, monotonic ms; Infinity while none does, or while it waits for the disk. */
-  until = Number.POSITIVE_INFINITY;
+  waitUntil = Number.POSITIVE_INFINITY;
   /** When earlier commands last came nearer to their end, monotonic ms; Infinity until they are seen to be on the disk. */
-  #movedAt = Number.POSITIVE_INFINITY;
+  #lastProgressAt = Number.POSITIVE_INFINITY;
   /** When the last batch left, monotonic ms, and how long after that the last answer came. */
-  #leftAt = 0;
-  #took_ms = 0;
+  #proposedAt = 0;
+  #lastLatency_ms = 0;
   /** Most commands that were here at once, since they last failed to come in time. */
-  #expected = 0;
+  #targetSize = 0;
   #hasWaited = false;
   /** Commands of the batch that has waited until it was full, until it is answered; else 0. */
-  #gathered = 0;
+  #filledSize = 0;
   /** Batches that leave at once after the last wait in vain, and how many of them are left. */
-  #atOnce = 0;
-  #left = 0;
+  #skipCount = 0;
+  #skipsLeft = 0;
 
   /** True when the batch should wait for more commands. */
-  waits({ commands, bytes, earlier, isSaving }: InHand, now: number): boolean {
-    this.#expected = Math.max(this.#expected, commands + earlier);
-    if (this.#gathered > 0 && commands > this.#gathered * LATE_SHARE) this.#wasInVain();
-    if (commands >= this.#expected) {
-      if (this.#hasWaited) this.#gathered = commands;
+  shouldWait({ commands, bytes, inFlight, isSyncing }: LeaderLoad, now: number): boolean {
+    this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
+    if (this.#filledSize > 0 && commands > this.#filledSize * LATE_FRACTION) this.#onWastedWait();
+    if (commands >= this.#targetSize) {
+      if (this.#hasWaited) this.#filledSize = commands;
       return false;
     }
-    if (bytes >= BYTES_MAX) return false;
-    this.#movedAt = isSaving ? Number.POSITIVE_INFINITY : Math.min(this.#movedAt, now);
-    this.until = this.#movedAt + Math.min(WAIT_MS_MIN + this.#took_ms, WAIT_MS_MAX);
-    if (now >= this.until) {
-      if (this.#hasWaited) this.#wasInVain();
-      this.#expected = commands + earlier;
+    if (bytes >= BATCH_BYTES_MAX) return false;
+    this.#lastProgressAt = isSyncing ? Number.POSITIVE_INFINITY : Math.min(this.#lastProgressAt, now);
+    this.waitUntil = this.#lastProgressAt + Math.min(WAIT_MS_MIN + this.#lastLatency_ms, WAIT_MS_MAX);
+    if (now >= this.waitUntil) {
+      if (this.#hasWaited) this.#onWastedWait();
+      this.#targetSize = commands + inFlight;
       return false;
     }
-    this.#hasWaited = this.#left === 0;
-    this.#left = Math.max(0, this.#left - 1);
+    this.#hasWaited = this.#skipsLeft === 0;
+    this.#skipsLeft = Math.max(0, this.#skipsLeft - 1);
     return this.#hasWaited;
   }
 
   /** The batch is proposed. */
-  leaves(now: number): void {
+  onProposed(now: number): void {
     this.#hasWaited = false;
-    this.#leftAt = now;
-    this.#movedAt = Number.POSITIVE_INFINITY;
-    this.until = Number.POSITIVE_INFINITY;
+    this.#proposedAt = now;
+    this.#lastProgressAt = Number.POSITIVE_INFINITY;
+    this.waitUntil = Number.POSITIVE_INFINITY;
   }
 
   /** A command has been answered. */
-  answered(now: number): void {
-    this.#movedAt = now;
-    this.#took_ms = now - this.#leftAt;
-    if (this.#gathered > 0) this.#atOnce >>= 1;
-    this.#gathered = 0;
+  onResponse(now: number): void {
+    this.#lastProgressAt = now;
+    this.#lastLatency_ms = now - this.#proposedAt;
+    if (this.#filledSize > 0) this.#skipCount >>= 1;
+    this.#filledSize = 0;
   }
 
-  #wasInVain(): void {
-    this.#gathered = 0;
-    this.#atOnce = Math.min(2 * this.#atOnce + 1, AT_ONCE_MAX);
-    this.#left = this.#atOnce;
+  #onWastedWait(): void {
+    this.#filledSize = 0;
+    this.#skipCount = Math.min(2 * this.#skipCount + 1, SKIPPED_WAITS_MAX);
+    this.#skipsLeft = this.#skipCount;
   }
 }

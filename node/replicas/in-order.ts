@@ -7,13 +7,13 @@
 const SLOTS_MIN = 64;
 
 /** A queue of values by index. Its owner has to limit its size. */
-export class InOrder<T> {
+export class IndexQueue<T> {
   #values: (T | undefined)[] = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
   #indexes = new Float64Array(SLOTS_MIN);
   /** Slot of the first value. */
-  #first = 0;
+  #firstSlot = 0;
   #size = 0;
-  #last = Number.NEGATIVE_INFINITY;
+  #lastIndex = Number.NEGATIVE_INFINITY;
 
   get size(): number {
     return this.#size;
@@ -21,10 +21,10 @@ export class InOrder<T> {
 
   /** Adds a value. Its index has to be above all that were added since the last `clear`. */
   add(index: number, value: T): void {
-    if (index <= this.#last)
-      throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#last}`);
-    this.#last = index;
-    if (this.#size === this.#values.length) this.#widen();
+    if (index <= this.#lastIndex)
+      throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#lastIndex}`);
+    this.#lastIndex = index;
+    if (this.#size === this.#values.length) this.#grow();
     const slot = this.#slot(this.#size);
     this.#values[slot] = value;
     this.#indexes[slot] = index;
@@ -33,13 +33,13 @@ export class InOrder<T> {
 
   /** Takes out the value with that index, undefined when there is none, and drops all values before it. */
   take(index: number): T | undefined {
-    while (this.#size > 0 && (this.#indexes[this.#first] ?? 0) <= index) {
-      const value = this.#values[this.#first];
-      const at = this.#indexes[this.#first];
-      this.#values[this.#first] = undefined;
-      this.#first = this.#slot(1);
+    while (this.#size > 0 && (this.#indexes[this.#firstSlot] ?? 0) <= index) {
+      const value = this.#values[this.#firstSlot];
+      const valueIndex = this.#indexes[this.#firstSlot];
+      this.#values[this.#firstSlot] = undefined;
+      this.#firstSlot = this.#slot(1);
       this.#size--;
-      if (at === index) return value;
+      if (valueIndex === index) return value;
     }
     return undefined;
   }
@@ -53,17 +53,17 @@ export class InOrder<T> {
     }
     this.#values = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
     this.#indexes = new Float64Array(SLOTS_MIN);
-    this.#first = 0;
+    this.#firstSlot = 0;
     this.#size = 0;
-    this.#last = Number.NEGATIVE_INFINITY;
+    this.#lastIndex = Number.NEGATIVE_INFINITY;
     return values;
   }
 
   #slot(position: number): number {
-    return (this.#first + position) & (this.#values.length - 1);
+    return (this.#firstSlot + position) & (this.#values.length - 1);
   }
 
-  #widen(): void {
+  #grow(): void {
     const values = new Array<T | undefined>(2 * this.#size).fill(undefined);
     const indexes = new Float64Array(2 * this.#size);
     for (let i = 0; i < this.#size; i++) {
@@ -73,6 +73,6 @@ export class InOrder<T> {
     }
     this.#values = values;
     this.#indexes = indexes;
-    this.#first = 0;
+    this.#firstSlot = 0;
   }
 }

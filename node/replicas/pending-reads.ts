@@ -4,22 +4,22 @@ import type { RaftGroup } from '../raft/group.js';
 import type { ReadIndexResult } from '../raft/state.js';
 
 /** Maximum number of reads that wait at one node for one Raft group. */
-export const READS_MAX = 65_536;
+export const PENDING_READS_MAX = 65_536;
 /** Maximum wait until the read index is applied, ms. A replay can take long, and another node can answer sooner. */
 const CATCH_UP_MS_MAX = 200;
 
 /** Called once: with null if the read can be answered from applied state, otherwise with the reason why not. */
-export type OnConfirm = (refusal: ConcordError | null) => void;
+export type ReadCallback = (error: ConcordError | null) => void;
 
 interface PendingRead {
-  readonly done: OnConfirm;
+  readonly done: ReadCallback;
   readonly deadline: number;
 }
 
 interface ConfirmedRead extends PendingRead {
   readonly index: number;
   /** True if `deadline` is the client's own, so no time is left to retry on another node. */
-  readonly isLast: boolean;
+  readonly isClientDeadline: boolean;
 }
 
 interface ReadSource {
@@ -33,20 +33,20 @@ export interface PendingReadsHost {
   /** Returns a number that no earlier read index request has used. */
   nextContext(): number;
   /** Returns the number of the next heartbeat round. */
-  nextRound(): number;
+  nextHeartbeatRound(): number;
 }
 
 export class PendingReads {
   readonly #replica: ReadSource;
   readonly #host: PendingReadsHost;
   /** The reads of this loop iteration. They share one read index request. */
-  #new: PendingRead[] = [];
+  #incoming: PendingRead[] = [];
   #isUrgent = false;
   /** The reads that wait for a read index, by the context of the request. */
   readonly #requested = new Map<number, readonly PendingRead[]>();
   #requestedCount = 0;
   #confirmed: ConfirmedRead[] = [];
-  #expireAt = Number.POSITIVE_INFINITY;
+  #nextExpiryAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: ReadSource, host: PendingReadsHost) {
     this.#replica = replica;
@@ -54,35 +54,35 @@ export class PendingReads {
   }
 
   get size(): number {
-    return this.#new.length + this.#requestedCount + this.#confirmed.length;
+    return this.#incoming.length + this.#requestedCount + this.#confirmed.length;
   }
 
   get hasNew(): boolean {
-    return this.#new.length > 0;
+    return this.#incoming.length > 0;
   }
 
   /** When to call `expire`, monotonic ms. Can be earlier than necessary. */
   get deadline(): number {
-    return this.#expireAt;
+    return this.#nextExpiryAt;
   }
 
-  add(deadline: number, done: OnConfirm, isUrgent: boolean): void {
-    this.#new.push({ done, deadline });
+  add(deadline: number, done: ReadCallback, isUrgent: boolean): void {
+    this.#incoming.push({ done, deadline });
     this.#isUrgent ||= isUrgent;
   }
 
   requestIndex(): void {
-    if (this.#new.length === 0) return;
+    if (this.#incoming.length === 0) return;
     const context = this.#host.nextContext();
-    this.#requested.set(context, this.#new);
-    this.#requestedCount += this.#new.length;
-    this.#watchDeadlines(this.#new);
-    this.#replica.raft.requestReadIndex(context, this.#host.nextRound(), this.#host.now(), this.#isUrgent);
-    this.#new = [];
+    this.#requested.set(context, this.#incoming);
+    this.#requestedCount += this.#incoming.length;
+    this.#trackDeadlines(this.#incoming);
+    this.#replica.raft.requestReadIndex(context, this.#host.nextHeartbeatRound(), this.#host.now(), this.#isUrgent);
+    this.#incoming = [];
     this.#isUrgent = false;
   }
 
-  onResults(results: readonly ReadIndexResult[]): void {
+  onReadIndexResults(results: readonly ReadIndexResult[]): void {
     for (const { context, index, refused } of results) {
       const reads = this.#requested.get(context);
       if (reads === undefined) continue;
@@ -102,41 +102,41 @@ export class PendingReads {
   }
 
   expire(now: number): void {
-    if (now < this.#expireAt) return;
-    this.#expireAt = Number.POSITIVE_INFINITY;
-    const isLate = ({ deadline }: PendingRead) => deadline <= now;
+    if (now < this.#nextExpiryAt) return;
+    this.#nextExpiryAt = Number.POSITIVE_INFINITY;
+    const isExpired = ({ deadline }: PendingRead) => deadline <= now;
     for (const [context, reads] of this.#requested) {
-      const left = reads.filter((read) => !isLate(read));
-      if (left.length === 0) this.#requested.delete(context);
-      else this.#requested.set(context, left);
-      this.#requestedCount -= reads.length - left.length;
-      this.#watchDeadlines(left);
-      for (const read of reads.filter(isLate)) read.done(this.#unconfirmedError(read));
+      const remaining = reads.filter((read) => !isExpired(read));
+      if (remaining.length === 0) this.#requested.delete(context);
+      else this.#requested.set(context, remaining);
+      this.#requestedCount -= reads.length - remaining.length;
+      this.#trackDeadlines(remaining);
+      for (const read of reads.filter(isExpired)) read.done(this.#unconfirmedError(read));
     }
-    const late = this.#confirmed.filter(isLate);
-    this.#confirmed = this.#confirmed.filter((read) => !isLate(read));
-    this.#watchDeadlines(this.#confirmed);
-    for (const { index, isLast, done } of late) {
+    const expired = this.#confirmed.filter(isExpired);
+    this.#confirmed = this.#confirmed.filter((read) => !isExpired(read));
+    this.#trackDeadlines(this.#confirmed);
+    for (const { index, isClientDeadline, done } of expired) {
       const message = `this node has not applied entry ${index} of Raft group ${this.#replica.raft.id} yet`;
-      done(new ConcordError(isLast ? 'DEADLINE' : 'NO_LEADER', message));
+      done(new ConcordError(isClientDeadline ? 'DEADLINE' : 'NO_LEADER', message));
     }
   }
 
   failAll(error: ConcordError): void {
-    const reads = [...this.#new.splice(0), ...[...this.#requested.values()].flat(), ...this.#confirmed.splice(0)];
+    const reads = [...this.#incoming.splice(0), ...[...this.#requested.values()].flat(), ...this.#confirmed.splice(0)];
     this.#requested.clear();
     this.#requestedCount = 0;
     for (const { done } of reads) done(error);
   }
 
-  #awaitApplied({ done, deadline: last }: PendingRead, index: number): void {
-    const deadline = Math.min(last, this.#host.now() + CATCH_UP_MS_MAX);
-    this.#confirmed.push({ index, done, deadline, isLast: deadline === last });
-    this.#expireAt = Math.min(this.#expireAt, deadline);
+  #awaitApplied({ done, deadline: clientDeadline }: PendingRead, index: number): void {
+    const deadline = Math.min(clientDeadline, this.#host.now() + CATCH_UP_MS_MAX);
+    this.#confirmed.push({ index, done, deadline, isClientDeadline: deadline === clientDeadline });
+    this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }
 
-  #watchDeadlines(reads: readonly PendingRead[]): void {
-    for (const { deadline } of reads) this.#expireAt = Math.min(this.#expireAt, deadline);
+  #trackDeadlines(reads: readonly PendingRead[]): void {
+    for (const { deadline } of reads) this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }
 
   #unconfirmedError({ deadline }: PendingRead): ConcordError {

@@ -22,19 +22,19 @@ import type { Applied, GroupMachine } from '../services/group-machine.js';
 import type { Coming, LogPosition, Outcome } from '../services/machine.js';
 import { RULES_V4 } from '../services/rules.js';
 import { readArgument } from '../services/values.js';
-import { Attached } from './attached.js';
-import { DateTeller, type Told } from './date-teller.js';
-import { Gathering, type InHand } from './gathering.js';
-import { InOrder } from './in-order.js';
-import { type OnConfirm, PendingReads, type PendingReadsHost, READS_MAX } from './pending-reads.js';
-import { isAwaited, type SlowCommand, slowWaits } from './slow-command.js';
-import { isContainable, stopOf, stoppedError } from './stop.js';
-import { Watchers } from './watchers.js';
+import { SessionConnections } from './attached.js';
+import { type ClockReading, TimestampProposer } from './date-teller.js';
+import { type LeaderLoad, ProposalBatcher } from './gathering.js';
+import { IndexQueue } from './in-order.js';
+import { PENDING_READS_MAX, PendingReads, type PendingReadsHost, type ReadCallback } from './pending-reads.js';
+import { isForegroundOperation, longestWaits, type SlowCommand } from './slow-command.js';
+import { createReplicaStop, isContainable, replicaStoppedError } from './stop.js';
+import { CacheNotifier } from './watchers.js';
 
 /** Entries that are applied in one turn. The rest waits for the next turn, so that heartbeats get through during a long replay. */
 const APPLY_ENTRIES_MAX = 4096;
 /** Entries that are applied between two looks at the clock. */
-const APPLY_TOGETHER = 256;
+const ENTRIES_PER_CLOCK_CHECK = 256;
 /** Bytes of runs that are read from disk at once to be applied. A single run may be larger, and the log limits their number. */
 const LOAD_BYTES_MAX = 1 << 20;
 /**
@@ -43,44 +43,44 @@ const LOAD_BYTES_MAX = 1 << 20;
  */
 const TICK_MS_MIN = 10;
 /** How the outcomes of commands are counted. */
-const COUNTED_AS = {
+const OUTCOME_COUNTERS = {
   result: REQUEST_OUTCOMES.done,
   refusal: REQUEST_OUTCOMES.refused,
   pending: REQUEST_OUTCOMES.pending,
 } as const;
-const WATCH = CACHE_SERVICE.operations['line.watch'].number;
+const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 /** The version of entries that introduced dates. */
-const DATES_SINCE = 3;
+const TIMESTAMPS_VERSION = 3;
 /** Entries of lower kinds belong to the core. */
 const FIRST_APPLICATION_KIND = 16;
 
 /** The client that waits for a proposal. `session` is 0 when the command has none. */
-export interface Waiter {
+export interface CommandWaiter {
   readonly client: Client;
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
   /** When the command arrived, monotonic ms. */
-  readonly since: number;
+  readonly arrivedAt: number;
   /** Tells the client that its command was not proposed; or, if the error is indefinite, that the outcome is unknown. */
-  refuse(error: ConcordError): void;
+  reject(error: ConcordError): void;
 }
 
-interface Queued {
+interface QueuedProposal {
   readonly proposal: Proposal;
-  readonly waiter: Waiter | null;
+  readonly waiter: CommandWaiter | null;
 }
 
 /** What a replica reports to the modules in integrity/, and asks of them. */
 export interface IntegrityHooks {
   /** The replica has stopped. `error` is the exception, if there was one. */
-  stopped(replica: Replica, error: unknown): void;
+  onStopped(replica: Replica, error: unknown): void;
   /** Reports an exception that has not changed any state. */
-  failed(what: string, error: unknown): void;
+  reportException(action: string, error: unknown): void;
   /** True if an operator has skipped that entry. */
-  isSkipped(group: string, at: LogPosition): boolean;
+  isSkipped(group: string, position: LogPosition): boolean;
   /** The replica has just applied a digest entry. */
-  digest(replica: Replica, at: LogPosition): void;
+  onDigestEntryApplied(replica: Replica, position: LogPosition): void;
   /** Fault injection: see `GroupMachine.afterOperation`. */
   readonly afterOperation?: ((operation: number) => void) | undefined;
 }
@@ -88,21 +88,21 @@ export interface IntegrityHooks {
 /** What a replica needs from its node. */
 export interface ReplicaHost extends PendingReadsHost {
   /** Reads a run's bytes from its place on disk. `done` is not called if that part of the log was removed. */
-  read(place: unknown, done: (bytes: Buffer) => void): void;
+  readBatch(location: unknown, done: (bytes: Buffer) => void): void;
   wake(): void;
   /** The date by the clocks of a majority of the voters, ms since 1970; 0 when it is not known, undefined when it may be known in a moment. */
   wall(raft: RaftGroup): number | undefined;
   /** How much later than `wall` the true time can be, ms. Default: 0. */
   spread?(raft: RaftGroup): number;
   /** A member that is not known to understand entries of that version, or ''. */
-  outdated(raft: RaftGroup, version: number): string;
+  findOutdated(raft: RaftGroup, version: number): string;
   /** An entry has been applied. */
-  applied(replica: Replica, applied: Applied): void;
+  onApplied(replica: Replica, applied: Applied): void;
   /** Events for stopped replicas and comparisons. */
   readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
   /** How long a message to a member and its answer take together, ms. */
-  trip(member: string): number;
+  roundTripTime(member: string): number;
   /** Those of all groups of the node. */
   readonly slowest: SlowestItems<SlowCommand>;
 }
@@ -118,7 +118,7 @@ export class Replica {
   /** Bytes of the runs that were applied since this node was started. */
   appliedBytes = 0;
   /** True while the state machine gets another state: then the replica applies and answers nothing. */
-  #suspended = false;
+  #isLoadingState = false;
   /** Set while the replica applies no new entries, answers no reads and accepts no proposals. */
   #stop: ReplicaStop | null = null;
   /** The last entry that a discarded state had. Until the machine has replayed up to it, its state must not be used. */
@@ -126,24 +126,24 @@ export class Replica {
   /** No entry is applied before this monotonic time, ms; 0 if there is no pause. */
   #pausedUntil = 0;
   /** Runs that are being read from disk to be applied. */
-  #loading = new Set<EntryBatch>();
+  #loadingBatches = new Set<EntryBatch>();
   /** While true, proposals stay queued and no entry lets time pass (leader/revoker.ts). */
   holdsProposals = false;
-  #queue: Queued[] = [];
+  #queue: QueuedProposal[] = [];
   #queuedBytes = 0;
   /** By index, the client that waits for the entry. All were proposed since this node has led. */
-  readonly #waiters = new InOrder<Waiter>();
-  readonly #attached = new Attached();
-  readonly #watchers: Watchers;
-  #tickProposed = false;
-  readonly #dates = new DateTeller();
-  readonly #gathering = new Gathering();
-  #led = false;
+  readonly #waiters = new IndexQueue<CommandWaiter>();
+  readonly #connections = new SessionConnections();
+  readonly #cacheNotifier: CacheNotifier;
+  #isTickInFlight = false;
+  readonly #timestamps = new TimestampProposer();
+  readonly #batcher = new ProposalBatcher();
+  #wasLeader = false;
 
   /** `applied`: the last entry that the machine has applied, or will have got from a checkpoint. */
   constructor(raft: RaftGroup, machine: GroupMachine, applied: number, counts: ReplicaCounts, host: ReplicaHost) {
     this.raft = raft;
-    this.#watchers = new Watchers(raft.id);
+    this.#cacheNotifier = new CacheNotifier(raft.id);
     this.#applied = applied;
     this.#machine = machine;
     this.counts = counts;
@@ -158,9 +158,9 @@ export class Replica {
   }
 
   /** True when the replica has had an event that the end of the turn has to deal with. */
-  get stirs(): boolean {
-    const hasCome = this.#queue.length > 0 || this.reads.hasNew;
-    return hasCome || this.raft.isDirty || this.#applied < this.#applyTo;
+  get hasWork(): boolean {
+    const hasRequests = this.#queue.length > 0 || this.reads.hasNew;
+    return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit;
   }
 
   /** Commands that were proposed and not answered. */
@@ -186,22 +186,22 @@ export class Replica {
    * stop at the first entry that they do not know, and the group with them. When the group's state already needs the newer version, older nodes cannot follow
    * anyway: then refusing would only delay the others.
    */
-  outdated(version: number): string {
-    const outdated = version === 1 ? '' : this.#host.outdated(this.raft, version);
-    return outdated === '' || this.#machine.rowsVersion > version ? '' : outdated;
+  findOutdated(version: number): string {
+    const member = version === 1 ? '' : this.#host.findOutdated(this.raft, version);
+    return member === '' || this.#machine.rowsVersion > version ? '' : member;
   }
 
   /** `machine` is about to get the state as of another entry. */
   suspend(machine: GroupMachine): void {
-    this.#suspended = true;
+    this.#isLoadingState = true;
     this.#machine = machine;
     this.#injectFaults();
     // What is being read for the old machine may have been removed from the log: then it never arrives.
-    this.#loading = new Set();
+    this.#loadingBatches = new Set();
   }
 
   get suspended(): boolean {
-    return this.#suspended || this.#applied < this.#replayTo;
+    return this.#isLoadingState || this.#applied < this.#replayTo;
   }
 
   /** True once this replica has applied everything that was committed before its process started. */
@@ -213,13 +213,13 @@ export class Replica {
   }
 
   /** The entry as of which the state may be read; 0 while it is being replaced. */
-  get known(): number {
+  get readableIndex(): number {
     return this.suspended ? 0 : this.#applied;
   }
 
   /** The state machine has the state as of `index`. */
   resume(index: number): void {
-    this.#suspended = false;
+    this.#isLoadingState = false;
     this.#applied = index;
     this.#host.wake();
   }
@@ -233,12 +233,12 @@ export class Replica {
   stop(stop: ReplicaStop, error?: unknown): void {
     this.#stop = stop;
     this.#replayTo = this.applied;
-    const definite = stoppedError(this.raft.id, stop, true);
-    for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#giveUp(waiter, definite);
+    const definiteError = replicaStoppedError(this.raft.id, stop, true);
+    for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#rejectWaiter(waiter, definiteError);
     this.#queuedBytes = 0;
-    this.#dropClients(stoppedError(this.raft.id, stop, false));
-    this.reads.failAll(definite);
-    this.#host.integrity?.stopped(this, error);
+    this.#failAllWaiters(replicaStoppedError(this.raft.id, stop, false));
+    this.reads.failAll(definiteError);
+    this.#host.integrity?.onStopped(this, error);
     this.#host.wake();
   }
 
@@ -246,7 +246,10 @@ export class Replica {
   fail(cause: 'rows' | 'state', error: unknown): void {
     if (!isContainable(error)) throw error;
     this.suspend(this.#machine);
-    this.stop(stopOf(cause, { index: this.applied, term: this.raft.log.termAt(this.applied) ?? 0 }, error), error);
+    this.stop(
+      createReplicaStop(cause, { index: this.applied, term: this.raft.log.termAt(this.applied) ?? 0 }, error),
+      error,
+    );
   }
 
   /** Ends a stop, because the state was replaced or the entry is skipped. */
@@ -262,7 +265,7 @@ export class Replica {
   }
 
   /** The last entry that may be applied now. */
-  get #applyTo(): number {
+  get #applyLimit(): number {
     return this.#stop === null ? this.raft.commit : this.#replayTo;
   }
 
@@ -279,14 +282,14 @@ export class Replica {
   }
 
   /** Queues a proposal for the end of the turn. */
-  propose(proposal: Proposal, waiter: Waiter | null): void {
+  propose(proposal: Proposal, waiter: CommandWaiter | null): void {
     if (this.#stop !== null) {
-      if (waiter !== null) this.#giveUp(waiter, stoppedError(this.raft.id, this.#stop, true));
+      if (waiter !== null) this.#rejectWaiter(waiter, replicaStoppedError(this.raft.id, this.#stop, true));
       return;
     }
     this.#queue.push({ proposal, waiter });
     this.#queuedBytes += proposal.payload.length;
-    if (waiter !== null && waiter.session !== 0) this.#attached.add(waiter.session, waiter.client);
+    if (waiter !== null && waiter.session !== 0) this.#connections.add(waiter.session, waiter.client);
     this.#host.wake();
   }
 
@@ -297,19 +300,19 @@ export class Replica {
   }
 
   /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
-  foretell(command: Coming): void {
-    if (this.raft.isLeader && this.#isRunning) this.#watchers.tell(this.#machine.foresee(command));
+  recallLinesEarly(command: Coming): void {
+    if (this.raft.isLeader && this.#isRunning) this.#cacheNotifier.notify(this.#machine.foresee(command));
   }
 
   /**
    * Calls `done` when a read that arrived now may be answered; or with OVERLOADED, DEADLINE or NOT_LEADER when it could not be confirmed. When it is not
    * urgent, the heartbeats that are due anyway confirm it.
    */
-  confirm(deadline: number, done: OnConfirm, isUrgent = true): void {
+  confirmRead(deadline: number, done: ReadCallback, isUrgent = true): void {
     const { id, isLeader } = this.raft;
-    if (this.reads.size >= READS_MAX)
+    if (this.reads.size >= PENDING_READS_MAX)
       done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
-    else if (this.#stop !== null) done(stoppedError(id, this.#stop, true));
+    else if (this.#stop !== null) done(replicaStoppedError(id, this.#stop, true));
     // A read is sent to the leader if no other node can answer it. Any other read is faster on another replica.
     else if (this.suspended && !isLeader)
       done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
@@ -320,13 +323,13 @@ export class Replica {
   }
 
   /** Answers a read from applied state. False when the state machine refused the read. */
-  answer(client: Client, request: MessageOf<'read'>): boolean {
+  serveRead(client: Client, request: MessageOf<'read'>): boolean {
     const wall = this.#host.wall(this.raft) ?? 0;
     const spread = this.#host.spread?.(this.raft) ?? 0;
     const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
-    client.respond(this.#reply(request.correlation, this.#applied, this.raft.term, outcome));
+    client.respond(this.#createReply(request.correlation, this.#applied, this.raft.term, outcome));
     if (outcome.form !== 'result') return false;
-    if (request.operation === WATCH) this.#watch(client, request.body);
+    if (request.operation === LINE_WATCH) this.#registerCache(client, request.body);
     return true;
   }
 
@@ -336,29 +339,29 @@ export class Replica {
    */
   flush(): void {
     this.reads.requestIndex();
-    if (this.holdsProposals || this.#awaitsClocks()) return;
-    const isDue = this.#isDue();
-    if (this.#queue.length === 0 && !isDue) return;
+    if (this.holdsProposals || this.#isWaitingForClocks()) return;
+    const isTickDue = this.#isTickDue();
+    if (this.#queue.length === 0 && !isTickDue) return;
     const now = this.#host.now();
-    if (!isDue && this.#gathering.waits(this.#inHand(), now)) return;
-    this.#gathering.leaves(now);
+    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
+    this.#batcher.onProposed(now);
     const queue = this.#queue;
     this.#queue = [];
     this.#queuedBytes = 0;
-    const date = this.#dateFor(isDue);
-    if (date !== undefined) {
-      const version = this.outdated(RULES_V4) === '' ? RULES_V4 : DATES_SINCE;
-      const proposal = proposalOf(this.#dates.entry(date, version), version);
+    const timestamp = this.#timestampForBatch(isTickDue);
+    if (timestamp !== undefined) {
+      const version = this.findOutdated(RULES_V4) === '' ? RULES_V4 : TIMESTAMPS_VERSION;
+      const proposal = toProposal(this.#timestamps.encodeEntry(timestamp, version), version);
       const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
-    } else if (isDue) queue.push({ proposal: proposalOf(tickEntry()), waiter: null });
-    this.#tickProposed ||= isDue;
+    } else if (isTickDue) queue.push({ proposal: toProposal(tickEntry()), waiter: null });
+    this.#isTickInFlight ||= isTickDue;
     const first = this.raft.propose(
       queue.map(({ proposal }) => proposal),
       now,
     );
     if (typeof first === 'number') {
-      if (date !== undefined) this.#dates.tells(date);
+      if (timestamp !== undefined) this.#timestamps.onProposed(timestamp);
       this.counts.proposalSizes.record(queue.length);
       queue.forEach(({ proposal, waiter }, i) => {
         this.counts.proposedBytes += proposal.payload.length;
@@ -366,7 +369,7 @@ export class Replica {
       });
       return;
     }
-    this.#tickProposed = false;
+    this.#isTickInFlight = false;
     this.counts.rejectedProposals += queue.length;
     const error =
       first === 'too much uncommitted'
@@ -374,212 +377,232 @@ export class Replica {
         : first === 'handing over'
           ? new ConcordError('NO_LEADER', `Raft group ${this.raft.id} is transferring leadership`)
           : new ConcordError('NOT_LEADER');
-    for (const { waiter } of queue) if (waiter !== null) this.#giveUp(waiter, error);
+    for (const { waiter } of queue) if (waiter !== null) this.#rejectWaiter(waiter, error);
     // No client retries a revocation, and later commands must not overtake it.
     if (this.raft.isLeader) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
   }
 
-  #inHand(): InHand {
+  #leaderLoad(): LeaderLoad {
     const { log } = this.raft;
-    const earlier = this.#waiters.size;
-    const isSaving = earlier > 0 && log.durable < log.last;
-    return { commands: this.#queue.length, bytes: this.#queuedBytes, earlier, isSaving };
+    const inFlight = this.#waiters.size;
+    const isSyncing = inFlight > 0 && log.durable < log.last;
+    return { commands: this.#queue.length, bytes: this.#queuedBytes, inFlight, isSyncing };
   }
 
   /** Role, term or leader have changed. When this node has lost its leadership, clients that wait are told at once. */
-  onChange(): void {
+  onRaftStateChange(): void {
     const leads = this.raft.isLeader;
-    if (this.#led && !leads) this.#dropClients(new ConcordError('NOT_LEADER', undefined, { definite: false }));
-    this.#led = leads;
+    if (this.#wasLeader && !leads) this.#failAllWaiters(new ConcordError('NOT_LEADER', undefined, { definite: false }));
+    this.#wasLeader = leads;
   }
 
-  #dropClients(error: ConcordError): void {
-    for (const waiter of this.#waiters.clear()) this.#giveUp(waiter, error);
-    this.#attached.clear();
-    this.#watchers.clear();
-    this.#tickProposed = false;
+  #failAllWaiters(error: ConcordError): void {
+    for (const waiter of this.#waiters.clear()) this.#rejectWaiter(waiter, error);
+    this.#connections.clear();
+    this.#cacheNotifier.clear();
+    this.#isTickInFlight = false;
   }
 
   /** Monotonic time at which this replica wants a turn: for the deadline of a read, or because cluster time makes something due. */
   deadline(): number {
     let { deadline } = this.reads;
-    if (this.raft.isLeader && !this.#tickProposed && this.#isRunning) {
-      const due = this.#dueAt();
+    if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning) {
+      const due = this.#nextTickAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
     }
-    if (this.#queue.length > 0) deadline = Math.min(deadline, this.#gathering.until, this.#host.now() + TICK_MS_MIN);
+    if (this.#queue.length > 0) deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_MS_MIN);
     return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
   /** A connection is closed: nothing more is sent to it. */
   detach(client: Client): void {
-    this.#attached.detach(client);
-    this.#watchers.detach(client);
+    this.#connections.detach(client);
+    this.#cacheNotifier.detach(client);
   }
 
   /** Applies nothing in this turn. Entries that arrive meanwhile are read back when they can be applied. */
-  hold(): void {
+  deferApply(): void {
     this.raft.evictUnapplied();
   }
 
   /** Applies committed entries until `until`, monotonic ms. Returns true when more are left for another turn. */
   apply(until: number): boolean {
-    if (this.#suspended) {
-      this.hold();
+    if (this.#isLoadingState) {
+      this.deferApply();
       return false;
     }
     let budget = APPLY_ENTRIES_MAX;
-    const now = this.#applied < this.#applyTo ? this.#host.now() : 0;
+    const now = this.#applied < this.#applyLimit ? this.#host.now() : 0;
     if (now >= this.#pausedUntil) this.#pausedUntil = 0;
     while (this.#canApply() && budget > 0 && this.#host.now() < until) {
-      const run = this.raft.log.batchAt(this.#applied + 1);
-      if (run === undefined) break;
-      if (run.bytes === null) {
+      const batch = this.raft.log.batchAt(this.#applied + 1);
+      if (batch === undefined) break;
+      if (batch.bytes === null) {
         this.#loadFrom(this.#applied + 1);
         break;
       }
       const from = this.#applied + 1;
-      const to = Math.min(this.#applyTo, lastIndexOf(run), from + Math.min(budget, APPLY_TOGETHER) - 1);
-      const { term } = run;
-      forEachEntry(run.bytes, from, to, (index, entry, time, version) => {
+      const to = Math.min(this.#applyLimit, lastIndexOf(batch), from + Math.min(budget, ENTRIES_PER_CLOCK_CHECK) - 1);
+      const { term } = batch;
+      forEachEntry(batch.bytes, from, to, (index, entry, time, version) => {
         // The previous entry may have stopped or paused the replica.
-        if (!this.#suspended && this.#pausedUntil === 0) this.#applyEntry(entry, { index, term, time, version }, now);
+        if (!this.#isLoadingState && this.#pausedUntil === 0)
+          this.#applyEntry(entry, { index, term, time, version }, now);
       });
       const count = this.#applied - from + 1;
       budget -= count;
       this.counts.appliedEntries += count;
-      this.appliedBytes += (run.size * count) / run.count;
+      this.appliedBytes += (batch.size * count) / batch.count;
     }
     this.raft.onApplied(this.#applied);
-    if (this.#stop !== null && this.#applied === this.#replayTo) this.hold();
+    if (this.#stop !== null && this.#applied === this.#replayTo) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);
     return this.#canApply();
   }
 
   #canApply(): boolean {
-    return this.#applied < this.#applyTo && this.#loading.size === 0 && !this.#suspended && this.#pausedUntil === 0;
+    return (
+      this.#applied < this.#applyLimit &&
+      this.#loadingBatches.size === 0 &&
+      !this.#isLoadingState &&
+      this.#pausedUntil === 0
+    );
   }
 
   // Reads the run at `index`, and the next ones that are not in memory either: so a log of many small runs is soon applied.
   #loadFrom(index: number): void {
     const { missing } = this.raft.log.slice(index, LOAD_BYTES_MAX, 1);
     const loading = new Set(missing);
-    this.#loading = loading;
-    for (const run of missing)
-      this.#host.read(run.location, (bytes) => {
-        loading.delete(run);
-        this.raft.cacheBatch(run, bytes);
+    this.#loadingBatches = loading;
+    for (const batch of missing)
+      this.#host.readBatch(batch.location, (bytes) => {
+        loading.delete(batch);
+        this.raft.cacheBatch(batch, bytes);
         if (loading.size === 0) this.#host.wake();
       });
   }
 
-  #applyEntry(entry: Buffer, at: LogPosition, now: number): void {
+  #applyEntry(entry: Buffer, position: LogPosition, now: number): void {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) {
-      this.#applied = at.index;
+      this.#applied = position.index;
       return;
     }
-    const applied = this.#execute(entry, at);
+    const applied = this.#execute(entry, position);
     if (applied === undefined) return;
-    this.#applied = at.index;
+    this.#applied = position.index;
     // A replayed entry has had all its effects outside of the state machine.
-    if (at.index <= this.#replayTo) return;
-    this.#tickProposed = false;
-    if (entry[0] === ENTRY_KINDS.digest) this.#host.integrity?.digest(this, at);
+    if (position.index <= this.#replayTo) return;
+    this.#isTickInFlight = false;
+    if (entry[0] === ENTRY_KINDS.digest) this.#host.integrity?.onDigestEntryApplied(this, position);
     // Tell the client that waited for a lock first: it can go on, while the other one only learns that the lock was given back.
-    if (this.#led)
+    if (this.#wasLeader)
       for (const settled of applied.settled) {
-        this.#push(settled.session, settled.lane, at, settled.outcome);
+        this.#pushOutcome(settled.session, settled.lane, position, settled.outcome);
         this.#countFenced(settled.outcome);
       }
-    const waiter = applied.outcome && this.#waiters.take(at.index);
+    const waiter = applied.outcome && this.#waiters.take(position.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
-      waiter.client.respond(this.#reply(waiter.correlation, at.index, at.term, applied.outcome));
-      this.#gathering.answered(now);
-      this.counts.commands.increment(waiter.operation, COUNTED_AS[applied.outcome.form]);
+      waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
+      this.#batcher.onResponse(now);
+      this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
       this.#countFenced(applied.outcome);
-      this.counts.commandLatency.recordMs(now - waiter.since);
-      if (applied.outcome.form !== 'pending' && this.#host.slowest.isSlowEnough(now - waiter.since, now))
-        this.#noteSlow(waiter, entry, at.index, now);
+      this.counts.commandLatency.recordMs(now - waiter.arrivedAt);
+      if (applied.outcome.form !== 'pending' && this.#host.slowest.isSlowEnough(now - waiter.arrivedAt, now))
+        this.#recordSlowCommand(waiter, entry, position.index, now);
     }
-    if (this.#led) this.#watchers.tell(applied.notices);
-    this.#host.applied(this, applied);
+    if (this.#wasLeader) this.#cacheNotifier.notify(applied.notices);
+    this.#host.onApplied(this, applied);
     for (const session of applied.ended) {
-      this.#attached.delete(session);
-      this.#watchers.delete(session);
+      this.#connections.delete(session);
+      this.#cacheNotifier.delete(session);
     }
     waiter?.client.flushIfIdle();
   }
 
   /** Applies an entry to the state machine. Returns undefined if that threw, which stops the replica. */
-  #execute(entry: Buffer, at: LogPosition): Applied | undefined {
-    const isSkipped = this.#host.integrity?.isSkipped(this.raft.id, at) === true;
+  #execute(entry: Buffer, position: LogPosition): Applied | undefined {
+    const isSkipped = this.#host.integrity?.isSkipped(this.raft.id, position) === true;
     try {
-      return isSkipped ? this.#machine.skipEntry(entry, at) : this.#machine.applyEntry(entry, at);
+      return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
     } catch (error) {
       // Skipping cannot cure an entry that is skipped already, and must not undo one that has succeeded before.
-      if (isSkipped || at.index <= this.#replayTo || !isContainable(error)) this.fail('state', error);
+      if (isSkipped || position.index <= this.#replayTo || !isContainable(error)) this.fail('state', error);
       else {
         this.suspend(this.#machine);
-        this.stop(stopOf('entry', at, error, operationNameOf(entry)), error);
+        this.stop(createReplicaStop('entry', position, error, operationNameOf(entry)), error);
       }
       return undefined;
     }
   }
 
-  #noteSlow({ operation, session, since }: Waiter, entry: Buffer, index: number, now: number): void {
-    if (!isAwaited(operation)) return;
+  #recordSlowCommand(
+    { operation, session, arrivedAt }: CommandWaiter,
+    entry: Buffer,
+    index: number,
+    now: number,
+  ): void {
+    if (!isForegroundOperation(operation)) return;
     const { self, slowest } = this.#host;
     const { id: group } = this.raft;
-    const waits = slowWaits(self, { arrived: since, answered: now }, this.raft.entryTimes(index), (id) =>
-      this.#host.trip(id),
+    const waits = longestWaits(self, { arrivedAt, respondedAt: now }, this.raft.entryTimes(index), (id) =>
+      this.#host.roundTripTime(id),
     );
     const { command } = explainEntry(entry);
-    slowest.add(now - since, { command, group, index, session, at: now, ms: now - since, waits }, now);
+    slowest.add(now - arrivedAt, { command, group, index, session, at: now, ms: now - arrivedAt, waits }, now);
   }
 
-  #watch(client: Client, body: Buffer): void {
+  #registerCache(client: Client, body: Buffer): void {
     const [session] = readArgument('line.watch', body) ?? [];
-    if (session !== undefined) this.#watchers.watch(session, client, this.#machine.noticesOf(session));
+    if (session !== undefined) this.#cacheNotifier.watch(session, client, this.#machine.noticesOf(session));
   }
 
   #countFenced(outcome: Outcome): void {
     if (outcome.form === 'refusal' && outcome.code === 'FENCED') this.counts.fencedCommands++;
   }
 
-  #giveUp(waiter: Waiter, error: ConcordError): void {
+  #rejectWaiter(waiter: CommandWaiter, error: ConcordError): void {
     this.counts.commands.increment(
       waiter.operation,
       error.definite ? REQUEST_OUTCOMES.failed : REQUEST_OUTCOMES.unknown,
     );
-    waiter.refuse(error);
+    waiter.reject(error);
   }
 
-  #push(session: number, lane: number, at: LogPosition, outcome: Outcome): void {
-    const client = this.#attached.of(session);
+  #pushOutcome(session: number, lane: number, position: LogPosition, outcome: Outcome): void {
+    const client = this.#connections.get(session);
     if (client === undefined || outcome.form === 'pending') return;
-    const { ok, result } = resultOf(outcome);
-    client.push({ kind: 'outcome', group: this.raft.id, session, lane, term: at.term, index: at.index, ok, result });
+    const { ok, result } = encodeOutcome(outcome);
+    client.push({
+      kind: 'outcome',
+      group: this.raft.id,
+      session,
+      lane,
+      term: position.term,
+      index: position.index,
+      ok,
+      result,
+    });
   }
 
-  #reply(correlation: number, index: number, term: number, outcome: Outcome): Message {
+  #createReply(correlation: number, index: number, term: number, outcome: Outcome): Message {
     if (outcome.form === 'pending') return { kind: 'pending', correlation, group: this.raft.id, term, index };
-    const { ok, result } = resultOf(outcome);
+    const { ok, result } = encodeOutcome(outcome);
     return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };
   }
 
   /** On a leader: the cluster time at which an entry is wanted, ms, or Infinity. */
-  #dueAt(): number {
+  #nextTickAt(): number {
     const { time } = this;
     const machine = this.#machine;
-    const { wall, spread } = this.#look();
+    const { wall, spread } = this.#sampleClock();
     // An entry is wanted at once in two cases. Without a first date, dates do not count stops. And when clocks were set, dates follow them until an entry says
     // so.
-    const isBehind = machine.dates.dated
-      ? this.#dates.isUrgent(machine.dates.spread)
-      : machine.waitsForDate && this.outdated(DATES_SINCE) === '';
+    const needsTimestamp = machine.dates.dated
+      ? this.#timestamps.isUrgent(machine.dates.spread)
+      : machine.waitsForDate && this.findOutdated(TIMESTAMPS_VERSION) === '';
     try {
-      return isBehind ? time : Math.min(machine.deadline(time, wall, spread), machine.quietUntil());
+      return needsTimestamp ? time : Math.min(machine.deadline(time, wall, spread), machine.quietUntil());
     } catch (error) {
       this.fail('state', error);
       return Number.POSITIVE_INFINITY;
@@ -587,54 +610,55 @@ export class Replica {
   }
 
   /** True when time alone has made something due, and no proposed entry covers it. */
-  #isDue(): boolean {
-    if (!this.raft.isEstablishedLeader || this.#tickProposed || !this.#isRunning || this.#applied < this.raft.commit)
+  #isTickDue(): boolean {
+    if (!this.raft.isEstablishedLeader || this.#isTickInFlight || !this.#isRunning || this.#applied < this.raft.commit)
       return false;
-    return this.#dueAt() <= this.time;
+    return this.#nextTickAt() <= this.time;
   }
 
   /** On a leader: the date according to the clocks of a majority, ms since 1970; 0 when it is not known. */
   get wall(): number {
-    return this.#look().wall;
+    return this.#sampleClock().wall;
   }
 
   /** On a leader: the present date and cluster time. */
-  #look(): Told {
+  #sampleClock(): ClockReading {
     const { raft, time } = this;
     const clocks = { wall: this.#host.wall(raft) ?? 0, spread: this.#host.spread?.(raft) ?? 0, time };
-    return this.#dates.look(raft.term, clocks, this.#host.now());
+    return this.#timestamps.sample(raft.term, clocks, this.#host.now());
   }
 
   /** True while this leader has proposed nothing yet, and would know in a moment how long the cluster was stopped. */
-  #awaitsClocks(): boolean {
+  #isWaitingForClocks(): boolean {
     const { raft } = this;
-    if (!raft.isLeader || !this.#dates.isNewIn(raft.term) || this.#host.wall(raft) !== undefined) return false;
-    return this.outdated(DATES_SINCE) === '';
+    if (!raft.isLeader || !this.#timestamps.isFirstInTerm(raft.term) || this.#host.wall(raft) !== undefined)
+      return false;
+    return this.findOutdated(TIMESTAMPS_VERSION) === '';
   }
 
   /** The date that has to be told before a batch, so that its dates are right; undefined when none is needed. */
-  #dateFor(isDue: boolean): Told | undefined {
+  #timestampForBatch(isTickDue: boolean): ClockReading | undefined {
     if (!this.raft.isLeader) return undefined;
-    const now = this.#look();
+    const reading = this.#sampleClock();
     // The date entry also carries the switch to the newest rules.
-    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.outdated(RULES_V4) === '';
-    if (!isDue && !isSwitchDue && !this.#dates.isWanted(now)) return undefined;
-    if (this.outdated(DATES_SINCE) === '') return now;
-    this.#dates.misses();
+    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.findOutdated(RULES_V4) === '';
+    if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
+    if (this.findOutdated(TIMESTAMPS_VERSION) === '') return reading;
+    this.#timestamps.onEntryOmitted();
     return undefined;
   }
 }
 
 /** Turns an entry's bytes into a proposal: the kind byte comes first in the log too. `version`: the version of entries that introduced this entry. */
-export function proposalOf(entry: Buffer, version = 1): Proposal {
+export function toProposal(entry: Buffer, version = 1): Proposal {
   return { kind: entry[0] ?? 0, payload: entry.subarray(1), version };
 }
 
-function isRevocation({ proposal }: Queued): boolean {
+function isRevocation({ proposal }: QueuedProposal): boolean {
   return proposal.kind === ENTRY_KINDS.revoke;
 }
 
-function resultOf(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
+function encodeOutcome(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
   if (outcome.form === 'result') return { ok: true, result: outcome.bytes };
   return {
     ok: false,

@@ -18,40 +18,40 @@ export interface SlowCommand {
 }
 
 /** Parts that are told of one command. */
-const WAITS_MAX = 3;
+const REPORTED_WAITS_MAX = 3;
 
 /** Commands by which clients and caches keep order: nobody waits for them. */
-const UPKEEP = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
-const AWAITED: ReadonlySet<number> = new Set(
-  Object.entries(OPERATIONS).flatMap(([name, { number }]) => (UPKEEP.test(name) ? [] : [number])),
+const HOUSEKEEPING = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
+const FOREGROUND_OPERATIONS: ReadonlySet<number> = new Set(
+  Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING.test(name) ? [] : [number])),
 );
 
 /** True for a command whose answer somebody waits for. */
-export function isAwaited(operation: number): boolean {
-  return AWAITED.has(operation);
+export function isForegroundOperation(operation: number): boolean {
+  return FOREGROUND_OPERATIONS.has(operation);
 }
 
 /**
  * What a leader waited for between the arrival of a command and its answer. `trip`: how long a heartbeat takes to a member and back. What a member took longer
  * than that for its answer was its disk.
  */
-export function slowWaits(
+export function longestWaits(
   leader: string,
-  { arrived, answered }: { readonly arrived: number; readonly answered: number },
+  { arrivedAt, respondedAt }: { readonly arrivedAt: number; readonly respondedAt: number },
   times: EntryTimes,
-  trip: (member: string) => number,
+  roundTrip: (member: string) => number,
 ): SlowWait[] {
-  const stay = (member: string) => {
-    const [, left = null, back = null] = times.members.find(([id]) => id === member) ?? [];
-    return left === null || back === null ? undefined : Math.max(0, back - left - trip(member));
+  const diskTime = (member: string) => {
+    const [, sentAt = null, ackedAt = null] = times.members.find(([id]) => id === member) ?? [];
+    return sentAt === null || ackedAt === null ? undefined : Math.max(0, ackedAt - sentAt - roundTrip(member));
   };
   const sums = new Map<string, SlowWait>();
-  for (const { what, where, who, from, to } of breakDownEntry(leader, arrived, answered, times, stay)) {
+  for (const { what, where, who, from, to } of breakDownEntry(leader, arrivedAt, respondedAt, times, diskTime)) {
     const key = `${what} ${where} ${who}`;
     sums.set(key, { what, where, who, ms: (sums.get(key)?.ms ?? 0) + to - from });
   }
   return [...sums.values()]
     .filter(({ ms }) => ms > 0)
     .sort((a, b) => b.ms - a.ms)
-    .slice(0, WAITS_MAX);
+    .slice(0, REPORTED_WAITS_MAX);
 }

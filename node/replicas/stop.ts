@@ -22,7 +22,7 @@ export function errorText(error: unknown): string {
   return clipText(error instanceof Error ? error.message : String(error), ERROR_LENGTH_MAX);
 }
 
-export function stopOf(
+export function createReplicaStop(
   cause: ReplicaStop['cause'],
   { index, term }: Pick<LogPosition, 'index' | 'term'>,
   error: unknown,
@@ -32,7 +32,7 @@ export function stopOf(
 }
 
 /** The error for requests to a stopped replica. Clients of every release retry NO_LEADER, also on other nodes. */
-export function stoppedError(group: string, { index, operation }: ReplicaStop, definite: boolean): ConcordError {
+export function replicaStoppedError(group: string, { index, operation }: ReplicaStop, definite: boolean): ConcordError {
   const entry = `entry ${index}${operation === '' ? '' : ` (${operation})`}`;
   const message = `the replica of ${group} is stopped at ${entry} by a software fault: run \`concord health\``;
   return new ConcordError('NO_LEADER', message, { definite });

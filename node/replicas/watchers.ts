@@ -2,9 +2,9 @@
 import { LIMITS } from '../../protocol/limits.js';
 import type { Client } from '../network/client.js';
 import type { Notice, Notices } from '../services/machine.js';
-import { Attached } from './attached.js';
+import { SessionConnections } from './attached.js';
 
-export class Watchers extends Attached {
+export class CacheNotifier extends SessionConnections {
   readonly #group: string;
 
   constructor(group: string) {
@@ -19,7 +19,7 @@ export class Watchers extends Attached {
   }
 
   /** Tells caches what an entry has changed: one message for each cache, unless there is too much for one. */
-  tell(notices: readonly Notice[]): void {
+  notify(notices: readonly Notice[]): void {
     if (notices.length === 0) return;
     const bySession = new Map<
       number,
@@ -27,25 +27,25 @@ export class Watchers extends Attached {
     >();
     for (const notice of notices) {
       const { session } = notice;
-      const told = bySession.get(session) ?? { recalls: [], orphans: [] };
-      bySession.set(session, told);
-      if ('recall' in notice) told.recalls.push(notice.recall);
-      else told.orphans.push(notice.orphan);
+      const pending = bySession.get(session) ?? { recalls: [], orphans: [] };
+      bySession.set(session, pending);
+      if ('recall' in notice) pending.recalls.push(notice.recall);
+      else pending.orphans.push(notice.orphan);
     }
     for (const [session, { recalls, orphans }] of bySession) this.#push(session, recalls, orphans);
   }
 
   #push(session: number, recalls: Notices['recalls'], orphans: Notices['orphans']): void {
-    const client = this.of(session);
+    const client = this.get(session);
     if (client === undefined) return;
-    for (let at = 0; at < Math.max(recalls.length, orphans.length); at += LIMITS.recalls_max) {
-      const part = <T>(all: readonly T[]): T[] => all.slice(at, at + LIMITS.recalls_max);
+    for (let offset = 0; offset < Math.max(recalls.length, orphans.length); offset += LIMITS.recalls_max) {
+      const page = <T>(all: readonly T[]): T[] => all.slice(offset, offset + LIMITS.recalls_max);
       client.push({
         kind: 'recalls',
         group: this.#group,
         session,
-        recalls: part(recalls).map(([key, grant, to]) => [key, grant, to]),
-        orphans: part(orphans).map(([owner, key]) => [owner, key]),
+        recalls: page(recalls).map(([key, grant, to]) => [key, grant, to]),
+        orphans: page(orphans).map(([owner, key]) => [owner, key]),
       });
     }
   }

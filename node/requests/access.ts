@@ -17,7 +17,7 @@ export interface AccessState {
 }
 
 export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
-  return { known: coordination.known, users, sessions };
+  return { known: coordination.readableIndex, users, sessions };
 }
 
 /** So long others may take to say what this node has not heard yet, ms. */
@@ -37,7 +37,7 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (found:
   const login: Login = { user, hash: hashSecret(secret) };
   const isKnown = () => !groups.coordination.suspended && groups.users.knows(user, login.hash);
   if (isKnown()) done(login);
-  else groups.coordination.confirm(now + ASK_MS_MAX, (refused) => done(refused ?? (isKnown() ? login : failed)));
+  else groups.coordination.confirmRead(now + ASK_MS_MAX, (refused) => done(refused ?? (isKnown() ? login : failed)));
 }
 
 /** For each login, the row of its user in which its secret was last found. */

@@ -44,6 +44,6 @@ export class BackupWord {
   /** `done` gets an applied index that covers every command which was acknowledged before the call. */
   #confirm(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
     const replica = ledReplicaOf(this.#host, group);
-    replica.confirm(deadline, (refused) => done(refused, replica.applied));
+    replica.confirmRead(deadline, (refused) => done(refused, replica.applied));
   }
 }

@@ -7,7 +7,7 @@ import { validateArgument } from '../../protocol/validate.js';
 import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, sendFailure } from '../network/client.js';
-import { proposalOf, type Replica } from '../replicas/replica.js';
+import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
@@ -214,7 +214,7 @@ export class Commands {
     const until = this.#admit(command, since);
     if (until === REFUSED) return;
     if (until === 0) {
-      replica.foretell(envelope);
+      replica.recallLinesEarly(envelope);
       return;
     }
     if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
@@ -278,11 +278,11 @@ export class Commands {
 
   /** This node's replica of `c` has moved on, time has, or a leadership is over: looks at what was parked. */
   retry(): void {
-    const { known } = this.#coordination;
+    const { readableIndex } = this.#coordination;
     const now = this.#host.now();
     if (now >= this.#heldUntil) this.#release();
     const isDue = ({ command: { deadline, replica }, until }: Parked) =>
-      until <= known || deadline <= now || !replica.raft.isLeader;
+      until <= readableIndex || deadline <= now || !replica.raft.isLeader;
     if (!this.#parked.some(isDue)) return;
     const parked = this.#parked;
     this.#parked = [];
@@ -313,14 +313,21 @@ export class Commands {
     const givenUp = (error: ConcordError) => sendFailure(client, correlation, withLeader(error, notLeader));
     // The client of a rejected command is a wrapper, which must not become the connection of the session.
     const attaches = replaces === 0 ? session : 0;
-    const waiter = { client, correlation, session: attaches, operation: replaces || operation, since, refuse: givenUp };
+    const waiter = {
+      client,
+      correlation,
+      session: attaches,
+      operation: replaces || operation,
+      arrivedAt: since,
+      reject: givenUp,
+    };
     const known = session === 0 || machine.hasLane(session);
     // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
-    const seen = this.#coordination.known;
+    const seen = this.#coordination.readableIndex;
     const until = Math.max(names, known ? 0 : Math.max(session, machine.horizon));
     const left_ms = deadline - now;
     const version = this.#versionOf(command);
-    const outdated = replica.outdated(version);
+    const outdated = replica.findOutdated(version);
     if (!raft.isLeader) return refuse(command, notLeader());
     if (grows && this.#host.lacksSpace(replica))
       return refuse(
@@ -340,7 +347,7 @@ export class Commands {
       return refuse(command, this.#notOwn(session, client.user));
     if (known) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
     else if (this.#groups.sessions.alive(session))
-      replica.propose(proposalOf(firstCommandEntry(seen, bytes), version), waiter);
+      replica.propose(toProposal(firstCommandEntry(seen, bytes), version), waiter);
     else return refuse(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
   }
@@ -369,7 +376,7 @@ export class Commands {
   #ask(until: number, deadline: number): void {
     if (until <= this.#askedFor) return;
     this.#askedFor = until;
-    this.#coordination.confirm(deadline, () => {});
+    this.#coordination.confirmRead(deadline, () => {});
   }
 }
 

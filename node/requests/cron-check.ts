@@ -12,7 +12,7 @@ export function whyBadCron(shard: Replica, queue: string, argument: ArgumentOf<'
   const why = findScheduleProblem(cron, timezone, shard.wall);
   // Programs set their schedules at each start, and must still start after an upgrade or a leader change.
   if (why !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : why;
-  const outdated = shard.outdated(RULES_V4);
+  const outdated = shard.findOutdated(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
 }

@@ -65,7 +65,7 @@ export class Reads {
       return;
     }
     const since = this.#host.now();
-    replica.confirm(since + message.deadline_ms, (error) => {
+    replica.confirmRead(since + message.deadline_ms, (error) => {
       const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
       if (traced !== undefined)
@@ -82,7 +82,7 @@ export class Reads {
     const budget = this.#budgets.get(operation);
     if (budget?.isExhausted)
       return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
-    const answer = () => replica.answer(client, message);
+    const answer = () => replica.serveRead(client, message);
     try {
       this.#groups.readCounts.increment(
         operation,

@@ -4,7 +4,7 @@
  * cluster, and the history of all clients has to be linearizable.
  */
 import { FILE_SETTINGS, fileLimitsFor } from '../../node/files/settings.js';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { decodeEntry, tickEntry } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { StorageError } from '../../node/storage/errors.js';
@@ -338,7 +338,7 @@ class Story {
       const leader = await led(cluster, group);
       const voters = cluster.replica(leader, group)?.raft.configuration.voters ?? [];
       const isKnown = 2 * voters.filter((id) => cluster.machine(id).wrong_ms === 0).length > voters.length;
-      cluster.replica(leader, group)?.propose(proposalOf(tickEntry()), null);
+      cluster.replica(leader, group)?.propose(toProposal(tickEntry()), null);
       await cluster.until(
         () => cluster.judge.entries(group, last).length > 1,
         HEALED_MS_MAX,

@@ -1,6 +1,6 @@
 /** Words for one node: what they answer, from memory and from disk, and that they answer in every case. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { Admin } from '../../node/requests/admin.js';
 import { firstCommandEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
@@ -130,7 +130,7 @@ describe('admin requests', () => {
       for (let lane = 1; lane <= 5; lane++) {
         const body = encode('x'.repeat(100 * lane));
         const entry = firstCommandEntry(session, envelopeOf('s0', session, lane, 'queue.enqueue', [body]));
-        world.replica('n1', 's0').propose(proposalOf(entry), null);
+        world.replica('n1', 's0').propose(toProposal(entry), null);
         world.turn();
       }
       world.pass(200);
@@ -168,7 +168,7 @@ describe('admin requests', () => {
       expect(second).to.deep.include({ index: base + 1, term, kind: 'command', session });
       expect(second?.command).to.contain('enqueue');
       world.stalled.add('n2/s0');
-      world.replica('n1', 's0').propose(proposalOf(Buffer.from([20])), null);
+      world.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
       world.turn();
       expect(log({ count: 1 })[0]?.on).to.deep.equal(['n1', 'n3']);
     });
@@ -226,7 +226,7 @@ describe('admin requests', () => {
     });
 
     it('returns at most 500 entries per response', () => {
-      for (let i = 0; i < 600; i++) world.replica('n1', 's0').propose(proposalOf(Buffer.from([20])), null);
+      for (let i = 0; i < 600; i++) world.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
       world.turn();
       const rows = log({ count: 2 ** 40 });
       expect([rows.length, rows.at(-1)?.index]).to.deep.equal([500, world.replica('n1', 's0').raft.log.last]);

@@ -269,7 +269,7 @@ describe('command submission', () => {
     world.pass(200);
     const told: string[] = [];
     const replica = world.node('n1').replica('s0');
-    if (replica !== undefined) replica.foretell = ({ name }) => void told.push(name);
+    if (replica !== undefined) replica.recallLinesEarly = ({ name }) => void told.push(name);
     send(session, 1, 'line.take', [TAKE_MODE.X, 0], { name: 'proposed' });
     lacksSpace = true;
     expectCode(send(session, 2, 'line.write', [BODY, 0, null], { name: 'refused' }), 'NO_SPACE');

@@ -1,6 +1,6 @@
 /** When a leader tells its group what time it is: so often that dates are right, and no more. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { envelopeOf } from './replica.js';
@@ -28,7 +28,7 @@ describe('timestamp entries proposed by a leader', () => {
   /** Proposes something; gives the entries that came of it. */
   const propose = (id = 'n1') => {
     const { last } = s0(id).raft.log;
-    s0(id).propose(proposalOf(commandEntry(envelopeOf('s0', 1, 1, 'lane.void', []))), null);
+    s0(id).propose(toProposal(commandEntry(envelopeOf('s0', 1, 1, 'lane.void', []))), null);
     world.turn();
     return s0(id).raft.log.last - last;
   };

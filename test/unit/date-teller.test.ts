@@ -1,34 +1,34 @@
 /** When a leader logs the date, and what the entry contains. */
 import { expect } from 'chai';
-import { DateTeller } from '../../node/replicas/date-teller.js';
+import { TimestampProposer } from '../../node/replicas/date-teller.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 
 const NOON = 1_700_000_000_000;
 
 describe('timestamp proposer', () => {
-  let teller: DateTeller;
-  const look = (wall: number, spread = 0) => teller.look(1, { wall, spread, time: 0 }, 0);
+  let teller: TimestampProposer;
+  const look = (wall: number, spread = 0) => teller.sample(1, { wall, spread, time: 0 }, 0);
 
   beforeEach(() => {
-    teller = new DateTeller();
+    teller = new TimestampProposer();
   });
 
   it('detects a clock step if the clocks jump forward by a second', () => {
     look(NOON);
     look(NOON + 1000);
-    expect(teller.isSet).to.equal(true);
+    expect(teller.hasJumped).to.equal(true);
   });
 
   it('detects no clock step if the time moves within the uncertainty range', () => {
     look(NOON - 50_000, 50_000);
     look(NOON);
-    expect(teller.isSet).to.equal(false);
+    expect(teller.hasJumped).to.equal(false);
   });
 
   it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
-    teller.tells(look(NOON));
-    expect([teller.isWanted(look(NOON)), teller.isWanted(look(NOON, 2000))]).to.deep.equal([false, true]);
+    teller.onProposed(look(NOON));
+    expect([teller.isEntryNeeded(look(NOON)), teller.isEntryNeeded(look(NOON, 2000))]).to.deep.equal([false, true]);
   });
 
   it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
@@ -43,7 +43,7 @@ describe('timestamp proposer', () => {
 
   it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
     const told = look(NOON, 5000);
-    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(teller.entry(told, version)))).to.deep.equal([
+    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(teller.encodeEntry(told, version)))).to.deep.equal([
       { kind: 'date', wall: 0, set: false },
       { kind: 'date', wall: NOON, set: false, spread: 5000 },
     ]);

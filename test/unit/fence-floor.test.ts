@@ -1,7 +1,7 @@
 /** Shards forget old fencing tokens: not before nobody can hold them, not one at a time, and on every node alike. */
 import { expect } from 'chai';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-floor.js';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { commandEntry, firstCommandEntry } from '../../node/services/entry.js';
 import { FORGOTTEN_MAX } from '../../node/services/fences.js';
 import { GroupsWorld, Listener } from './groups-world.js';
@@ -43,7 +43,7 @@ describe('low-water mark of fencing tokens', () => {
       lane++;
       const fence = `lock-${from + i}:${tokenOf(from + i)}`;
       const envelope = envelopeOf('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
-      shard().propose(proposalOf(firstCommandEntry(session, envelope)), null);
+      shard().propose(toProposal(firstCommandEntry(session, envelope)), null);
     }
     world.turn();
   }
@@ -53,7 +53,7 @@ describe('low-water mark of fencing tokens', () => {
     lane++;
     const client = new Listener();
     const envelope = envelopeOf('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
-    shard().propose(proposalOf(firstCommandEntry(session, envelope)), world.waiter(client, 1, session));
+    shard().propose(toProposal(firstCommandEntry(session, envelope)), world.waiter(client, 1, session));
     world.turn();
     world.until(() => client.answers.length > 0);
     return client.said[1];
@@ -128,7 +128,7 @@ describe('low-water mark of fencing tokens', () => {
     const lock = (number: number, name: 'lock.acquire' | 'lock.release', argument: unknown) => {
       const client = new Listener();
       const envelope = envelopeOf('c', session, number, name, argument as never);
-      c.propose(proposalOf(commandEntry(envelope)), world.waiter(client, 1, session));
+      c.propose(toProposal(commandEntry(envelope)), world.waiter(client, 1, session));
       world.turn();
       return client.said[1];
     };
@@ -172,7 +172,7 @@ describe('count of commands rejected with FENCED', () => {
       lane++;
       const envelope = envelopeOf('s0', session, lane, name, argument as [], { fence });
       const waiter = world.waiter(new Listener(), lane, session);
-      world.replica('n1', 's0').propose(proposalOf(firstCommandEntry(session, envelope)), waiter);
+      world.replica('n1', 's0').propose(toProposal(firstCommandEntry(session, envelope)), waiter);
       world.turn();
     };
     run('queue.dequeue', [1000], 'deploy:5');

@@ -1,32 +1,35 @@
 /** When a leader waits for more commands before it proposes those that it has. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
-import { Gathering, type InHand } from '../../node/replicas/gathering.js';
+import { type LeaderLoad, ProposalBatcher } from '../../node/replicas/gathering.js';
 
 describe('proposal batching', () => {
-  let gathering: Gathering;
+  let gathering: ProposalBatcher;
 
   /** True when so many commands wait at that time. Otherwise they leave. */
-  function waits(commands: number, now: number, others: Partial<InHand> = {}): boolean {
-    const doesWait = gathering.waits({ commands, bytes: 100 * commands, earlier: 0, isSaving: false, ...others }, now);
-    if (!doesWait) gathering.leaves(now);
+  function waits(commands: number, now: number, others: Partial<LeaderLoad> = {}): boolean {
+    const doesWait = gathering.shouldWait(
+      { commands, bytes: 100 * commands, inFlight: 0, isSyncing: false, ...others },
+      now,
+    );
+    if (!doesWait) gathering.onProposed(now);
     return doesWait;
   }
 
   /** 64 commands come at once, leave, and are answered at `now`, after `took_ms`. */
   function answered(now: number, took_ms = 0.5): void {
     expect(waits(64, now - took_ms)).to.equal(false);
-    gathering.answered(now);
+    gathering.onResponse(now);
   }
 
   beforeEach(() => {
-    gathering = new Gathering();
+    gathering = new ProposalBatcher();
   });
 
   it('proposes immediately if there is only one client', () => {
     for (let now = 0; now < 10; now++) {
       expect(waits(1, now)).to.equal(false);
-      gathering.answered(now + 0.9);
+      gathering.onResponse(now + 0.9);
     }
   });
 
@@ -37,12 +40,12 @@ describe('proposal batching', () => {
 
   it("delays a batch by 1 ms plus the previous batch's latency, and by at most 4 ms", () => {
     const ends = [0.5, 2, 30].map((took_ms) => {
-      gathering = new Gathering();
+      gathering = new ProposalBatcher();
       answered(100, took_ms);
       expect(waits(3, 100.2)).to.equal(true);
-      const { until } = gathering;
-      expect([until - 0.1, until].map((now) => waits(4, now))).to.deep.equal([true, false]);
-      return until;
+      const { waitUntil } = gathering;
+      expect([waitUntil - 0.1, waitUntil].map((now) => waits(4, now))).to.deep.equal([true, false]);
+      return waitUntil;
     });
     expect(ends).to.deep.equal([101.5, 103, 104]);
   });
@@ -50,21 +53,21 @@ describe('proposal batching', () => {
   it('does not wait for clients whose previous response was sent long ago', () => {
     answered(10);
     expect(waits(1, 50)).to.equal(false);
-    gathering.answered(50.5);
+    gathering.onResponse(50.5);
     expect(waits(1, 50.6)).to.equal(false);
   });
 
   it('delays a batch while the disk is writing earlier commands, and then waits for their clients', () => {
     expect(waits(8, 0)).to.equal(false);
-    expect([1, 20].map((now) => waits(56, now, { earlier: 8, isSaving: true }))).to.deep.equal([true, true]);
-    expect(waits(56, 21, { earlier: 8 })).to.equal(true);
-    gathering.answered(21.5);
+    expect([1, 20].map((now) => waits(56, now, { inFlight: 8, isSyncing: true }))).to.deep.equal([true, true]);
+    expect(waits(56, 21, { inFlight: 8 })).to.equal(true);
+    gathering.onResponse(21.5);
     expect([56, 64].map((commands) => waits(commands, 23))).to.deep.equal([true, false]);
   });
 
   it('stops waiting for earlier commands that are slow to commit while the disk is idle', () => {
     expect(waits(8, 0)).to.equal(false);
-    expect([5, 6].map((now) => waits(1, now, { earlier: 8 }))).to.deep.equal([true, false]);
+    expect([5, 6].map((now) => waits(1, now, { inFlight: 8 }))).to.deep.equal([true, false]);
   });
 
   it('proposes a large batch immediately', () => {
@@ -80,7 +83,7 @@ describe('proposal batching', () => {
         answered(now);
         const hasWaited = waits(1, now);
         if (hasWaited) then(now);
-        gathering.answered(now + 10);
+        gathering.onResponse(now + 10);
         return Number(hasWaited);
       });
     }
@@ -97,7 +100,7 @@ describe('proposal batching', () => {
     it('proposes independent commands immediately while an earlier batch is in flight', () => {
       answered(10);
       expect([1, 64].map((commands) => waits(commands, 10.5))).to.deep.equal([true, false]);
-      const underWay = { earlier: 64, isSaving: true };
+      const underWay = { inFlight: 64, isSyncing: true };
       expect([8, 9].map((commands) => waits(commands, 11, underWay))).to.deep.equal([true, false]);
     });
 

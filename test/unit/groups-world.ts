@@ -5,7 +5,7 @@ import { Groups } from '../../node/groups/groups.js';
 import { type Client, sendFailure } from '../../node/network/client.js';
 import type { EntryBatch } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
-import { proposalOf, type Replica, type Waiter } from '../../node/replicas/replica.js';
+import { type CommandWaiter, type Replica, toProposal } from '../../node/replicas/replica.js';
 import { Reads } from '../../node/requests/reads.js';
 import { commandEntry } from '../../node/services/entry.js';
 import type { Recovered } from '../../node/storage/log.js';
@@ -115,8 +115,8 @@ export class GroupsWorld {
             now: () => this.now,
             wake: () => {},
             wall: () => this.wall(),
-            outdated: (_, version) => (version > this.understood ? 'n3' : ''),
-            read: (place, done) => void this.#tasks.push(() => done(place as Buffer)),
+            findOutdated: (_, version) => (version > this.understood ? 'n3' : ''),
+            readBatch: (place, done) => void this.#tasks.push(() => done(place as Buffer)),
             readRow: () => undefined,
             rowsAfter: () => [].values(),
             onFileVersionRemoved: () => {},
@@ -194,9 +194,9 @@ export class GroupsWorld {
   }
 
   /** Who waits for what is proposed now. */
-  waiter(client: Client, correlation: number, session: number): Waiter {
-    const refuse = (error: ConcordError) => sendFailure(client, correlation, error);
-    return { client, correlation, session, operation: 0, since: this.now, refuse };
+  waiter(client: Client, correlation: number, session: number): CommandWaiter {
+    const reject = (error: ConcordError) => sendFailure(client, correlation, error);
+    return { client, correlation, session, operation: 0, arrivedAt: this.now, reject };
   }
 
   /** Opens a session and returns its id. */
@@ -217,7 +217,7 @@ export class GroupsWorld {
 
   #open(id: string, ttl_ms: number, client: Client, correlation: number, name = 'test'): void {
     const entry = commandEntry(envelopeOf('c', 0, 0, 'session.open', [name, ttl_ms]));
-    this.replica(id, 'c').propose(proposalOf(entry), this.waiter(client, correlation, 0));
+    this.replica(id, 'c').propose(toProposal(entry), this.waiter(client, correlation, 0));
   }
 
   /** Everything that can happen now happens. */

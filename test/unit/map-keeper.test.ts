@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { PlacementController } from '../../node/placement/map-keeper.js';
 import type { Members } from '../../node/raft/types.js';
-import type { proposalOf, Replica } from '../../node/replicas/replica.js';
+import type { Replica, toProposal } from '../../node/replicas/replica.js';
 import { FIRST_MEMBERS, MapGroup, newcomer } from './map-words.js';
 
 const REPLACE_MS = 60_000;
@@ -48,10 +48,10 @@ class Keeping {
         this.aims.push(to.voters.join());
       },
     };
-    const propose = ({ kind, payload }: ReturnType<typeof proposalOf>) =>
+    const propose = ({ kind, payload }: ReturnType<typeof toProposal>) =>
       this.c.enter(Buffer.concat([Buffer.from([kind]), payload]));
     const plan = { shards: 8, copies, replace_ms: REPLACE_MS };
-    this.#keeper = new PlacementController({ raft, known: 0, propose } as unknown as Replica, plan, {
+    this.#keeper = new PlacementController({ raft, readableIndex: 0, propose } as unknown as Replica, plan, {
       now: () => this.#now,
       map: () => this.c.map,
       clusterName: () => 'test#1',

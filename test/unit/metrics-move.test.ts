@@ -1,6 +1,6 @@
 /** Every metric of a node moves when what it counts happens: deeds in a small simulated cluster, and the metrics that grow by each. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { hashText } from '../../node/services/files/rows.js';
 import { encode } from '../../protocol/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/metrics.js';
@@ -361,7 +361,7 @@ const DEEDS: Record<string, Deed> = {
   'an entry of a newer version is committed': {
     happens: async (cluster) => {
       const leader = cluster.replica('n1', 's0');
-      leader?.propose(proposalOf(Buffer.from([255, 1])), null);
+      leader?.propose(toProposal(Buffer.from([255, 1])), null);
       await cluster.until(() => cluster.converged('s0') === leader?.raft.log.last, SOON_MS);
     },
     grows: ['entries_ignored_total'],

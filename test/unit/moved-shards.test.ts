@@ -1,7 +1,7 @@
 /** Leaders of shards bring them to where the map of the cluster wants them: the map of today, however old the one is that they have. */
 import { expect } from 'chai';
 import { ShardMover } from '../../node/placement/group-mover.js';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { foundEntry, placeEntry, settledEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { newcomer } from './map-words.js';
@@ -13,7 +13,7 @@ describe('moving the replicas of a shard', () => {
 
   const leaderOf = (group: string) => IDS.find((id) => world.replica(id, group).raft.isEstablishedLeader) ?? '';
   /** The leader of `c` puts something on the map. */
-  const enter = (entry: Buffer) => world.replica(leaderOf('c'), 'c').propose(proposalOf(entry), null);
+  const enter = (entry: Buffer) => world.replica(leaderOf('c'), 'c').propose(toProposal(entry), null);
   const voters = () => world.replica(leaderOf('s0'), 's0').raft.view().configuration.voters;
 
   beforeEach(() => {
@@ -27,7 +27,7 @@ describe('moving the replicas of a shard', () => {
         shards: () => groups.shards(),
         timeInRole: (group) => groups.roleDuration_ms(group),
         canLead: () => true,
-        refreshMap: (done) => groups.coordination.confirm(world.now + 1000, (refused) => done(refused === null)),
+        refreshMap: (done) => groups.coordination.confirmRead(world.now + 1000, (refused) => done(refused === null)),
         reportSettled: (shards) => {
           const news = shards.filter(([group, epoch]) => {
             const placement = world.node(leaderOf('c')).clusterMap.placement(group);

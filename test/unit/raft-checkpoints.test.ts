@@ -214,7 +214,7 @@ describe('Raft replica with a paused state machine', () => {
     core.propose('a');
     core.sync().raft.rewriteUnapplied(1000, core.now);
     const replica = new Replica(core.raft, shardMachine('s0'), 1, {} as ReplicaCounts, {} as ReplicaHost);
-    replica.hold();
+    replica.deferApply();
     expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
       [true],
     ]);

@@ -4,7 +4,7 @@ import { encodeEntryBatch } from '../../node/raft/run.js';
 import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
 import { replayReplica } from '../../node/recover/replay.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
 import { Sessions } from '../../node/services/sessions.js';
@@ -52,7 +52,7 @@ describe('recover: replay of a surviving log', () => {
     };
     const place = { group: 'c', session: 0, lane: 0, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal: '' };
     const open = { ...place, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
-    const proposals = Array.from({ length: 20 }, () => proposalOf(commandEntry(encodeEnvelope(open))));
+    const proposals = Array.from({ length: 20 }, () => toProposal(commandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
     const survivor = { store: { begin: () => write }, readEntryBatch: async () => run.bytes };

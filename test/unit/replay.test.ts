@@ -63,8 +63,8 @@ describe('log replay after a restart', () => {
         now: () => (isSlow ? now++ : now),
         wake: () => {},
         wall: () => 0,
-        outdated: () => 'n2',
-        read: (place, done) => void reads.push({ place: place as Buffer, done }),
+        findOutdated: () => 'n2',
+        readBatch: (place, done) => void reads.push({ place: place as Buffer, done }),
         readRow: () => undefined,
         rowsAfter: () => [].values(),
         onFileVersionRemoved: () => {},
@@ -108,7 +108,7 @@ describe('log replay after a restart', () => {
   it('rejects a read with NO_LEADER if it would have to wait long for the replay', () => {
     lead();
     let refusal: ConcordError | null | undefined;
-    groups.coordination.confirm(now + 30_000, (error) => {
+    groups.coordination.confirmRead(now + 30_000, (error) => {
       refusal = error;
     });
     const turn = () => {

@@ -1,7 +1,7 @@
 /** Rings in place of maps that are filled and emptied all the time: the requests on a link, and who waits for which entry. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { InOrder } from '../../node/replicas/in-order.js';
+import { IndexQueue } from '../../node/replicas/in-order.js';
 import { RequestTable } from '../../protocol/client/links/requests.js';
 
 describe('pending requests by correlation ID', () => {
@@ -78,7 +78,7 @@ describe('queue of values ordered by log index', () => {
     const steps = fc.array(fc.record({ add: fc.nat(3), take: fc.nat(3) }), { maxLength: 300 });
     fc.assert(
       fc.property(steps, (todo) => {
-        const values = new InOrder<number>();
+        const values = new IndexQueue<number>();
         let model: [number, number][] = [];
         let added = 0;
         let taken = 0;
@@ -102,7 +102,7 @@ describe('queue of values ordered by log index', () => {
   });
 
   it('keeps all values in order as it grows', () => {
-    const values = new InOrder<number>();
+    const values = new IndexQueue<number>();
     let added = 0;
     let taken = 0;
     for (const more of [50, 60, 300, 1000]) {
@@ -114,7 +114,7 @@ describe('queue of values ordered by log index', () => {
   });
 
   it('accepts a lower index after it is cleared', () => {
-    const values = new InOrder<string>();
+    const values = new IndexQueue<string>();
     values.add(9, 'nine');
     expect(values.clear()).to.deep.equal(['nine']);
     values.add(3, 'three');
@@ -122,7 +122,7 @@ describe('queue of values ordered by log index', () => {
   });
 
   it('throws if an index is not higher than the previous index', () => {
-    const values = new InOrder<string>();
+    const values = new IndexQueue<string>();
     values.add(9, 'nine');
     expect(() => values.add(9, 'again')).to.throw('9 came after 9');
     values.take(9);

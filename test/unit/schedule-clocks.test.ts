@@ -30,7 +30,7 @@ function led(start: number, version = 4) {
     time: 0,
     stopped: null,
     machine,
-    outdated: () => (version < 4 ? 'n3' : ''),
+    findOutdated: () => (version < 4 ? 'n3' : ''),
     propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
   };

@@ -1,6 +1,6 @@
 /** The TTLs of sessions: never over too early, kept alive only by a leader that is sure of itself, and over in the end. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { LEAVING_SINCE } from '../../node/services/sessions.js';
 import { GroupsWorld, Listener } from './groups-world.js';
@@ -78,7 +78,7 @@ describe('session expiry on the leader', () => {
   it("does not renew a cache's session that another client has asked to close", () => {
     const session = world.open('n1', TTL_MS, 'cache:n1');
     const close = commandEntry(envelopeOf('c', world.open('n1', TTL_MS), 1, 'session.close', [session]));
-    world.replica('n1', 'c').propose(proposalOf(close, LEAVING_SINCE), null);
+    world.replica('n1', 'c').propose(toProposal(close, LEAVING_SINCE), null);
     world.turn();
     const asked = ask(session);
     world.until(() => client.said[asked] !== undefined);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { SLOWEST_MAX, SlowestItems } from '../../node/counts/slowest.js';
 import type { EntryTimes } from '../../node/raft/view.js';
-import { isAwaited, slowWaits } from '../../node/replicas/slow-command.js';
+import { isForegroundOperation, longestWaits } from '../../node/replicas/slow-command.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 
 const MINUTE = 60_000;
@@ -50,9 +50,9 @@ describe('latency breakdown of a slow command', () => {
       ['n3', null, null],
     ],
   };
-  const whole = { arrived: 1000, answered: 1203 };
+  const whole = { arrivedAt: 1000, respondedAt: 1203 };
   const waits = (trip: number) =>
-    slowWaits('n1', whole, times, () => trip).map(({ what, where, who, ms }) => `${what} ${where} ${who} ${ms}`);
+    longestWaits('n1', whole, times, () => trip).map(({ what, where, who, ms }) => `${what} ${where} ${who} ${ms}`);
 
   it('blames the disk of the member that completed the quorum if its heartbeat round trip is fast', () => {
     expect(waits(1)).to.deep.equal(['disk n2  199', 'work n1  3', 'way n1 n2 1']);
@@ -65,11 +65,13 @@ describe('latency breakdown of a slow command', () => {
 
   it("blames the leader if the entry's timings are no longer known", () => {
     const forgotten = { appended: null, saved: null, committed: null, members: [] };
-    expect(slowWaits('n1', whole, forgotten, () => 0)).to.deep.equal([{ what: 'work', where: 'n1', who: '', ms: 203 }]);
+    expect(longestWaits('n1', whole, forgotten, () => 0)).to.deep.equal([
+      { what: 'work', where: 'n1', who: '', ms: 203 },
+    ]);
   });
 
   it('excludes background commands that no caller waits for', () => {
-    const awaited = (name: keyof typeof OPERATIONS) => isAwaited(OPERATIONS[name].number);
+    const awaited = (name: keyof typeof OPERATIONS) => isForegroundOperation(OPERATIONS[name].number);
     expect(awaited('queue.enqueue') && awaited('lock.acquire') && awaited('line.take')).to.equal(true);
     expect(awaited('lane.confirm') || awaited('session.open') || awaited('line.give')).to.equal(false);
   });

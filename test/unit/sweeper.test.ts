@@ -1,6 +1,6 @@
 /** Shards hear which sessions have ended: their lanes go, those of others stay, and what is only unknown is not taken for over. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { firstCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
@@ -27,7 +27,7 @@ describe('sweep of ended sessions from a shard', () => {
     const alive = Math.max(...sessions);
     for (const session of sessions) {
       const entry = firstCommandEntry(alive, envelopeOf('s0', session, 1, 'queue.dequeue', [0]));
-      world.replica(id, 's0').propose(proposalOf(entry), world.waiter(new Listener(), 1, session));
+      world.replica(id, 's0').propose(toProposal(entry), world.waiter(new Listener(), 1, session));
     }
     world.turn();
   }

@@ -1,6 +1,6 @@
 /** Rows that no checkpoint has written yet take memory, and a group may have only so many. */
 import { expect } from 'chai';
-import { proposalOf } from '../../node/replicas/replica.js';
+import { toProposal } from '../../node/replicas/replica.js';
 import { firstCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { envelopeOf } from './replica.js';
@@ -30,7 +30,7 @@ describe('several Raft groups whose checkpoints are stalled', () => {
     const session = world.open('n1', 600_000);
     const enqueue = (group: string, lane: number) => {
       const envelope = envelopeOf(group, session, lane, 'queue.enqueue', [Buffer.alloc(60_000)], { name: 'q' });
-      world.replica('n1', group).propose(proposalOf(firstCommandEntry(session, envelope)), null);
+      world.replica('n1', group).propose(toProposal(firstCommandEntry(session, envelope)), null);
       world.turn();
     };
     // Each of two shards gets 42 MB, which is below the limit of 64 MiB for one group.
