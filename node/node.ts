@@ -16,7 +16,7 @@ import { buildNodeState, catchUpStatus } from './observe/state.js';
 import { EntryBatchError } from './raft/run.js';
 import { LostEntriesError, type PeerMessage } from './raft/types.js';
 import { replicaStoppedError } from './replicas/stop.js';
-import { type Serving, serve } from './requests/requests.js';
+import { type RequestHandlers, serveRequest } from './requests/requests.js';
 import { OlderCopyError, StorageError } from './storage/errors.js';
 import { Subsystems } from './subsystems.js';
 import type { MainLoopHandlers } from './turn.js';
@@ -39,7 +39,7 @@ export class Node {
   readonly files: NodeFiles;
   readonly metrics: MetricsRegistry;
   readonly #subsystems: Subsystems;
-  readonly #requestContext: Serving;
+  readonly #requestContext: RequestHandlers;
   #unflushed: Connection[] = [];
   /** True during the end of a turn: messages are then collected and sent together. */
   #isEndingIteration = false;
@@ -73,8 +73,8 @@ export class Node {
     this.metrics = subsystems.metrics;
     this.#requestContext = {
       ...subsystems,
-      unfit: () => this.#notReadyError(),
-      unfitForFiles: () => this.#filesNotReadyError(),
+      checkReady: () => this.#notReadyError(),
+      checkFilesReady: () => this.#filesNotReadyError(),
     };
   }
 
@@ -191,7 +191,7 @@ export class Node {
     if (message.kind === 'pong' || this.#subsystems.isHalted) return;
     // Clients send all other requests again to another node.
     if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
-    serve(this.#requestContext, client, message);
+    serveRequest(this.#requestContext, client, message);
     if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
     else this.#subsystems.loop.wake();
   }
@@ -285,7 +285,7 @@ export class Node {
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
     commands.retry();
-    admin.turn(now);
+    admin.checkTransfers(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
     if (hasProgress) this.#subsystems.status.markChanged();
     const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
@@ -294,7 +294,7 @@ export class Node {
   }
 
   #announceLeaders(): void {
-    const leaders = this.#subsystems.redirects.leaders();
+    const leaders = this.#subsystems.redirects.leadersMessage();
     for (const client of this.#subsystems.network.clients.all()) client.push(leaders);
   }
 

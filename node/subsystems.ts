@@ -27,16 +27,16 @@ import { buildNodeState, listSessions } from './observe/state.js';
 import { StatusFeed } from './observe/status.js';
 import { PlacementManager } from './placement/layout.js';
 import type { Replica } from './replicas/replica.js';
-import { accessStateOf, logIn, whyForbidden } from './requests/access.js';
-import { Admin } from './requests/admin.js';
-import { Audit } from './requests/audit.js';
-import { BackupWord } from './requests/backup.js';
-import { certificateWord } from './requests/certificate.js';
-import { type CommandHost, Commands } from './requests/commands.js';
-import { Invited } from './requests/invited.js';
-import { askedOf } from './requests/needs.js';
-import { Reads } from './requests/reads.js';
-import { recheck } from './requests/recheck.js';
+import { accessStateOf, checkPermissions, logIn } from './requests/access.js';
+import { AdminHandler } from './requests/admin.js';
+import { AuditLog } from './requests/audit.js';
+import { BackupHandler } from './requests/backup.js';
+import { handleCertificateRequest } from './requests/certificate.js';
+import { CommandHandler, type CommandHost } from './requests/commands.js';
+import { InvitationHandler } from './requests/invited.js';
+import { requiredAccessOf } from './requests/needs.js';
+import { ReadHandler } from './requests/reads.js';
+import { recheckConnections } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
 import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
@@ -82,11 +82,11 @@ export class Subsystems {
   readonly integrity: IntegrityManager;
   readonly diskGuard: DiskSpaceGuard;
   readonly groupCommit: GroupCommit;
-  readonly audit: Audit;
+  readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
-  readonly commands: Commands;
-  readonly reads: Reads;
-  readonly admin: Admin;
+  readonly commands: CommandHandler;
+  readonly reads: ReadHandler;
+  readonly admin: AdminHandler;
   readonly status: StatusFeed;
   readonly cache: NodeCache;
   readonly renewalGate = new RenewalGate();
@@ -131,10 +131,10 @@ export class Subsystems {
       () => this.#members.gossip,
     );
     this.groupCommit = new GroupCommit(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
-    this.audit = new Audit(env.scheduler, handlers.event);
+    this.audit = new AuditLog(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
-    this.reads = new Reads(this.groups, this);
+    this.reads = new ReadHandler(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(
       () => buildNodeState(this),
@@ -205,7 +205,7 @@ export class Subsystems {
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),
       rowsAfter: (group, key) => rowsBehind(store, spaceOf(group), key),
-      onUsersChanged: (users) => recheck(this, users),
+      onUsersChanged: (users) => recheckConnections(this, users),
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         reportException: this.reportException,
@@ -252,51 +252,52 @@ export class Subsystems {
     return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.#store, data), compare_ms);
   }
 
-  #createCommands(): Commands {
+  #createCommands(): CommandHandler {
     const { now, notLeaderError, groups, audit, sessionAddresses } = this;
     const host: CommandHost = {
       now,
       notLeader: notLeaderError,
       lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
-      whyForbidden: (user, envelope) =>
-        whyForbidden(accessStateOf(groups), user, askedOf({ kind: 'command', correlation: 0, envelope })),
+      checkPermissions: (user, envelope) =>
+        checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
       verify: (command, done) => this.files.verifyChunksExist(command, done),
       watch: (client, command) =>
         audit.watchCommand(command.session === 0 ? sessionAddresses.watchOpen(client) : client, command),
     };
-    return new Commands(host, groups);
+    return new CommandHandler(host, groups);
   }
 
-  #createAdmin(): Admin {
+  #createAdmin(): AdminHandler {
     const { now, wake, replica, notLeaderError, reportException, groups, integrity, stateStorage, options, env } = this;
-    const backup = new BackupWord(stateStorage.backupExporter, this);
-    const invitations = new Invited(this);
-    return new Admin({
+    const backup = new BackupHandler(stateStorage.backupExporter, this);
+    const invitations = new InvitationHandler(this);
+    return new AdminHandler({
       self: options.id,
       now,
       wake,
       replica,
       notLeaderError,
-      failed: reportException,
-      load: (batch, done) => this.#readEntryBatch(batch.location, done, () => done(null)),
-      checkpoint: (group) => stateStorage.checkpoints.indexOf(group),
+      reportException,
+      loadBatch: (batch, done) => this.#readEntryBatch(batch.location, done, () => done(null)),
+      checkpointIndex: (group) => stateStorage.checkpoints.indexOf(group),
       compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => buildNodeState(this),
       sessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       ring: (name) => buildRingReport(groups.clusterMap, name),
-      cache: (command, argument, deadline_ms, done) => this.cache.runAdminRequest(command, argument, deadline_ms, done),
+      handleCache: (command, argument, deadline_ms, done) =>
+        this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Waits until files that were put earlier are known here. Without a leader, the request uses what is known.
-      files: (command, argument, done) =>
+      handleFiles: (command, argument, done) =>
         groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>
           this.files.admin.runAdminRequest(command, argument, done),
         ),
-      invited: (argument, done) => invitations.answer(argument, done),
-      certificate: (argument, done) => certificateWord(env.certificate, argument, done),
-      backup: (argument, deadline_ms, done) => backup.answer(argument, now() + deadline_ms, done),
+      handleInvitation: (argument, done) => invitations.handle(argument, done),
+      handleCertificate: (argument, done) => handleCertificateRequest(env.certificate, argument, done),
+      handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
       faults: options.faults,
-      broken: (command) => {
+      onFaultsChanged: (command) => {
         if (command !== 'faults')
           this.handlers.event('fault', { word: command, faults: options.faults?.activeFaults() });
         this.notifyChanged();
@@ -378,7 +379,7 @@ export class Subsystems {
         groups.markAllDue();
         this.notifyChanged();
       },
-      onClientConnected: (client) => client.push(this.redirects.leaders()),
+      onClientConnected: (client) => client.push(this.redirects.leadersMessage()),
       authenticate: (secret, done) => {
         logIn(groups, this.now(), secret, done);
         this.wake();

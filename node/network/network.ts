@@ -57,8 +57,8 @@ export interface NetworkOptions extends MembershipOptions {
 /** Events of clients and members. */
 export interface NetworkHandlers extends MembershipHandlers {
   readonly audit?: {
-    loginFailed(address: string, secret: Buffer, error: ConcordError): void;
-    relayed(user: string | null, address: string, member: string): void;
+    logFailedLogin(address: string, secret: Buffer, error: ConcordError): void;
+    logRelay(user: string | null, address: string, member: string): void;
   };
   onClientConnected(client: ClientConnection): void;
   onClientClosed(client: ClientConnection): void;
@@ -190,7 +190,7 @@ export class Network {
           'LOGIN_FAILED',
           "a node must present the cluster's TLS certificate to connect as a peer",
         );
-        this.#handlers.audit?.loginFailed(socket.remote, hello.auth, error);
+        this.#handlers.audit?.logFailedLogin(socket.remote, hello.auth, error);
         return error;
       }
       // Copied, because the login can end after the receive buffer was reused.
@@ -201,7 +201,7 @@ export class Network {
         if (result instanceof ConcordError) {
           response = result;
           this.failedLogins++;
-          this.#handlers.audit?.loginFailed(socket.remote, secret, result);
+          this.#handlers.audit?.logFailedLogin(socket.remote, secret, result);
         } else if (!connection.isHandshaking) {
           // The connection has ended during the login, so there is nothing to welcome or to relay.
           return;
@@ -302,7 +302,7 @@ export class Network {
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
     const error = this.members.partitionError(hello.to) ?? this.#connectionLimitError();
     if (error !== null) return error;
-    this.#handlers.audit?.relayed(login?.user ?? null, connection.remote, hello.to);
+    this.#handlers.audit?.logRelay(login?.user ?? null, connection.remote, hello.to);
     this.proxy.forward(connection, hello, address);
     return null;
   }

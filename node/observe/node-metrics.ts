@@ -16,8 +16,8 @@ import { lastIndexOf } from '../raft/run.js';
 import type { RaftSettings } from '../raft/types.js';
 import { PENDING_READS_MAX } from '../replicas/pending-reads.js';
 import type { Replica } from '../replicas/replica.js';
-import { type Commands, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
-import type { Reads } from '../requests/reads.js';
+import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
+import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/last-backup.js';
 import type { HoldingName } from '../services/machine.js';
 import { CHUNKS_IN_FLIGHT_MAX, SENDING_MAX } from '../snapshots/sender.js';
@@ -30,8 +30,8 @@ import type { StatusSources } from './state.js';
 
 /** The subsystems that have metrics. */
 export interface MetricSources extends StatusSources {
-  readonly commands: Commands;
-  readonly reads: Reads;
+  readonly commands: CommandHandler;
+  readonly reads: ReadHandler;
   readonly loop: { readonly durations: Histogram };
   readonly groupCommit: GroupCommit;
   readonly files: NodeFiles;
@@ -100,7 +100,7 @@ function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, 
   metrics.add('keepalives_total', {}, () => reads.keepalives);
   metrics.add('requests_refused_total', {}, () => commands.misdirected + reads.misdirected);
   metrics.addWithLimit('client_requests', {}, LIMITS.requests_max, () => network.clients.highestRequestCount);
-  metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.parked);
+  metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.parkedCount);
   metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
 }
 

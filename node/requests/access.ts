@@ -11,23 +11,23 @@ import type { User, Users } from '../services/users/users.js';
 /** State of `c`, as far as this node has applied it. */
 export interface AccessState {
   /** Up to this index. */
-  readonly known: number;
+  readonly knownIndex: number;
   readonly users: Users;
   readonly sessions: Sessions;
 }
 
 export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
-  return { known: coordination.readableIndex, users, sessions };
+  return { knownIndex: coordination.readableIndex, users, sessions };
 }
 
 /** So long others may take to say what this node has not heard yet, ms. */
-const ASK_MS_MAX = 2000;
+const CATCH_UP_MS_MAX = 2000;
 
 /**
  * A user who was made a moment ago may not have come here yet: before a secret is refused, `c` is asked once. What is wrong with it is not told, so nobody
  * learns which users there are.
  */
-export function logIn(groups: Groups, now: number, secret: Buffer, done: (found: Login | ConcordError) => void): void {
+export function logIn(groups: Groups, now: number, secret: Buffer, done: (result: Login | ConcordError) => void): void {
   const user = parseSecret(secret.toString())?.user;
   const failed = new ConcordError('LOGIN_FAILED');
   if (user === undefined) {
@@ -37,43 +37,43 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (found:
   const login: Login = { user, hash: hashSecret(secret) };
   const isKnown = () => !groups.coordination.suspended && groups.users.knows(user, login.hash);
   if (isKnown()) done(login);
-  else groups.coordination.confirmRead(now + ASK_MS_MAX, (refused) => done(refused ?? (isKnown() ? login : failed)));
+  else groups.coordination.confirmRead(now + CATCH_UP_MS_MAX, (error) => done(error ?? (isKnown() ? login : failed)));
 }
 
 /** For each login, the row of its user in which its secret was last found. */
-const verified = new WeakMap<Login, User>();
+const verifiedRows = new WeakMap<Login, User>();
 
 /** LOGIN_FAILED if the user was removed. STOPPING, which makes a client reconnect, if only the secret was forgotten. */
-export function whyLoggedOut({ users, known }: AccessState, login: Login): ConcordError | null {
+export function checkLogin({ users, knownIndex }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
   const row = users.find(user);
   // Every change replaces the row, so the hashes need to be compared only once per change.
-  if (row !== undefined && verified.get(login) === row) return null;
-  if (row === undefined) return removed(user, known);
+  if (row !== undefined && verifiedRows.get(login) === row) return null;
+  if (row === undefined) return userRemovedError(user, knownIndex);
   if (!users.knows(user, hash))
     return new ConcordError('STOPPING', `this secret of user ${user} was revoked: reconnect with a current secret`);
-  verified.set(login, row);
+  verifiedRows.set(login, row);
   return null;
 }
 
 /** Why the user's present permissions do not cover the request, or null. */
-export function whyForbidden(
-  { known, users, sessions }: AccessState,
+export function checkPermissions(
+  { knownIndex, users, sessions }: AccessState,
   user: string,
   { description, needs, principal }: RequestDescription,
 ): ConcordError | null {
   const rights = users.find(user)?.rights;
-  if (rights === undefined) return removed(user, known);
+  if (rights === undefined) return userRemovedError(user, knownIndex);
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',
       `the command names ${principal || 'no user'} as its sender, but the connection is authenticated as ${user}`,
     );
   // Whose it is can be told once this node has heard of it.
-  if (needs.some((need) => 'session' in need && need.session > known))
+  if (needs.some((need) => 'session' in need && need.session > knownIndex))
     return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
-  const owns = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
-  const missing = missingOf(rights, needs, owns);
+  const ownsSession = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
+  const missing = missingOf(rights, needs, ownsSession);
   if (missing === undefined) return null;
   const details = { user, operation: description, needs: formatRequirement(missing) };
   return new ConcordError(
@@ -85,6 +85,6 @@ export function whyForbidden(
   );
 }
 
-function removed(user: string, known: number): ConcordError {
+function userRemovedError(user: string, known: number): ConcordError {
   return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removedAt: known } });
 }

@@ -10,10 +10,10 @@ import {
   type OperationName,
 } from '../../protocol/operations.js';
 import type { AccessRequirement } from '../../protocol/rights.js';
-import { askedOf } from './needs.js';
+import { requiredAccessOf } from './needs.js';
 
 /** An audited request. The text fields are those of `AuditLine`. */
-export interface Action {
+export interface AuditAction {
   readonly action: string;
   readonly target: string;
   readonly detail: string;
@@ -25,70 +25,84 @@ export interface Action {
 /** Operations that are audited although they do not always need `operate`. */
 const ALSO_AUDITED: readonly OperationName[] = ['queue.purge', 'queue.clear', 'session.open', 'session.close'];
 /** Nodes send these continuously or at each start. */
-const ROUTINE: ReadonlySet<OperationName> = new Set(['file.holds', 'session.open']);
+const ROUTINE_OPERATIONS: ReadonlySet<OperationName> = new Set(['file.holds', 'session.open']);
 
-const AUDITED: ReadonlySet<number> = new Set(
+const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
   Object.entries(OPERATIONS)
     .filter(([name, { needs }]) => ALSO_AUDITED.includes(name as OperationName) || alwaysNeedsOperator(needs))
     .map(([, { number }]) => number),
 );
 
 /** Arguments of admin requests that can be the target, in order of preference. */
-const TARGETS = ['group', 'path', 'file', 'peers', 'operation', 'reach'];
+const TARGET_ARGUMENTS = ['group', 'path', 'file', 'peers', 'operation', 'reach'];
 /** Arguments of admin requests that are logged. Others can hold private keys. */
-const SETTINGS = ['to', 'index', 'force', 'way', 'ms', 'disk', 'percent', 'deep', 'flush', 'policy', 'capacity'];
+const LOGGED_ARGUMENTS = [
+  'to',
+  'index',
+  'force',
+  'way',
+  'ms',
+  'disk',
+  'percent',
+  'deep',
+  'flush',
+  'policy',
+  'capacity',
+];
 
 /** Returns undefined if the request is not audited. */
-export function actionOf(message: Message): Action | undefined {
+export function auditActionOf(message: Message): AuditAction | undefined {
   switch (message.kind) {
     case 'read':
-      return AUDITED.has(message.operation) ? describe(message, '') : undefined;
+      return AUDITED_OPERATIONS.has(message.operation) ? describeOperation(message, '') : undefined;
     case 'admin':
-      return askedOf(message).needs.some(isPrivileged) ? describeAdmin(message) : undefined;
+      return requiredAccessOf(message).needs.some(isPrivileged) ? describeAdmin(message) : undefined;
     case 'command':
-      return attempt(() => actionOfCommand(decodeEnvelope(message.envelope)));
+      return tryDecode(() => auditActionOfCommand(decodeEnvelope(message.envelope)));
     default:
       return undefined;
   }
 }
 
 /** Returns undefined if the command is not audited. Runs for every command. */
-export function actionOfCommand(envelope: Envelope): Action | undefined {
-  if (!AUDITED.has(envelope.operation)) return undefined;
+export function auditActionOfCommand(envelope: Envelope): AuditAction | undefined {
+  if (!AUDITED_OPERATIONS.has(envelope.operation)) return undefined;
   const { group, session, lane } = envelope;
-  const action = describe(envelope, session === 0 ? '' : `${group}/${session}/${lane}`);
+  const action = describeOperation(envelope, session === 0 ? '' : `${group}/${session}/${lane}`);
   return action.action === 'session.close' && action.target === String(session) ? undefined : action;
 }
 
-function describe(asked: Pick<Envelope, 'operation' | 'name' | 'body'>, request: string): Action {
-  const { name: action, operation, service } = findOperation(asked.operation) as DeclaredOperation;
-  const argument = attempt(() => operation.argument.check(decode(asked.body)) as readonly unknown[]);
+function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'>, requestId: string): AuditAction {
+  const { name: action, operation, service } = findOperation(request.operation) as DeclaredOperation;
+  const argument = tryDecode(() => operation.argument.check(decode(request.body)) as readonly unknown[]);
   const [subject, , secretsKept] = argument ?? [];
-  const target = service.home === 'shard' ? asked.name || DEFAULT_QUEUE : textOf(subject);
-  const text = argument === undefined ? '' : operation.explain(argument, asked.name, 0);
+  const target = service.home === 'shard' ? request.name || DEFAULT_QUEUE : formatValue(subject);
+  const text = argument === undefined ? '' : operation.explain(argument, request.name, 0);
   // Only this number distinguishes forgetting a secret from a change that keeps it.
-  const kept = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
-  return { action, target, detail: text + kept, request, isRoutine: ROUTINE.has(action) };
+  const suffix = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
+  return { action, target, detail: text + suffix, request: requestId, isRoutine: ROUTINE_OPERATIONS.has(action) };
 }
 
-function describeAdmin({ word, argument }: MessageOf<'admin'>): Action {
-  const given = new Map(typeof argument === 'object' && argument !== null ? Object.entries(argument) : []);
-  const action = { action: word, request: '', isRoutine: word === 'backup' && !given.has('group') };
-  if (word === 'certificate') {
-    if (given.size === 1 && given.get('status') === true)
+function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAction {
+  const fields = new Map(typeof argument === 'object' && argument !== null ? Object.entries(argument) : []);
+  const action = { action: command, request: '', isRoutine: command === 'backup' && !fields.has('group') };
+  if (command === 'certificate') {
+    if (fields.size === 1 && fields.get('status') === true)
       return { ...action, target: '', detail: 'status', isRoutine: true };
-    return { ...action, target: '', detail: given.has('cert') ? 'replace' : 'export' };
+    return { ...action, target: '', detail: fields.has('cert') ? 'replace' : 'export' };
   }
-  const targets = word === 'evict' ? ['key'] : TARGETS;
-  const settings = SETTINGS.filter((name) => given.has(name)).map((name) => `${name}=${textOf(given.get(name))}`);
+  const targets = command === 'evict' ? ['key'] : TARGET_ARGUMENTS;
+  const settings = LOGGED_ARGUMENTS.filter((name) => fields.has(name)).map(
+    (name) => `${name}=${formatValue(fields.get(name))}`,
+  );
   return {
     ...action,
-    target: textOf(given.get(targets.find((name) => given.has(name)) ?? '')),
+    target: formatValue(fields.get(targets.find((name) => fields.has(name)) ?? '')),
     detail: settings.join(' '),
   };
 }
 
-function textOf(value: unknown): string {
+function formatValue(value: unknown): string {
   if (Array.isArray(value)) return value.filter((item) => typeof item === 'string').join(',');
   return typeof value === 'object' || value === undefined ? '' : String(value);
 }
@@ -99,11 +113,11 @@ function isPrivileged(need: AccessRequirement): boolean {
 
 /** Permissions that depend on the argument cannot be computed from an empty body, and throw. */
 function alwaysNeedsOperator(needs: (body: Buffer, name: string) => readonly AccessRequirement[]): boolean {
-  return attempt(() => needs(Buffer.alloc(0), '').some(isPrivileged)) ?? false;
+  return tryDecode(() => needs(Buffer.alloc(0), '').some(isPrivileged)) ?? false;
 }
 
 /** Returns undefined for a malformed request, which the code that serves it rejects. */
-function attempt<T>(read: () => T): T | undefined {
+function tryDecode<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {

@@ -8,9 +8,9 @@ import { parseSecret } from '../../protocol/secret.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { type Client, observeResponse } from '../network/client.js';
 import { hostOf } from '../network/peers.js';
-import { type Action, actionOf, actionOfCommand } from './audit-actions.js';
-import { LineLimiter } from './line-limiter.js';
-import { refusalCodeOf } from './rejection.js';
+import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
+import { LogRateLimiter } from './line-limiter.js';
+import { rejectionCodeOf } from './rejection.js';
 
 /** The fields of an audit line. All are always present. */
 export type AuditLine = {
@@ -29,19 +29,19 @@ export type AuditLine = {
   readonly suppressed: number;
 };
 
-const WINDOW_MS = 10_000;
+const RATE_WINDOW_MS = 10_000;
 /** Lines per window, for one host and for all hosts. */
-const CONNECTION_LINES = { each: 10, all: 100 };
+const CONNECTION_LINE_LIMITS = { perSource: 10, total: 100 };
 /** Lines per window about failed actions, for one user and for all users. Successful actions are never suppressed. */
-const FAILURE_LINES = { each: 100, all: 500 };
+const FAILURE_LINE_LIMITS = { perSource: 100, total: 500 };
 /** Commands that are remembered to recognize retries. */
-const RECENT_MAX = 1024;
+const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
 /** Fits the longest list of permissions. Only for actions that may have taken effect. */
 const DETAIL_LENGTH_MAX = 20_000;
 
 /** After these definite errors nothing has happened and the client retries, usually on another node. */
-const TRANSIENT: ReadonlySet<string> = new Set([
+const TRANSIENT_CODES: ReadonlySet<string> = new Set([
   'NOT_LEADER',
   'NO_LEADER',
   'NO_SUCH_GROUP',
@@ -52,46 +52,51 @@ const TRANSIENT: ReadonlySet<string> = new Set([
   'WINDOW_FULL',
 ]);
 
-const BLANK = { user: null, address: null, target: '', detail: '', request: '', suppressed: 0 } as const;
+const EMPTY_FIELDS = { user: null, address: null, target: '', detail: '', request: '', suppressed: 0 } as const;
 
-export class Audit {
+export class AuditLog {
   readonly #write: (line: AuditLine) => void;
-  readonly #logins: LineLimiter;
-  readonly #relays: LineLimiter;
-  readonly #failures: LineLimiter;
+  readonly #logins: LogRateLimiter;
+  readonly #relays: LogRateLimiter;
+  readonly #failures: LogRateLimiter;
   readonly #recent = new Set<string>();
 
-  constructor(scheduler: Scheduler, event: (event: string, facts: AuditLine) => void) {
+  constructor(scheduler: Scheduler, event: (event: string, fields: AuditLine) => void) {
     this.#write = (line) => event('audit', line);
-    const counting = (action: string) => (suppressed: number) =>
-      this.#write({ ...BLANK, action, outcome: 'suppressed', suppressed });
-    this.#logins = new LineLimiter(scheduler, WINDOW_MS, CONNECTION_LINES, counting('login'));
-    this.#relays = new LineLimiter(scheduler, WINDOW_MS, CONNECTION_LINES, counting('relay'));
-    this.#failures = new LineLimiter(scheduler, WINDOW_MS, FAILURE_LINES, counting('failed actions'));
+    const reportSuppressed = (action: string) => (suppressed: number) =>
+      this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });
+    this.#logins = new LogRateLimiter(scheduler, RATE_WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('login'));
+    this.#relays = new LogRateLimiter(scheduler, RATE_WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('relay'));
+    this.#failures = new LogRateLimiter(
+      scheduler,
+      RATE_WINDOW_MS,
+      FAILURE_LINE_LIMITS,
+      reportSuppressed('failed actions'),
+    );
   }
 
   /** Returns the client through which a read or an admin request must be answered, so that its outcome is logged. */
   watch(client: Client, message: Message): Client {
-    return this.#watch(client, actionOf(message));
+    return this.#watch(client, auditActionOf(message));
   }
 
   /** Like `watch`, for a command whose envelope is already decoded. */
   watchCommand(client: Client, envelope: Envelope): Client {
-    return this.#watch(client, actionOfCommand(envelope));
+    return this.#watch(client, auditActionOfCommand(envelope));
   }
 
   /** Logs a request that the permission check has rejected. */
-  rejected(client: Client, message: Message, { code }: ConcordError): void {
+  logRejection(client: Client, message: Message, { code }: ConcordError): void {
     const { user = null, address = '' } = client;
     if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
     else {
-      const action = actionOf(message);
+      const action = auditActionOf(message);
       if (action !== undefined) this.#log(user, address, action, code);
     }
   }
 
   /** Logs a rejected hello. The user is the name in the secret, which is only a claim. */
-  loginFailed(address: string, secret: Buffer, { code }: ConcordError): void {
+  logFailedLogin(address: string, secret: Buffer, { code }: ConcordError): void {
     this.#logLogin(parseSecret(secret.toString())?.user ?? null, address, code);
   }
 
@@ -99,9 +104,9 @@ export class Audit {
    * Logs a client that this node relays to `member`. That member sees only this node's address: a relay connects without
    * its certificate, so the member could not trust an address that the relay passed on.
    */
-  relayed(user: string | null, address: string, member: string): void {
-    if (this.#relays.admits(hostOf(address)))
-      this.#write({ ...BLANK, user, address, action: 'relay', target: member, outcome: 'ok' });
+  logRelay(user: string | null, address: string, member: string): void {
+    if (this.#relays.tryAdmit(hostOf(address)))
+      this.#write({ ...EMPTY_FIELDS, user, address, action: 'relay', target: member, outcome: 'ok' });
   }
 
   /** Logs the counts of suppressed lines that are still outstanding. */
@@ -109,7 +114,7 @@ export class Audit {
     for (const limiter of [this.#logins, this.#relays, this.#failures]) limiter.flush();
   }
 
-  #watch(client: Client, action: Action | undefined): Client {
+  #watch(client: Client, action: AuditAction | undefined): Client {
     if (action === undefined) return client;
     // Read now, because the connection can close before the action ends.
     const { user = null, address = '' } = client;
@@ -117,23 +122,24 @@ export class Audit {
   }
 
   #logLogin(user: string | null, address: string, outcome: string): void {
-    if (this.#logins.admits(hostOf(address))) this.#write({ ...BLANK, user, address, action: 'login', outcome });
+    if (this.#logins.tryAdmit(hostOf(address)))
+      this.#write({ ...EMPTY_FIELDS, user, address, action: 'login', outcome });
   }
 
-  #log(user: string | null, address: string, what: Action, outcome: string): void {
-    if (TRANSIENT.has(outcome) || (what.isRoutine && outcome !== 'FORBIDDEN')) return;
-    const { request } = what;
+  #log(user: string | null, address: string, audited: AuditAction, outcome: string): void {
+    if (TRANSIENT_CODES.has(outcome) || (audited.isRoutine && outcome !== 'FORBIDDEN')) return;
+    const { request } = audited;
     const isEffective = outcome === 'ok' || outcome === 'unknown';
-    const [action, target] = [cleaned(what.action), cleaned(what.target)];
-    const detail = cleaned(what.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
+    const [action, target] = [sanitize(audited.action), sanitize(audited.target)];
+    const detail = sanitize(audited.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
     if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
-    if (isEffective || this.#failures.admits(user ?? ''))
+    if (isEffective || this.#failures.tryAdmit(user ?? ''))
       this.#write({ user, address, action, target, detail, outcome, request, suppressed: 0 });
   }
 
   #isRetry(key: string): boolean {
     if (this.#recent.has(key)) return true;
-    if (this.#recent.size === RECENT_MAX) this.#recent.delete(this.#recent.values().next().value as string);
+    if (this.#recent.size === RECENT_COMMANDS_MAX) this.#recent.delete(this.#recent.values().next().value as string);
     this.#recent.add(key);
     return false;
   }
@@ -141,10 +147,10 @@ export class Audit {
 
 function outcomeOf(response: Message): string {
   if (response.kind === 'failure') return response.definite ? response.code : 'unknown';
-  return refusalCodeOf(response) ?? 'ok';
+  return rejectionCodeOf(response) ?? 'ok';
 }
 
 /** Redacts before it truncates. JSON escapes control characters, but not the Unicode line separators at which some tools split lines. */
-function cleaned(text: string, length_max = TEXT_LENGTH_MAX): string {
+function sanitize(text: string, length_max = TEXT_LENGTH_MAX): string {
   return clipText(redactSecrets(text), length_max).replace(/[\u0085\u2028\u2029]/g, ' ');
 }

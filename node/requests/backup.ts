@@ -4,16 +4,16 @@ import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import type { BackupExporter } from '../checkpoints/backups.js';
 import type { NodeFiles } from '../files/node-files.js';
-import { ledReplicaOf, type ReplicaSource, type Respond } from './admin.js';
+import { type ReplicaSource, type Respond, requireLeader } from './admin.js';
 
 interface BackupHost extends ReplicaSource {
   readonly files: NodeFiles;
 }
 
-const groupText = text(LIMITS.group_length_max);
-const hash = bytes(HASH_BYTES);
+const groupField = text(LIMITS.group_length_max);
+const hashField = bytes(HASH_BYTES);
 
-export class BackupWord {
+export class BackupHandler {
   readonly #backups: BackupExporter;
   readonly #host: BackupHost;
 
@@ -23,27 +23,27 @@ export class BackupWord {
   }
 
   /** `{probe}` checks that a group is available, `{group}` begins, `{reading}` goes on, `{chunk}` is about a file. @throws FieldError, ConcordError */
-  answer(
+  handle(
     { probe, group, reading, part, chunk }: Readonly<Record<string, unknown>>,
     deadline: number,
     done: Respond,
   ): void {
-    if (probe !== undefined) this.#confirm(groupText.check(probe), deadline, (error) => done(error, null));
-    else if (group !== undefined) this.#begin(groupText.check(group), deadline, done);
-    else if (chunk !== undefined) this.#host.files.readChunk(hash.check(chunk), done);
+    if (probe !== undefined) this.#confirmReadIndex(groupField.check(probe), deadline, (error) => done(error, null));
+    else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
+    else if (chunk !== undefined) this.#host.files.readChunk(hashField.check(chunk), done);
     else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
   }
 
   #begin(group: string, deadline: number, done: Respond): void {
-    this.#confirm(group, deadline, (refused, applied) => {
-      if (refused !== null) done(refused, null);
+    this.#confirmReadIndex(group, deadline, (confirmError, applied) => {
+      if (confirmError !== null) done(confirmError, null);
       else this.#backups.begin(group, applied, (error, id, head) => done(error, { reading: id, head }));
     });
   }
 
   /** `done` gets an applied index that covers every command which was acknowledged before the call. */
-  #confirm(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
-    const replica = ledReplicaOf(this.#host, group);
-    replica.confirmRead(deadline, (refused) => done(refused, replica.applied));
+  #confirmReadIndex(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
+    const replica = requireLeader(this.#host, group);
+    replica.confirmRead(deadline, (confirmError) => done(confirmError, replica.applied));
   }
 }

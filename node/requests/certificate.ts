@@ -5,14 +5,14 @@ import type { OwnCertificate } from '../world/world.js';
 import type { Respond } from './admin.js';
 
 /** Length of one file. A chain of ten certificates has a tenth of it. */
-const FILE_LENGTH_MAX = 200_000;
-const file = text(FILE_LENGTH_MAX);
+const PEM_LENGTH_MAX = 200_000;
+const pemField = text(PEM_LENGTH_MAX);
 
 /**
  * `{}` returns the files, and `{cert, key, ca}` replaces them. `{status: true}` returns the node's authorities, and why
  * it has refused its files. @throws FieldError, ConcordError
  */
-export function certificateWord(
+export function handleCertificateRequest(
   certificate: OwnCertificate | undefined,
   argument: Readonly<Record<string, unknown>>,
   done: Respond,
@@ -27,7 +27,7 @@ export function certificateWord(
     return;
   }
   const { cert, key, ca } = argument;
-  certificate.replace({ cert: file.check(cert), key: file.check(key), ca: file.check(ca) }, (error) =>
+  certificate.replace({ cert: pemField.check(cert), key: pemField.check(key), ca: pemField.check(ca) }, (error) =>
     done(error, error === null),
   );
 }

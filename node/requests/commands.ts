@@ -11,10 +11,10 @@ import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
 import { LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
-import { whyBadCron } from './cron-check.js';
-import { canLetGo, isLettingGo } from './letting-go.js';
+import { findCronProblem } from './cron-check.js';
+import { canReleaseHold, isReleasingOwnHold } from './letting-go.js';
 import { withLeader } from './redirects.js';
-import { encodeUnfencedVoidFor, encodeVoidFor, reportingVoidAs } from './rejection.js';
+import { encodeUnfencedVoidFor, encodeVoidFor, replaceVoidWith } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
 
 const OPEN = OPERATIONS['session.open'].number;
@@ -28,9 +28,9 @@ const SCHEDULE = OPERATIONS['queue.schedule'].number;
  * Confirmations are held back for so long, ms, to go into the log together with the next command. Nobody waits for their answers, but a sync for a
  * confirmation alone would hold up the next command, which for a worker is the acknowledgement of its job.
  */
-const HOLD_MS = 10;
+const CONFIRM_DELAY_MS = 10;
 /** Confirmations that are held at once. */
-const HELD_MAX = 1024;
+const DELAYED_CONFIRMS_MAX = 1024;
 /** Longest time for which cron expressions are checked back to back, ms. */
 const CRON_BURST_MS = 50;
 
@@ -48,12 +48,12 @@ export interface CommandHost {
   /** Finds out whether there is what a command rests on, where no log can tell. False: nothing has to be found out, and `done` is not called. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
   /** Why the user of a command that was delayed at this node may no longer send it; null if they may. */
-  whyForbidden?(user: string, envelope: Buffer): ConcordError | null;
+  checkPermissions?(user: string, envelope: Buffer): ConcordError | null;
   /** Returns the client through which the command must be answered, so that its outcome can be observed. */
   watch?(client: Client, command: Envelope): Client;
 }
 
-interface Command {
+interface PendingCommand {
   readonly client: Client;
   readonly correlation: number;
   readonly session: number;
@@ -61,46 +61,46 @@ interface Command {
   /** The operation of the rejected command that this `lane.void` stands for (rejection.ts); 0: none. */
   readonly replaces: number;
   /** It takes space. */
-  readonly grows: boolean;
+  readonly needsSpace: boolean;
   /** The session that it is to end; 0: none. */
-  readonly closes: number;
+  readonly closedSession: number;
   /**
    * The newest session that it names and this node has to know first; 0: none. The end of a backup has to be found out one day, so there has to be
    * one; and whether a cache is closed decides how.
    */
-  readonly names: number;
+  readonly requiredSession: number;
   /** The envelope as it came. */
   readonly bytes: Buffer;
   readonly replica: Replica;
   /** When it arrived, monotonic ms. */
-  readonly since: number;
+  readonly arrivedAt: number;
   /** Monotonic time by which it has to be proposed. */
   readonly deadline: number;
 }
 
 /** In place of an index: nothing is waited for, nor proposed. */
-const REFUSED = -1;
+const REJECTED = -1;
 
-interface Parked {
-  readonly command: Command;
+interface ParkedCommand {
+  readonly command: PendingCommand;
   /** Index of `c` to wait for. */
-  readonly until: number;
+  readonly requiredIndex: number;
 }
 
-export class Commands {
+export class CommandHandler {
   readonly #host: CommandHost;
   readonly #groups: Groups;
   readonly #coordination: Replica;
   /** Commands that named no group here or the wrong one, or could not be read. */
   misdirected = 0;
-  #parked: Parked[] = [];
+  #parkedCount: ParkedCommand[] = [];
   /** Confirmations that wait for company, and until when, monotonic ms. */
-  #held: Command[] = [];
-  #heldUntil = Number.POSITIVE_INFINITY;
+  #delayedConfirms: PendingCommand[] = [];
+  #delayedUntil = Number.POSITIVE_INFINITY;
   /** Of all of them, bytes. */
   parkedBytes = 0;
   /** The furthest index of `c` that its leader was asked about. */
-  #askedFor = 0;
+  #requestedIndex = 0;
   readonly #cronBudget = new WorkBudget(() => this.#host.now(), CRON_BURST_MS);
 
   constructor(host: CommandHost, groups: Groups) {
@@ -132,21 +132,21 @@ export class Commands {
       sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
-    const elsewhere = this.#groups.checkRouting(envelope);
-    if (elsewhere !== undefined) {
+    const routingError = this.#groups.checkRouting(envelope);
+    if (routingError !== undefined) {
       this.misdirected++;
-      sendFailure(client, correlation, elsewhere);
+      sendFailure(client, correlation, routingError);
       return;
     }
-    const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#whyNoSchedule(envelope, replica);
+    const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#checkSchedule(envelope, replica);
     if (invalid === undefined) {
-      if (isVerified || !replica.raft.isLeader || !this.#verify(client, message, envelope))
-        this.#enter(client, correlation, envelope, bytes, replica);
+      if (isVerified || !replica.raft.isLeader || !this.#startVerification(client, message, envelope))
+        this.#accept(client, correlation, envelope, bytes, replica);
     } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') sendFailure(client, correlation, invalid);
     else {
       const voided = encodeVoidFor(envelope);
-      this.#enter(
-        reportingVoidAs(client, invalid),
+      this.#accept(
+        replaceVoidWith(client, invalid),
         correlation,
         decodeEnvelope(voided),
         voided,
@@ -169,56 +169,63 @@ export class Commands {
     }
     const { group, session, operation, principal } = envelope;
     const replica = this.#groups.replica(group);
-    if (replica === undefined || session === 0 || principal !== client.user || !canLetGo(operation)) return false;
-    if (!replica.suspended && isLettingGo(replica.machine, envelope)) this.submit(client, message);
+    if (replica === undefined || session === 0 || principal !== client.user || !canReleaseHold(operation)) return false;
+    if (!replica.suspended && isReleasingOwnHold(replica.machine, envelope)) this.submit(client, message);
     else {
       const voided = encodeUnfencedVoidFor(envelope);
-      const reporting = reportingVoidAs(client, error);
-      this.#enter(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
+      const reporting = replaceVoidWith(client, error);
+      this.#accept(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
     }
     return true;
   }
 
   /** Proposes, holds or parks a valid command. `replaces`: the operation that this `lane.void` stands for, or 0. */
-  #enter(client: Client, correlation: number, envelope: Envelope, bytes: Buffer, replica: Replica, replaces = 0): void {
+  #accept(
+    client: Client,
+    correlation: number,
+    envelope: Envelope,
+    bytes: Buffer,
+    replica: Replica,
+    replaces = 0,
+  ): void {
     const { session, operation, body, deadline_ms } = envelope;
-    const since = this.#host.now();
-    const deadline = since + deadline_ms;
-    const closes = closedBy(envelope);
+    const arrivedAt = this.#host.now();
+    const deadline = arrivedAt + deadline_ms;
+    const closedSession = closedSessionOf(envelope);
     // A number beyond the log of `c` can be no session.
-    const names = Math.max(
-      closes > 0 ? Math.min(closes, this.#coordination.raft.log.last) : backupIn(envelope),
+    const requiredSession = Math.max(
+      closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope),
       // Only who has opened it may use it.
       client.user === undefined ? 0 : session,
     );
-    const grows = findOperation(operation)?.operation.grows(body) ?? false;
+    const needsSpace = findOperation(operation)?.operation.grows(body) ?? false;
     const command = {
       client,
       correlation,
       session,
       operation,
       replaces,
-      grows,
-      closes,
-      names,
+      needsSpace,
+      closedSession,
+      requiredSession,
       bytes,
       replica,
-      since,
+      arrivedAt,
       deadline,
     };
-    if (operation === CONFIRM && this.#held.length < HELD_MAX) {
-      this.#hold(command);
+    if (operation === CONFIRM && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
+      this.#delayConfirm(command);
       return;
     }
-    this.#release();
-    const until = this.#admit(command, since);
-    if (until === REFUSED) return;
-    if (until === 0) {
+    this.#flushConfirms();
+    const requiredIndex = this.#tryPropose(command, arrivedAt);
+    if (requiredIndex === REJECTED) return;
+    if (requiredIndex === 0) {
       replica.recallLinesEarly(envelope);
       return;
     }
-    if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
-      refuse(
+    if (this.#parkedCount.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
+      rejectCommand(
         command,
         new ConcordError(
           'OVERLOADED',
@@ -226,53 +233,54 @@ export class Commands {
         ),
       );
     // Copied, because the bytes are a slice of all that the socket read at once, which would stay in memory.
-    else this.#park({ ...command, bytes: Buffer.from(bytes) }, until);
+    else this.#park({ ...command, bytes: Buffer.from(bytes) }, requiredIndex);
   }
 
   /** Only the leader checks a cron expression, and never a state machine: time zone data differs between nodes. */
-  #whyNoSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
+  #checkSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
     if (operation !== SCHEDULE || !replica.raft.isLeader) return undefined;
     const argument = readArgument('queue.schedule', body);
     const [, , , cron] = argument ?? [];
     if (argument === undefined || cron === '') return undefined;
     if (this.#cronBudget.isExhausted)
       return new ConcordError('OVERLOADED', 'too many cron expressions are being validated: retry shortly');
-    const why = this.#cronBudget.spend(() => whyBadCron(replica, name, argument));
-    return why === undefined ? undefined : new ConcordError('INVALID', why);
+    const reason = this.#cronBudget.spend(() => findCronProblem(replica, name, argument));
+    return reason === undefined ? undefined : new ConcordError('INVALID', reason);
   }
 
   /** True when it goes on later. */
-  #verify(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
-    let kept = message;
-    const isLater = this.#host.verify(command, (error) => {
-      const refused = error ?? this.#whyRevoked(client, kept.envelope);
-      if (refused === null) this.submit(client, kept, true);
-      else sendFailure(client, message.correlation, refused);
+  #startVerification(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
+    let retained = message;
+    const isAsync = this.#host.verify(command, (error) => {
+      const failure = error ?? this.#checkRevoked(client, retained.envelope);
+      if (failure === null) this.submit(client, retained, true);
+      else sendFailure(client, message.correlation, failure);
     });
-    if (isLater) kept = { ...message, envelope: Buffer.from(message.envelope) };
-    return isLater;
+    if (isAsync) retained = { ...message, envelope: Buffer.from(message.envelope) };
+    return isAsync;
   }
 
   /** A command that was delayed here would enter the log behind the revocation that should have ended it. */
-  #whyRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
-    const error = user === undefined || this.#coordination.suspended ? null : this.#host.whyForbidden?.(user, envelope);
+  #checkRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
+    const error =
+      user === undefined || this.#coordination.suspended ? null : this.#host.checkPermissions?.(user, envelope);
     return error?.code === 'RETRY' ? null : (error ?? null);
   }
 
-  #hold(command: Command): void {
-    if (this.#held.length === 0) this.#heldUntil = this.#host.now() + HOLD_MS;
-    this.#held.push({ ...command, bytes: Buffer.from(command.bytes) });
+  #delayConfirm(command: PendingCommand): void {
+    if (this.#delayedConfirms.length === 0) this.#delayedUntil = this.#host.now() + CONFIRM_DELAY_MS;
+    this.#delayedConfirms.push({ ...command, bytes: Buffer.from(command.bytes) });
   }
 
   /** Sends the confirmations that were held back, before the next command. */
-  #release(): void {
-    if (this.#held.length === 0) return;
-    const held = this.#held;
-    this.#held = [];
-    this.#heldUntil = Number.POSITIVE_INFINITY;
-    for (const command of held) {
-      const until = this.#admit(command);
-      if (until > 0) this.#park(command, until);
+  #flushConfirms(): void {
+    if (this.#delayedConfirms.length === 0) return;
+    const confirms = this.#delayedConfirms;
+    this.#delayedConfirms = [];
+    this.#delayedUntil = Number.POSITIVE_INFINITY;
+    for (const command of confirms) {
+      const requiredIndex = this.#tryPropose(command);
+      if (requiredIndex > 0) this.#park(command, requiredIndex);
     }
   }
 
@@ -280,113 +288,127 @@ export class Commands {
   retry(): void {
     const { readableIndex } = this.#coordination;
     const now = this.#host.now();
-    if (now >= this.#heldUntil) this.#release();
-    const isDue = ({ command: { deadline, replica }, until }: Parked) =>
-      until <= readableIndex || deadline <= now || !replica.raft.isLeader;
-    if (!this.#parked.some(isDue)) return;
-    const parked = this.#parked;
-    this.#parked = [];
+    if (now >= this.#delayedUntil) this.#flushConfirms();
+    const isDue = ({ command: { deadline, replica }, requiredIndex }: ParkedCommand) =>
+      requiredIndex <= readableIndex || deadline <= now || !replica.raft.isLeader;
+    if (!this.#parkedCount.some(isDue)) return;
+    const parked = this.#parkedCount;
+    this.#parkedCount = [];
     this.parkedBytes = 0;
     // In order of arrival: the lanes of a session must not overtake each other.
     for (const { command } of parked) {
-      const revoked = this.#whyRevoked(command.client, command.bytes);
-      const until = revoked === null ? this.#admit(command) : refuse(command, revoked);
-      if (until > 0) this.#park(command, until);
+      const revoked = this.#checkRevoked(command.client, command.bytes);
+      const requiredIndex = revoked === null ? this.#tryPropose(command) : rejectCommand(command, revoked);
+      if (requiredIndex > 0) this.#park(command, requiredIndex);
     }
   }
 
   /** Monotonic time at which `retry` has something to do. */
   deadline(): number {
-    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), this.#heldUntil);
+    return this.#parkedCount.reduce(
+      (earliest, { command }) => Math.min(earliest, command.deadline),
+      this.#delayedUntil,
+    );
   }
 
-  get parked(): number {
-    return this.#parked.length;
+  get parkedCount(): number {
+    return this.#parkedCount.length;
   }
 
   /** Proposes a command and returns 0, or refuses it; or returns the index of `c` that this node's replica has to come to first. */
-  #admit(command: Command, now = this.#host.now()): number {
-    const { client, correlation, session, operation, replaces, grows, names, bytes, replica, since, deadline } =
-      command;
+  #tryPropose(command: PendingCommand, now = this.#host.now()): number {
+    const {
+      client,
+      correlation,
+      session,
+      operation,
+      replaces,
+      needsSpace,
+      requiredSession,
+      bytes,
+      replica,
+      arrivedAt,
+      deadline,
+    } = command;
     const { machine, raft } = replica;
     const notLeader = () => this.#host.notLeader(replica);
-    const givenUp = (error: ConcordError) => sendFailure(client, correlation, withLeader(error, notLeader));
+    const onFailure = (error: ConcordError) => sendFailure(client, correlation, withLeader(error, notLeader));
     // The client of a rejected command is a wrapper, which must not become the connection of the session.
-    const attaches = replaces === 0 ? session : 0;
+    const attachedSession = replaces === 0 ? session : 0;
     const waiter = {
       client,
       correlation,
-      session: attaches,
+      session: attachedSession,
       operation: replaces || operation,
-      arrivedAt: since,
-      reject: givenUp,
+      arrivedAt,
+      reject: onFailure,
     };
-    const known = session === 0 || machine.hasLane(session);
+    const hasLane = session === 0 || machine.hasLane(session);
     // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
-    const seen = this.#coordination.readableIndex;
-    const until = Math.max(names, known ? 0 : Math.max(session, machine.horizon));
-    const left_ms = deadline - now;
-    const version = this.#versionOf(command);
+    const knownIndex = this.#coordination.readableIndex;
+    const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.horizon));
+    const remaining_ms = deadline - now;
+    const version = this.#requiredEntryVersion(command);
     const outdated = replica.findOutdated(version);
-    if (!raft.isLeader) return refuse(command, notLeader());
-    if (grows && this.#host.lacksSpace(replica))
-      return refuse(
+    if (!raft.isLeader) return rejectCommand(command, notLeader());
+    if (needsSpace && this.#host.lacksSpace(replica))
+      return rejectCommand(
         command,
         new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`),
       );
     if (outdated !== '') {
       const message = `${outdated} is not known to run a release that supports this command: upgrade that node first`;
-      return refuse(command, new ConcordError('UNKNOWN_COMMAND', message));
+      return rejectCommand(command, new ConcordError('UNKNOWN_COMMAND', message));
     }
-    if (left_ms < 0 || (left_ms === 0 && until > seen)) {
-      const message = `timed out waiting for this node to learn of session ${Math.max(session, names)}`;
-      return refuse(command, new ConcordError('DEADLINE', message));
+    if (remaining_ms < 0 || (remaining_ms === 0 && requiredIndex > knownIndex)) {
+      const message = `timed out waiting for this node to learn of session ${Math.max(session, requiredSession)}`;
+      return rejectCommand(command, new ConcordError('DEADLINE', message));
     }
-    if (until > seen) return until;
+    if (requiredIndex > knownIndex) return requiredIndex;
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
-      return refuse(command, this.#notOwn(session, client.user));
-    if (known) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
+      return rejectCommand(command, this.#ownershipError(session, client.user));
+    if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
     else if (this.#groups.sessions.alive(session))
-      replica.propose(toProposal(firstCommandEntry(seen, bytes), version), waiter);
-    else return refuse(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
+      replica.propose(toProposal(firstCommandEntry(knownIndex, bytes), version), waiter);
+    else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
   }
 
-  #notOwn(session: number, user: string): ConcordError {
+  #ownershipError(session: number, user: string): ConcordError {
     if (!this.#groups.sessions.alive(session))
       return new ConcordError('SESSION_EXPIRED', `session ${session} has ended`);
     return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
 
   /** The version of entries that it needs. */
-  #versionOf({ client, operation, session, closes }: Command): number {
+  #requiredEntryVersion({ client, operation, session, closedSession }: PendingCommand): number {
     if (operation === OPEN && client.user !== undefined) return OWNED_SINCE;
-    return closes > 0 && this.#groups.sessions.isCacheOfOther(closes, session)
+    return closedSession > 0 && this.#groups.sessions.isCacheOfOther(closedSession, session)
       ? LEAVING_SINCE
       : (findOperation(operation)?.operation.since ?? 1);
   }
 
-  #park(command: Command, until: number): void {
-    this.#parked.push({ command, until });
+  #park(command: PendingCommand, requiredIndex: number): void {
+    this.#parkedCount.push({ command, requiredIndex });
     this.parkedBytes += command.bytes.length;
-    this.#ask(until, command.deadline);
+    this.#requestReadIndex(requiredIndex, command.deadline);
   }
 
   // The next heartbeat of the leader of `c` would tell this node how far it is; a question brings it at once.
-  #ask(until: number, deadline: number): void {
-    if (until <= this.#askedFor) return;
-    this.#askedFor = until;
+  #requestReadIndex(requiredIndex: number, deadline: number): void {
+    if (requiredIndex <= this.#requestedIndex) return;
+    this.#requestedIndex = requiredIndex;
     this.#coordination.confirmRead(deadline, () => {});
   }
 }
 
-function closedBy({ operation, body }: Envelope): number {
+function closedSessionOf({ operation, body }: Envelope): number {
   if (operation !== CLOSE) return 0;
   const [session = 0] = readArgument('session.close', body) ?? [];
   return session;
 }
 
-function backupIn({ operation, body }: Envelope): number {
+function backupSessionOf({ operation, body }: Envelope): number {
   if (operation === TAKE) {
     const [, backup = 0] = readArgument('line.take', body) ?? [];
     return backup;
@@ -395,8 +417,11 @@ function backupIn({ operation, body }: Envelope): number {
   return (readArgument('line.give', body) ?? []).reduce((newest, [, , , backup]) => Math.max(newest, backup), 0);
 }
 
-function refuse({ client, correlation, operation, replica }: Command, error: ConcordError): typeof REFUSED {
+function rejectCommand(
+  { client, correlation, operation, replica }: PendingCommand,
+  error: ConcordError,
+): typeof REJECTED {
   replica.counts.commands.increment(operation, REQUEST_OUTCOMES.failed);
   sendFailure(client, correlation, error);
-  return REFUSED;
+  return REJECTED;
 }

@@ -7,11 +7,15 @@ import { Queues } from '../services/queues/queues.js';
 import { RULES_V4 } from '../services/rules.js';
 
 /** Why the command must be rejected; undefined if it can be proposed. */
-export function whyBadCron(shard: Replica, queue: string, argument: ArgumentOf<'queue.schedule'>): string | undefined {
+export function findCronProblem(
+  shard: Replica,
+  queue: string,
+  argument: ArgumentOf<'queue.schedule'>,
+): string | undefined {
   const [, , , cron, timezone] = argument;
-  const why = findScheduleProblem(cron, timezone, shard.wall);
+  const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Programs set their schedules at each start, and must still start after an upgrade or a leader change.
-  if (why !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : why;
+  if (reason !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
   const outdated = shard.findOutdated(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;

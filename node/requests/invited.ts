@@ -9,10 +9,10 @@ import type { Respond } from './admin.js';
 import type { Redirects } from './redirects.js';
 
 /** A machine that does not answer by then is not reached, ms. */
-const REACH_MS_MAX = 3000;
+const CONNECT_TIMEOUT_MS = 3000;
 
 /** What the new node writes down. The key makes it a node: whoever has an invitation can have it. */
-export interface Given {
+export interface JoinGrant {
   readonly cert: string;
   readonly key: string;
   readonly ca: string;
@@ -23,24 +23,24 @@ export interface Given {
   readonly nodes: readonly string[];
 }
 
-interface InvitedHost {
+interface InvitationHost {
   readonly env: World;
   readonly options: { readonly id: string; readonly identity: { readonly cluster: string } };
   readonly groups: Groups;
   readonly redirects: Redirects;
 }
 
-export class Invited {
-  readonly #host: InvitedHost;
+export class InvitationHandler {
+  readonly #host: InvitationHost;
   /** Numbers given to those who have not joined yet. */
-  #last = 0;
+  #lastNodeNumber = 0;
 
-  constructor(host: InvitedHost) {
+  constructor(host: InvitationHost) {
     this.#host = host;
   }
 
   /** `argument` may name an address that is to be called, or the `id` that the new node wants. */
-  answer(argument: Readonly<Record<string, unknown>>, done: Respond): void {
+  handle(argument: Readonly<Record<string, unknown>>, done: Respond): void {
     const { certificate } = this.#host.env;
     const { reach, id } = argument;
     if (certificate === undefined)
@@ -50,21 +50,21 @@ export class Invited {
         new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`),
         null,
       );
-    else if (reach === undefined) done(null, this.#given(certificate));
+    else if (reach === undefined) done(null, this.#createGrant(certificate));
     else if (typeof reach !== 'string' || reach.length > LIMITS.address_length_max || !isAddress(reach))
       done(new ConcordError('INVALID', '`reach` must be an address of the form host:port'), null);
-    else this.#reach(reach, done);
+    else this.#checkReachable(reach, done);
   }
 
-  #given({ files, name }: NonNullable<World['certificate']>): Given {
+  #createGrant({ files, name }: NonNullable<World['certificate']>): JoinGrant {
     const cluster = clusterName(this.#host.options.identity.cluster);
     const nodes = this.#host.redirects.members().map(([, address]) => address);
     const numbers = this.#host.groups.clusterMap.names().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
-    this.#last = Math.max(this.#last, ...numbers) + 1;
-    return { ...files, tls_name: name, cluster, id: `n${this.#last}`, nodes };
+    this.#lastNodeNumber = Math.max(this.#lastNodeNumber, ...numbers) + 1;
+    return { ...files, tls_name: name, cluster, id: `n${this.#lastNodeNumber}`, nodes };
   }
 
-  #reach(address: string, done: Respond): void {
+  #checkReachable(address: string, done: Respond): void {
     const { id } = this.#host.options;
     let isOpen = false;
     const socket = this.#host.env.network.connect(address, {
@@ -75,12 +75,12 @@ export class Invited {
       data() {},
       drain() {},
       close(error) {
-        late.cancel();
-        const why = error === null ? '' : `: ${error.message}`;
+        timeout.cancel();
+        const detail = error === null ? '' : `: ${error.message}`;
         if (isOpen) done(null, true);
-        else done(new ConcordError('UNREACHABLE', `${id} cannot reach ${address}${why}`), null);
+        else done(new ConcordError('UNREACHABLE', `${id} cannot reach ${address}${detail}`), null);
       },
     });
-    const late = this.#host.env.scheduler.after(REACH_MS_MAX, () => socket.destroy());
+    const timeout = this.#host.env.scheduler.after(CONNECT_TIMEOUT_MS, () => socket.destroy());
   }
 }

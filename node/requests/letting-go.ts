@@ -13,7 +13,7 @@ import { Semaphores } from '../services/semaphores/semaphores.js';
 import { readArgument } from '../services/values.js';
 
 /** Release 0.2.0 of the client retries these until they consume their sequence number. */
-const RETRIED: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
+const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
   'queue.ack',
   'queue.finish',
   'queue.nack',
@@ -26,36 +26,39 @@ const RETRIED: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
 ]);
 
 /** True for an operation that can end a hold. A rejection of it must consume its sequence number (rejection.ts). */
-export function canLetGo(operation: number): boolean {
-  return RETRIED.has(findOperation(operation)?.name);
+export function canReleaseHold(operation: number): boolean {
+  return RELEASING_OPERATIONS.has(findOperation(operation)?.name);
 }
 
 /** True if the command only gives up or weakens something that its session holds in the applied state of `machine`. */
-export function isLettingGo(machine: GroupMachine, { operation, session, name, fence, body }: Envelope): boolean {
+export function isReleasingOwnHold(
+  machine: GroupMachine,
+  { operation, session, name, fence, body }: Envelope,
+): boolean {
   // A fence raises the token that the group requires from all other holders of the lock.
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
     machine.service(Queues)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
-  const declared = findOperation(operation)?.name;
-  switch (declared) {
+  const operationName = findOperation(operation)?.name;
+  switch (operationName) {
     case 'queue.ack': {
-      const [receipts = [], followUps = []] = readArgument(declared, body) ?? [];
+      const [receipts = [], followUps = []] = readArgument(operationName, body) ?? [];
       return receipts.length > 0 && followUps.length === 0 && receipts.every(holdsMessage);
     }
     case 'queue.nack':
     case 'queue.fail':
     case 'queue.reject': {
-      const argument = readArgument(declared, body);
+      const argument = readArgument(operationName, body);
       return argument !== undefined && holdsMessage(argument);
     }
     case 'lock.convert': {
-      const argument = readArgument(declared, body);
+      const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
       const [owner, lock, mode] = argument;
       return mode <= (machine.service(Locks)?.modeOf(session, owner, lock) ?? 0);
     }
     case 'sem.release': {
-      const argument = readArgument(declared, body);
+      const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
       const [owner, semaphore] = argument;
       return (machine.service(Semaphores)?.permitsOf(session, owner, semaphore) ?? 0) > 0;

@@ -2,17 +2,17 @@
 import type { Scheduler } from '../../protocol/env.js';
 
 /** Lines per window. */
-export interface LineLimits {
+export interface LogRateLimits {
   /** For one source. */
-  readonly each: number;
+  readonly perSource: number;
   /** For all sources together. This also bounds the number of sources that are tracked. */
-  readonly all: number;
+  readonly total: number;
 }
 
-export class LineLimiter {
+export class LogRateLimiter {
   readonly #scheduler: Scheduler;
   readonly #window_ms: number;
-  readonly #limits: LineLimits;
+  readonly #limits: LogRateLimits;
   readonly #report: (suppressed: number) => void;
   readonly #bySource = new Map<string, number>();
   #admitted = 0;
@@ -22,7 +22,7 @@ export class LineLimiter {
   #timer: { cancel(): void } | undefined;
 
   /** `report` is called at the end of each window in which lines were suppressed. */
-  constructor(scheduler: Scheduler, window_ms: number, limits: LineLimits, report: (suppressed: number) => void) {
+  constructor(scheduler: Scheduler, window_ms: number, limits: LogRateLimits, report: (suppressed: number) => void) {
     this.#scheduler = scheduler;
     this.#window_ms = window_ms;
     this.#limits = limits;
@@ -30,7 +30,7 @@ export class LineLimiter {
   }
 
   /** Counts a line, and returns whether it may be written. */
-  admits(source: string): boolean {
+  tryAdmit(source: string): boolean {
     const now = this.#scheduler.now();
     if (now >= this.#windowEnd) {
       this.flush();
@@ -39,7 +39,7 @@ export class LineLimiter {
       this.#admitted = 0;
     }
     const count = this.#bySource.get(source) ?? 0;
-    if (count < this.#limits.each && this.#admitted < this.#limits.all) {
+    if (count < this.#limits.perSource && this.#admitted < this.#limits.total) {
       this.#bySource.set(source, count + 1);
       this.#admitted++;
       return true;

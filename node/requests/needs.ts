@@ -14,16 +14,24 @@ import {
 import type { RequestDescription } from '../network/client.js';
 
 /** Bytes of files belong to no name: whoever knows their hash may have them, who may read any file. */
-const READS_BYTES: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
-const WRITES_BYTES: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
+const READ_CHUNKS: readonly AccessRequirement[] = [{ level: 'read', kind: 'file', name: null }];
+const WRITE_CHUNKS: readonly AccessRequirement[] = [{ level: 'write', kind: 'file', name: null }];
 
 /** Admin words that only look. All others change something, or cost a node much. */
-const LOOKING: ReadonlySet<string> = new Set(['status', 'log', 'metrics', 'sessions', 'ring', 'lines', 'faults']);
+const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
+  'status',
+  'log',
+  'metrics',
+  'sessions',
+  'ring',
+  'lines',
+  'faults',
+]);
 
 /** What cannot be read needs everything: nobody who may do less comes any further with it. */
-export function askedOf(message: Message): RequestDescription {
+export function requiredAccessOf(message: Message): RequestDescription {
   try {
-    return asked(message);
+    return decodeRequiredAccess(message);
   } catch {
     return { description: message.kind, needs: OPERATE_ACCESS, principal: null };
   }
@@ -31,22 +39,22 @@ export function askedOf(message: Message): RequestDescription {
 
 /** True for a request that only shows the state of nodes. */
 export function isMonitoring(message: Message): boolean {
-  return message.kind === 'subscribe' || (message.kind === 'admin' && LOOKING.has(message.word));
+  return message.kind === 'subscribe' || (message.kind === 'admin' && MONITORING_COMMANDS.has(message.word));
 }
 
-function asked(message: Message): RequestDescription {
-  const needs = (...some: readonly AccessRequirement[]): RequestDescription => ({
+function decodeRequiredAccess(message: Message): RequestDescription {
+  const needs = (...permissions: readonly AccessRequirement[]): RequestDescription => ({
     description: message.kind,
-    needs: some,
+    needs: permissions,
     principal: null,
   });
   switch (message.kind) {
     case 'command': {
       const { operation, body, name, fence, principal } = decodeEnvelope(message.envelope);
-      return { ...ofOperation(operation, body, name, fence), principal };
+      return { ...operationAccess(operation, body, name, fence), principal };
     }
     case 'read':
-      return ofOperation(message.operation, message.body, message.name, message.fence);
+      return operationAccess(message.operation, message.body, message.name, message.fence);
     case 'cache_read':
       return needs(readAccess('key', message.key));
     case 'cache_write':
@@ -54,11 +62,11 @@ function asked(message: Message): RequestDescription {
     case 'chunks_have':
     case 'chunk_read':
     case 'chunk_piece':
-      return needs(...READS_BYTES);
+      return needs(...READ_CHUNKS);
     case 'chunk_write':
     case 'chunk_grow':
     case 'chunks_spread':
-      return needs(...WRITES_BYTES);
+      return needs(...WRITE_CHUNKS);
     case 'file_append':
       return needs(writeAccess('file', message.path));
     case 'keepalive':
@@ -66,14 +74,14 @@ function asked(message: Message): RequestDescription {
     case 'subscribe':
       return needs(...READ_ALL_ACCESS);
     case 'admin':
-      return { description: message.word, needs: ofWord(message), principal: null };
+      return { description: message.word, needs: adminPermissions(message), principal: null };
     default:
       return needs(...OPERATE_ACCESS);
   }
 }
 
 /** A group remembers the greatest token that anybody sends it: one too high would keep all holders of that lock out. So whoever names one needs the lock. */
-function ofOperation(operation: number, body: Buffer, name: string, fence: string): RequestDescription {
+function operationAccess(operation: number, body: Buffer, name: string, fence: string): RequestDescription {
   const declared = findOperation(operation);
   if (declared === undefined) return { description: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
   const needs = declared.operation.needs(body, name);
@@ -85,16 +93,17 @@ function ofOperation(operation: number, body: Buffer, name: string, fence: strin
   };
 }
 
-function ofWord({ word, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
+function adminPermissions({ word: command, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
   // With a key, the response is about that key only.
-  const key = word === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
+  const key = command === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
   if (typeof key === 'string' && key !== '') return [readAccess('key', key)];
-  if (word === INVITED) return [{ level: 'join' }];
-  if (word === 'backup' || (word === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
+  if (command === INVITED_COMMAND) return [{ level: 'join' }];
+  if (command === 'backup' || (command === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
   // The times of his own requests, and of entries, whose indexes tell nothing of what is in them.
-  if (word === 'trace') return [];
-  const isLooking = LOOKING.has(word) || (word === 'cache' && Object.keys(argument ?? {}).length === 0);
-  return isLooking ? READ_ALL_ACCESS : OPERATE_ACCESS;
+  if (command === 'trace') return [];
+  const isReadOnly =
+    MONITORING_COMMANDS.has(command) || (command === 'cache' && Object.keys(argument ?? {}).length === 0);
+  return isReadOnly ? READ_ALL_ACCESS : OPERATE_ACCESS;
 }
 
 /** A backup begins by flushing every cache. Any further argument of `cache` would change a setting. */
@@ -103,4 +112,4 @@ function isFullFlush(argument: unknown): boolean {
 }
 
 /** The word by which a new node gets what it needs. */
-export const INVITED = 'invited';
+export const INVITED_COMMAND = 'invited';

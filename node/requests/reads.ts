@@ -13,10 +13,10 @@ import type { Replica } from '../replicas/replica.js';
 import { withLeader } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 
-const WATCH = CACHE_SERVICE.operations['line.watch'].number;
+const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 
 /** How long a keepalive may wait for its confirmation, ms. */
-const KEEPALIVE_MS_MAX = 5000;
+const KEEPALIVE_WAIT_MS_MAX = 5000;
 
 /** Longest time for which reads of one operation are answered back to back, ms. */
 const BURST_MS = 100;
@@ -29,7 +29,7 @@ export interface ReadHost {
   reportException(what: string, error: unknown): ConcordError;
 }
 
-export class Reads {
+export class ReadHandler {
   /** Keepalives that came here. */
   keepalives = 0;
   /** Requests that came to no group: of a name not known here, or because the node is not at work. */
@@ -55,38 +55,38 @@ export class Reads {
       sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
-    const refuse = (error: ConcordError) => {
+    const reject = (error: ConcordError) => {
       this.#groups.readCounts.increment(operation, REQUEST_OUTCOMES.failed);
       sendFailure(client, correlation, error);
     };
-    const refused = this.#whyNot(replica, message);
-    if (refused !== undefined) {
-      refuse(refused);
+    const invalid = this.#checkRead(replica, message);
+    if (invalid !== undefined) {
+      reject(invalid);
       return;
     }
-    const since = this.#host.now();
-    replica.confirmRead(since + message.deadline_ms, (error) => {
+    const start = this.#host.now();
+    replica.confirmRead(start + message.deadline_ms, (error) => {
       const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
       if (traced !== undefined)
         traced.awaitedMember = replica.raft.isLeader ? this.#groups.multiRaft.lastResponder : replica.raft.leader;
-      const failure = error === null ? this.#answer(replica, client, message) : this.#unconfirmed(replica, error);
-      if (failure !== undefined) refuse(failure);
-      replica.counts.readLatency.recordMs(this.#host.now() - since);
+      const failure = error === null ? this.#serve(replica, client, message) : this.#toReadError(replica, error);
+      if (failure !== undefined) reject(failure);
+      replica.counts.readLatency.recordMs(this.#host.now() - start);
     });
   }
 
   /** Returns the error for the client if the read was not answered. */
-  #answer(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
+  #serve(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
     const budget = this.#budgets.get(operation);
     if (budget?.isExhausted)
       return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
-    const answer = () => replica.serveRead(client, message);
+    const respond = () => replica.serveRead(client, message);
     try {
       this.#groups.readCounts.increment(
         operation,
-        (budget?.spend(answer) ?? answer()) ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused,
+        (budget?.spend(respond) ?? respond()) ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused,
       );
       return undefined;
     } catch (error) {
@@ -99,7 +99,7 @@ export class Reads {
   keepalive(client: Client, { correlation, session }: MessageOf<'keepalive'>): void {
     this.keepalives++;
     const { coordination, sessionWatch } = this.#groups;
-    sessionWatch.keepalive(session, this.#host.now() + KEEPALIVE_MS_MAX, (error) => {
+    sessionWatch.keepalive(session, this.#host.now() + KEEPALIVE_WAIT_MS_MAX, (error) => {
       if (error === null) client.respond({ kind: 'answer', correlation, value: true });
       else
         sendFailure(
@@ -110,12 +110,12 @@ export class Reads {
     });
   }
 
-  #whyNot(replica: Replica, message: MessageOf<'read'>): ConcordError | undefined {
+  #checkRead(replica: Replica, message: MessageOf<'read'>): ConcordError | undefined {
     if (!this.#groups.isMemberOf(replica)) return this.#host.notLeaderError(replica);
-    const elsewhere = this.#groups.checkRouting(message);
-    if (elsewhere !== undefined) return elsewhere;
+    const routingError = this.#groups.checkRouting(message);
+    if (routingError !== undefined) return routingError;
     // Only the leader tells a cache what comes later.
-    if (message.operation === WATCH && !replica.raft.isLeader) return this.#host.notLeaderError(replica);
+    if (message.operation === LINE_WATCH && !replica.raft.isLeader) return this.#host.notLeaderError(replica);
     // Only an entry can say what came before it: a token that a read shows has to be seen by all that comes after.
     return message.fence === ''
       ? undefined
@@ -123,11 +123,11 @@ export class Reads {
   }
 
   /** Any replica can answer once there is a leader again: nobody has to go elsewhere. */
-  #unconfirmed(replica: Replica, error: ConcordError): ConcordError {
+  #toReadError(replica: Replica, error: ConcordError): ConcordError {
     if (error.code !== 'NOT_LEADER') return error;
-    const known = this.#host.notLeaderError(replica);
-    return known.code === 'NO_LEADER'
-      ? known
+    const redirect = this.#host.notLeaderError(replica);
+    return redirect.code === 'NO_LEADER'
+      ? redirect
       : new ConcordError('RETRY', 'the leader changed while the read was waiting: retry the read');
   }
 }

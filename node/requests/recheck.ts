@@ -10,8 +10,8 @@ import type { Groups } from '../groups/groups.js';
 import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
 import type { Network } from '../network/network.js';
-import { type AccessState, accessStateOf, whyForbidden, whyLoggedOut } from './access.js';
-import { askedOf } from './needs.js';
+import { type AccessState, accessStateOf, checkLogin, checkPermissions } from './access.js';
+import { requiredAccessOf } from './needs.js';
 
 /**
  * A connection whose user or secret was removed is closed after this time, ms. Its new requests are rejected. Meanwhile
@@ -20,9 +20,9 @@ import { askedOf } from './needs.js';
  */
 const DRAIN_MS = 300;
 
-const AMBIGUOUS =
+const AMBIGUOUS_ID_MESSAGE =
   "the user's permissions changed while several requests shared this correlation ID: use a unique ID for each request";
-const SUBSCRIPTION = askedOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
+const SUBSCRIPTION_ACCESS = requiredAccessOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
 export interface RecheckHost {
   readonly env: { readonly scheduler: Scheduler };
@@ -32,30 +32,31 @@ export interface RecheckHost {
 }
 
 /** Checks the connections of these users again. Null: those of all users. */
-export function recheck(host: RecheckHost, users: ReadonlySet<string> | null): void {
+export function recheckConnections(host: RecheckHost, users: ReadonlySet<string> | null): void {
   if (host.groups.coordination.suspended) return;
   const state = accessStateOf(host.groups);
   for (const client of [...host.network.clients.all()])
-    if (client.login !== null && (users?.has(client.login.user) ?? true)) recheckOne(host, state, client, client.login);
+    if (client.login !== null && (users?.has(client.login.user) ?? true))
+      recheckConnection(host, state, client, client.login);
 }
 
-function recheckOne(host: RecheckHost, state: AccessState, client: ClientConnection, login: Login): void {
+function recheckConnection(host: RecheckHost, state: AccessState, client: ClientConnection, login: Login): void {
   const { connection } = client;
-  const loggedOut = whyLoggedOut(state, login);
-  const unsubscribed = loggedOut ?? whyForbidden(state, login.user, SUBSCRIPTION);
-  if (unsubscribed !== null) host.status.revoke(connection, unsubscribed.message);
-  if (loggedOut !== null)
+  const loginError = checkLogin(state, login);
+  const subscriptionError = loginError ?? checkPermissions(state, login.user, SUBSCRIPTION_ACCESS);
+  if (subscriptionError !== null) host.status.revoke(connection, subscriptionError.message);
+  if (loginError !== null)
     host.env.scheduler.after(DRAIN_MS, () =>
-      loggedOut.code === 'LOGIN_FAILED'
-        ? connection.refuse(loggedOut.code, loggedOut.message, loggedOut.details)
+      loginError.code === 'LOGIN_FAILED'
+        ? connection.refuse(loginError.code, loginError.message, loginError.details)
         : connection.end(),
     );
   client.cancel((request) => {
-    if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS, { definite: false });
+    if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS_ID_MESSAGE, { definite: false });
     const { description, kind } = request;
     // The log decides the outcome of a command.
     if (kind === 'command') return null;
-    const error = whyForbidden(state, login.user, description);
+    const error = checkPermissions(state, login.user, description);
     if (error === null || error.code === 'RETRY') return null;
     return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });
   });

@@ -21,7 +21,7 @@ export class Redirects {
   members(): [id: string, address: string][] {
     const { clusterMap } = this.#groups;
     const members =
-      this.#asOf > 0 ? clusterMap.members() : this.#network.members.allIds().map((id) => ({ id, address: '' }));
+      this.#mapVersion > 0 ? clusterMap.members() : this.#network.members.allIds().map((id) => ({ id, address: '' }));
     return [...members].map(({ id, address }) => [id, this.#network.members.addressOf(id) || address]);
   }
 
@@ -29,7 +29,7 @@ export class Redirects {
    * The version of the map that this node can tell clients. 0 while a snapshot replaces the map, of which only a part is there; and after a start until the
    * node has applied again what it knew of the members, because before that it would name members that are removed.
    */
-  get #asOf(): number {
+  get #mapVersion(): number {
     const { clusterMap, coordination } = this.#groups;
     return coordination.suspended || coordination.applied < this.#network.members.identity.asOf
       ? 0
@@ -37,16 +37,16 @@ export class Redirects {
   }
 
   /** For clients: pushed to each that comes, and whenever it changes. */
-  leaders(): Message {
+  leadersMessage(): Message {
     const groups = [...this.#groups.replicas()]
       .filter((replica) => this.#groups.isMemberOf(replica))
       .map(({ raft: { id, term, leader } }): [string, number, string] => [id, term, leader]);
     const { shards } = this.#network;
-    return { kind: 'leaders', members: this.members(), groups, shards, map: this.#asOf };
+    return { kind: 'leaders', members: this.members(), groups, shards, map: this.#mapVersion };
   }
 
   /** This node has no part in the group: the map says who has. */
-  moved(group: string): ConcordError {
+  movedError(group: string): ConcordError {
     const { replicas = [], leader: preferred } = this.#groups.clusterMap.placement(group) ?? {};
     const leader = preferred || replicas.find((id) => this.#network.peers.isUp(id)) || '';
     const details = { leader, address: leader === '' ? '' : this.#network.members.addressOf(leader) };
@@ -62,7 +62,7 @@ export class Redirects {
   /** Why this node does not run a command of that group. */
   notLeader(replica: Replica): ConcordError {
     const group = replica.raft.id;
-    if (!this.#groups.isMemberOf(replica)) return this.moved(group);
+    if (!this.#groups.isMemberOf(replica)) return this.movedError(group);
     const { leader } = replica.raft;
     if (leader === '' || leader === this.#self)
       return new ConcordError('NO_LEADER', `${this.#self} knows of no leader for Raft group ${group}`);
@@ -76,8 +76,8 @@ export class Redirects {
 /** Adds to an error of a replica who the leader is: the replica knows only that its own node is not. `notLeader` gives the error with the leader. */
 export function withLeader(error: ConcordError, notLeader: () => ConcordError): ConcordError {
   if (error.code !== 'NOT_LEADER') return error;
-  const known = notLeader();
-  if (error.definite) return known;
-  const { code, message, details } = known;
+  const redirect = notLeader();
+  if (error.definite) return redirect;
+  const { code, message, details } = redirect;
   return new ConcordError(code, `${message}; the command may still be executed`, { definite: false, details });
 }

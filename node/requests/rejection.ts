@@ -25,14 +25,14 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
  * Wraps `client` so that it receives `error` in place of VOID. Other responses pass unchanged: if an earlier leader has
  * accepted the command, the `lane.void` returns the cached response.
  */
-export function reportingVoidAs(client: Client, error: ConcordError): Client {
+export function replaceVoidWith(client: Client, error: ConcordError): Client {
   const { code, message, details } = toFailureFields(error);
   const result = encode([code, message, details]);
   return {
     number: client.number,
     user: client.user,
     respond: (response) =>
-      client.respond(refusalCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
+      client.respond(rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin) => client.queueLargeResponse(begin),
     push: (pushed) => client.push(pushed),
@@ -42,7 +42,7 @@ export function reportingVoidAs(client: Client, error: ConcordError): Client {
 }
 
 /** The error code of a reply in which a state machine has rejected a command; undefined for any other response. */
-export function refusalCodeOf(response: Message): string | undefined {
+export function rejectionCodeOf(response: Message): string | undefined {
   if (response.kind !== 'reply' || response.ok) return undefined;
   const [code] = ERROR_RESULT.check(decode(response.result));
   return code;

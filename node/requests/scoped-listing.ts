@@ -6,10 +6,10 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import type { Permission } from '../../protocol/rights.js';
 import type { ListingScope } from '../../protocol/services/scoped.js';
 
-type Request = Pick<Envelope, 'operation' | 'body'>;
+type OperationCall = Pick<Envelope, 'operation' | 'body'>;
 
 /** By the number of the listing that each replaces. */
-const SCOPED = new Map(
+const SCOPED_OPERATIONS = new Map(
   Object.values<{ readonly number: number; readonly scoping?: ListingScope }>(OPERATIONS).flatMap(
     ({ number, scoping }) =>
       scoping === undefined ? [] : [[scoping.replaces, { number, kind: scoping.kind }] as const],
@@ -31,8 +31,8 @@ export function scopeListing(message: Message, rights: readonly Permission[]): M
   }
 }
 
-function withScope<R extends Request>(request: R, rights: readonly Permission[]): R | undefined {
-  const scoped = SCOPED.get(request.operation);
+function withScope<R extends OperationCall>(request: R, rights: readonly Permission[]): R | undefined {
+  const scoped = SCOPED_OPERATIONS.get(request.operation);
   if (scoped === undefined) return undefined;
   const patterns = rights
     .filter(({ level, kind }) => kind === scoped.kind && (level === 'read' || level === 'write'))

@@ -7,17 +7,17 @@ import { type Client, observeResponse } from '../network/client.js';
 import type { Directory } from '../services/sessions.js';
 
 /** Entries of ended sessions that are tolerated in addition to one per open session. */
-const SLACK = 64;
+const STALE_ADDRESSES_MAX = 64;
 
 export class SessionAddresses {
-  readonly #directory: Directory;
+  readonly #provider: Directory;
   readonly #addresses = new Map<number, string>();
 
-  constructor(directory: Directory) {
-    this.#directory = directory;
+  constructor(provider: Directory) {
+    this.#provider = provider;
   }
 
-  of(session: number): string | null {
+  addressOf(session: number): string | null {
     return this.#addresses.get(session) ?? null;
   }
 
@@ -29,10 +29,10 @@ export class SessionAddresses {
   }
 
   record(session: number, { address }: Client): void {
-    const { sessions } = this.#directory;
+    const { sessions } = this.#provider;
     if (!address || !sessions.alive(session)) return;
     this.#addresses.set(session, address);
-    if (this.#addresses.size <= 2 * sessions.size + SLACK) return;
+    if (this.#addresses.size <= 2 * sessions.size + STALE_ADDRESSES_MAX) return;
     for (const id of this.#addresses.keys()) if (!sessions.alive(id)) this.#addresses.delete(id);
   }
 }

@@ -13,8 +13,8 @@ import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
-import type { Given } from '../requests/invited.js';
-import { INVITED } from '../requests/needs.js';
+import type { JoinGrant } from '../requests/invited.js';
+import { INVITED_COMMAND } from '../requests/needs.js';
 import { usage } from '../startup/own-identity.js';
 import { CERTIFICATES, type NodeSettings } from './files.js';
 import { DEFAULT_DATA, DEFAULT_PORT, flagsOf, type SetupOptions } from './options.js';
@@ -64,13 +64,14 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
       ? new ConcordError(error.code, TOO_LATE)
       : error;
   });
-  const given = (await cluster.admin(INVITED, options.id === undefined ? {} : { id: options.id })).value as Given;
+  const given = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
+    .value as JoinGrant;
   const advertise = options.advertise || chooseAddress(options.listen, [await localHostTowards(nodes[0] ?? '')]);
   const listen = options.listen ?? (await wildcardFor(advertise));
   const config = validate({ id: given.id, ...options, cluster: given.cluster, advertise, listen });
   await checkHttp(config, async () => {
     const close = await listenWithTls(new TlsNetwork(parseCredentials(given, given.tls_name)), listen);
-    await cluster.admin(INVITED, { reach: advertise }).finally(close);
+    await cluster.admin(INVITED_COMMAND, { reach: advertise }).finally(close);
   });
   const settings = { ...settingsOf(config, options), join: given.nodes, tls_name: given.tls_name };
   return { config, settings, certificate: given };

@@ -1,6 +1,6 @@
 /** Holders that do not return cache lines, and clients that give up holds after their permission was revoked. */
 import { expect } from 'chai';
-import { isLettingGo } from '../../node/requests/letting-go.js';
+import { isReleasingOwnHold } from '../../node/requests/letting-go.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
@@ -227,7 +227,7 @@ describe('a command without permission', () => {
       const { machine } = cluster.replica(group === 'c' ? 'n1' : 'n2', group) ?? expect.fail();
       const place = { group, session: operator.session.id, lane: 1, confirmed: 0, deadline_ms: 1, name: 'jobs' };
       const command = { fence: '', principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
-      return isLettingGo(machine, { ...place, ...command, ...changes });
+      return isReleasingOwnHold(machine, { ...place, ...command, ...changes });
     };
     const [held, ready] = [
       [1, 1],

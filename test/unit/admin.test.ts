@@ -1,7 +1,7 @@
 /** Words for one node: what they answer, from memory and from disk, and that they answer in every case. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { Admin } from '../../node/requests/admin.js';
+import { AdminHandler } from '../../node/requests/admin.js';
 import { firstCommandEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
 import { GroupsWorld, Listener } from './groups-world.js';
@@ -20,7 +20,7 @@ interface Row {
 describe('admin requests', () => {
   let world: GroupsWorld;
   let client: Listener;
-  let words: Map<string, Admin>;
+  let words: Map<string, AdminHandler>;
   let loads: number;
   /** First entries of runs that the log gives back before they are read. */
   let released: Set<number>;
@@ -31,7 +31,7 @@ describe('admin requests', () => {
     world = new GroupsWorld(ids, log_cache_bytes_max === undefined ? {} : { log_cache_bytes_max });
     words = new Map(ids.map((self) => [self, admin(self)]));
     world.onTurn = () => {
-      for (const one of words.values()) one.turn(world.now);
+      for (const one of words.values()) one.checkTransfers(world.now);
     };
     client = new Listener();
     loads = 0;
@@ -42,31 +42,31 @@ describe('admin requests', () => {
     world.lead('n1', 'c');
   }
 
-  function admin(self: string): Admin {
-    return new Admin({
-      invited: () => {},
-      certificate: () => {},
-      backup: () => {},
+  function admin(self: string): AdminHandler {
+    return new AdminHandler({
+      handleInvitation: () => {},
+      handleCertificate: () => {},
+      handleBackup: () => {},
       compare: () => {},
       skip: () => {},
-      failed: (_, error) => {
+      reportException: (_, error) => {
         throw error;
       },
       self,
       now: () => world.now,
       replica: (group) => world.node(self).replica(group),
       notLeaderError: (replica) => world.notLeader(replica),
-      load: (run, done) => {
+      loadBatch: (run, done) => {
         loads++;
         done(released.has(run.first) ? null : (run.location as Buffer));
       },
-      checkpoint: () => checkpoint,
+      checkpointIndex: () => checkpoint,
       status: () => ({ node: self }),
       sessions: () => ['rows'],
       metrics: (pattern) => [[`metric ${pattern}`, {}, 1]],
       ring: (name) => ({ name }),
-      cache: (word, argument, _, done) => done({ word, ...argument }),
-      files: () => {
+      handleCache: (word, argument, _, done) => done({ word, ...argument }),
+      handleFiles: () => {
         throw new Error('unexpected admin request for files');
       },
       wake: () => {},
@@ -77,7 +77,7 @@ describe('admin requests', () => {
 
   function ask(word: string, argument: unknown = null, options: { node?: string; deadline_ms?: number } = {}): number {
     const { node = 'n1', deadline_ms = 1000 } = options;
-    words.get(node)?.ask(client, { kind: 'admin', correlation: ++correlation, deadline_ms, word, argument });
+    words.get(node)?.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms, word, argument });
     world.turn();
     return correlation;
   }

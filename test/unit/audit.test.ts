@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { FAULT_COMMANDS } from '../../node/faults/injection.js';
 import type { Client } from '../../node/network/client.js';
-import { Audit, type AuditLine } from '../../node/requests/audit.js';
+import { type AuditLine, AuditLog } from '../../node/requests/audit.js';
 import { encode } from '../../protocol/codec.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -42,12 +42,12 @@ const failure = (code: string, definite: boolean): Message => ({
 describe('the audit log', () => {
   let world: FakeWorld;
   let lines: AuditLine[];
-  let audit: Audit;
+  let audit: AuditLog;
 
   beforeEach(() => {
     world = new FakeWorld();
     lines = [];
-    audit = new Audit(world.scheduler, (_, line) => lines.push(line));
+    audit = new AuditLog(world.scheduler, (_, line) => lines.push(line));
   });
 
   it('covers every operation that can require the `operate` permission', () => {
@@ -65,7 +65,7 @@ describe('the audit log', () => {
     });
     expect(privileged).to.include.members(['user.set', 'user.page', 'member.leave', 'lock.revoke', 'session.open']);
     for (const name of privileged)
-      audit.rejected(
+      audit.logRejection(
         CLIENT,
         { kind: 'command', correlation: 1, envelope: encodeEnvelope(envelope(name, [])) },
         FORBIDDEN,
@@ -113,14 +113,15 @@ describe('the audit log', () => {
     audit.watchCommand(CLIENT, envelope('user.set', [SECRET, null, 1, hash, 0])).respond(DONE);
     audit.watch(CLIENT, admin('certificate', { cert: RANDOM, key: RANDOM, ca: RANDOM })).respond(DONE);
     for (const shown of [SECRET, RANDOM])
-      audit.loginFailed(ADDRESS, Buffer.from(shown), new ConcordError('LOGIN_FAILED'));
+      audit.logFailedLogin(ADDRESS, Buffer.from(shown), new ConcordError('LOGIN_FAILED'));
     expect(lines.map(({ user }) => user)).to.deep.equal(['ann', 'ann', 'bob', null]);
     for (const hidden of [RANDOM, hash.toString('hex'), hash.toString('base64'), String([...hash])])
       expect(JSON.stringify(lines)).not.to.include(hidden);
   });
 
   it('limits login failures per host, and logs how many it suppressed', async () => {
-    const fail = (address: string) => audit.loginFailed(address, Buffer.from(SECRET), new ConcordError('LOGIN_FAILED'));
+    const fail = (address: string) =>
+      audit.logFailedLogin(address, Buffer.from(SECRET), new ConcordError('LOGIN_FAILED'));
     for (let port = 1; port <= 100; port++) fail(`127.0.0.1:${port}`);
     fail('127.0.0.2:1');
     expect(lines).to.have.length(11);
@@ -131,7 +132,7 @@ describe('the audit log', () => {
   });
 
   it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
-    for (let i = 0; i < 150; i++) audit.rejected(CLIENT, admin('fill'), FORBIDDEN);
+    for (let i = 0; i < 150; i++) audit.logRejection(CLIENT, admin('fill'), FORBIDDEN);
     audit.watch(CLIENT, admin('heal')).respond(DONE);
     audit.close();
     expect(lines.slice(100).map(({ outcome, suppressed }) => [outcome, suppressed])).to.deep.equal([

@@ -1,7 +1,7 @@
 /** The way of a command into a log: refused at once where it cannot run, parked until its session is known here, in order, in time. */
 import { expect } from 'chai';
 import type { Replica } from '../../node/replicas/replica.js';
-import { Commands } from '../../node/requests/commands.js';
+import { CommandHandler } from '../../node/requests/commands.js';
 import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import type { ErrorCode } from '../../protocol/errors.js';
@@ -14,7 +14,7 @@ const BODY = Buffer.from([1]);
 
 describe('command submission', () => {
   let world: GroupsWorld;
-  let commands: Commands;
+  let commands: CommandHandler;
   let client: Listener;
   let lacksSpace: boolean;
   let correlation: number;
@@ -25,7 +25,7 @@ describe('command submission', () => {
     world.lead('n1', 's0');
     world.lead(ids[1] ?? 'n1', 'c');
     const groups = world.node('n1');
-    commands = new Commands(
+    commands = new CommandHandler(
       {
         now: () => world.now,
         notLeader: (replica) => world.notLeader(replica),
@@ -71,7 +71,7 @@ describe('command submission', () => {
 
   function catchUp(): void {
     world.unreached.delete('n1/c');
-    world.until(() => commands.parked === 0);
+    world.until(() => commands.parkedCount === 0);
   }
 
   function said(to: number): unknown {
@@ -153,7 +153,7 @@ describe('command submission', () => {
     it('parks commands until the session is known, then runs them in sequence order', () => {
       const session = unknownSession();
       const sent = [1, 2, 3].map((lane) => enqueue(session, lane));
-      expect([client.said, commands.parked]).to.deep.equal([{}, 3]);
+      expect([client.said, commands.parkedCount]).to.deep.equal([{}, 3]);
       catchUp();
       expect(sent.map((one) => client.said[one])).to.deep.equal([1, 2, 3]);
     });
@@ -185,7 +185,7 @@ describe('command submission', () => {
       expect(client.said).to.deep.equal({});
       world.pass(20);
       expectCode(short, 'DEADLINE');
-      expect([client.said[long], commands.parked]).to.deep.equal([undefined, 1]);
+      expect([client.said[long], commands.parkedCount]).to.deep.equal([undefined, 1]);
     });
 
     it('rejects a parked command with DEADLINE if the session becomes known only after the deadline', () => {
@@ -226,10 +226,10 @@ describe('command submission', () => {
         return sent;
       };
       expect(sentUntilFull(BODY)).to.equal(16_385);
-      expect(commands.parked).to.equal(16_384);
+      expect(commands.parkedCount).to.equal(16_384);
       world.pass(5000);
       commands.retry();
-      expect([commands.parked, commands.parkedBytes]).to.deep.equal([0, 0]);
+      expect([commands.parkedCount, commands.parkedBytes]).to.deep.equal([0, 0]);
       client.answers.length = 0;
       expect(sentUntilFull(Buffer.alloc(900_000)), 'byte limit of 64 MiB').to.equal(75);
     });
@@ -304,7 +304,7 @@ describe('command submission', () => {
     const cache = world.replica('n1', 'c').raft.log.last;
     const closed = send(session, 1, 'session.close', [cache], { group: 'c' });
     world.stalled.delete('n1/c');
-    world.until(() => commands.parked === 0);
+    world.until(() => commands.parkedCount === 0);
     const { sessions } = world.node('n1');
     expect([said(closed), sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([true, true, true]);
     expect(said(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(false);

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { createFaultyEnvironment, FAULT_COMMANDS, type FaultInjection } from '../../node/faults/injection.js';
-import { Admin } from '../../node/requests/admin.js';
+import { AdminHandler } from '../../node/requests/admin.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { until } from '../integration/until.js';
@@ -21,7 +21,7 @@ describe('fault injection', () => {
   let data: string;
   let injection: FaultInjection;
   let client: Listener;
-  let admin: Admin;
+  let admin: AdminHandler;
   let news: string[];
   let correlation: number;
 
@@ -40,39 +40,39 @@ describe('fault injection', () => {
   });
   afterEach(() => rmSync(data, { recursive: true }));
 
-  function make(faults: FaultInjection | null): Admin {
+  function make(faults: FaultInjection | null): AdminHandler {
     const nothing = () => {
       throw new Error('unexpected call in this test');
     };
-    return new Admin({
-      invited: () => {},
-      certificate: () => {},
-      backup: () => {},
+    return new AdminHandler({
+      handleInvitation: () => {},
+      handleCertificate: () => {},
+      handleBackup: () => {},
       compare: () => {},
       skip: () => {},
-      failed: (_, error) => {
+      reportException: (_, error) => {
         throw error;
       },
       self: 'n1',
       now: () => 0,
       replica: () => undefined,
       notLeaderError: nothing,
-      load: nothing,
-      checkpoint: nothing,
+      loadBatch: nothing,
+      checkpointIndex: nothing,
       status: nothing,
       sessions: nothing,
       metrics: nothing,
       ring: nothing,
-      cache: nothing,
-      files: nothing,
+      handleCache: nothing,
+      handleFiles: nothing,
       wake: () => {},
-      broken: (word) => news.push(word),
+      onFaultsChanged: (word) => news.push(word),
       ...(faults && { faults }),
     });
   }
 
   function ask(word: string, argument: unknown = {}): number {
-    admin.ask(client, { kind: 'admin', correlation: ++correlation, deadline_ms: 1000, word, argument });
+    admin.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms: 1000, word, argument });
     return correlation;
   }
 

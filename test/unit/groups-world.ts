@@ -6,7 +6,7 @@ import { type Client, sendFailure } from '../../node/network/client.js';
 import type { EntryBatch } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../../node/replicas/replica.js';
-import { Reads } from '../../node/requests/reads.js';
+import { ReadHandler } from '../../node/requests/reads.js';
 import { commandEntry } from '../../node/services/entry.js';
 import type { Recovered } from '../../node/storage/log.js';
 import { decode } from '../../protocol/codec.js';
@@ -75,7 +75,7 @@ function sense(message: Message): unknown {
 export class GroupsWorld {
   now = 1000;
   readonly nodes = new Map<string, Groups>();
-  readonly #reads = new Map<string, Reads>();
+  readonly #reads = new Map<string, ReadHandler>();
   /** "n1/c": what that replica saves does not become durable. */
   readonly stalled = new Set<string>();
   /** "n1/c": that replica hears nothing. */
@@ -135,7 +135,7 @@ export class GroupsWorld {
   }
 
   /** What answers reads and keepalives at a node. */
-  reads(id: string): Reads {
+  reads(id: string): ReadHandler {
     const reportException = (_: string, error: unknown) => {
       throw error;
     };
@@ -144,7 +144,7 @@ export class GroupsWorld {
       notLeaderError: (replica: Replica) => this.notLeader(replica),
       reportException,
     };
-    const reads = this.#reads.get(id) ?? new Reads(this.node(id), host);
+    const reads = this.#reads.get(id) ?? new ReadHandler(this.node(id), host);
     this.#reads.set(id, reads);
     return reads;
   }

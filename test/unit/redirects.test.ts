@@ -13,7 +13,7 @@ describe('member list that a node reports to clients', () => {
     const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
     const members = { identity: { asOf: 30 }, allIds: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
     const redirects = new Redirects('n2', groups as unknown as Groups, { members, shards: 1 } as unknown as Network);
-    return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leaders()).map };
+    return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leadersMessage()).map };
   }
 
   it('comes from the cluster map if that is current', () => {

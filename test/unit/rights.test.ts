@@ -1,7 +1,7 @@
 /** Who may do what: a table of rights, requests and names. Each cell is a test. */
 import { expect } from 'chai';
-import { whyForbidden, whyLoggedOut } from '../../node/requests/access.js';
-import { askedOf } from '../../node/requests/needs.js';
+import { checkLogin, checkPermissions } from '../../node/requests/access.js';
+import { requiredAccessOf } from '../../node/requests/needs.js';
 import { commandEntry } from '../../node/services/entry.js';
 import { coordinationMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
@@ -30,8 +30,9 @@ function answer(may: string, message: Message): string | undefined {
   run('session.open', ['own', 10_000], 'ann');
   run('session.open', ['of another', 10_000], 'ben');
   run('user.set', ['ann', packPermissions(rights), 0, SECRET, 0], '');
-  const state = { known: index, users, sessions };
-  return (whyLoggedOut(state, { user: 'ann', hash: SECRET }) ?? whyForbidden(state, 'ann', askedOf(message)))?.code;
+  const state = { knownIndex: index, users, sessions };
+  return (checkLogin(state, { user: 'ann', hash: SECRET }) ?? checkPermissions(state, 'ann', requiredAccessOf(message)))
+    ?.code;
 }
 
 function command<N extends OperationName>(

@@ -1,7 +1,7 @@
 /** Schedules under the rules of release 0.3.0: late runs, corrected clocks, and leaders that lack a time zone. */
 import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
-import { whyBadCron } from '../../node/requests/cron-check.js';
+import { findCronProblem } from '../../node/requests/cron-check.js';
 import { dateEntry, decodeEntry, planEntry } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
@@ -73,7 +73,7 @@ function led(start: number, version = 4) {
       ask(P, 'queue.schedule', argumentOf(...given));
       settle();
     },
-    check: (...given: Parameters<typeof argumentOf>) => whyBadCron(leader as never, 'jobs', argumentOf(...given)),
+    check: (...given: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...given)),
     pass: (ms: number) => move(ms, ms, false),
     /** Sets the clocks forward, or back if `ms` is negative. */
     jump: (ms: number) => move(0, ms, true),

@@ -1,7 +1,7 @@
 /** What a node answers to clients that come before it has what it needs. */
 import { expect } from 'chai';
 import type { ClientConnection } from '../../node/network/clients.js';
-import { type Serving, serve } from '../../node/requests/requests.js';
+import { type RequestHandlers, serveRequest } from '../../node/requests/requests.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -27,7 +27,11 @@ describe('a node that has just started', () => {
   function asked(message: typeof READ | typeof WRITE, unfit: ConcordError | null): unknown {
     const client = Object.assign(new Listener(), { login: null, beginRequest() {}, tryStart: () => true });
     const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
-    serve({ unfitForFiles: () => unfit, files } as unknown as Serving, client as unknown as ClientConnection, message);
+    serveRequest(
+      { checkFilesReady: () => unfit, files } as unknown as RequestHandlers,
+      client as unknown as ClientConnection,
+      message,
+    );
     return client.said[1];
   }
 
