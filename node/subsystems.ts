@@ -313,8 +313,8 @@ export class Subsystems {
       isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
       peers: {
         self: options.id,
-        sessions: (from) => groups.sessions.ofNodes(from),
-        isSessionOpen: (session) => groups.sessions.alive(session),
+        sessions: (from) => groups.sessions.allWithNodes(from),
+        isSessionOpen: (session) => groups.sessions.isOpen(session),
         nodeOf: (session) => groups.sessions.nodeOf(session),
         connected: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),

@@ -1,6 +1,6 @@
 /** Changes rows in the state store of a stopped node. The rows get valid checksums, as if a bug had written them. */
 import { promisify } from 'node:util';
-import { prefixOf } from '../node/services/cut.js';
+import { keyPrefixOf } from '../node/services/cut.js';
 import { headsOf } from '../node/storage/checkpoint-head.js';
 import { RowPacker } from '../node/world/packed-rows.js';
 import { rowsBehind, type StateStores } from '../node/world/state-store.js';
@@ -15,7 +15,7 @@ export async function alterRow(
   const store = await promisify(stores.open.bind(stores))(`${data}/base`);
   const space = store && headsOf(store).get(group)?.space;
   if (store == null || space == null) throw new Error(`${data} has no checkpoint of ${group}`);
-  const prefix = prefixOf(table);
+  const prefix = keyPrefixOf(table);
   const [row] = rowsBehind(store, space, prefix);
   if (!row?.key.subarray(0, prefix.length).equals(prefix)) throw new Error(`${group} has no row in ${table}`);
   const packer = new RowPacker(1);

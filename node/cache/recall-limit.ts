@@ -9,7 +9,7 @@ import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
 import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/services/cache.js';
 import type { Replica } from '../replicas/replica.js';
 import { Lines } from '../services/cache/lines.js';
-import type { Directory } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions.js';
 
 /** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
 const RECALL_GRACE_MS = 200;
@@ -19,7 +19,7 @@ const CHECK_INTERVAL_MS = 50;
 
 const { lines_per_command_max } = CACHE_SERVICE.limits;
 
-interface RecallLimitGroups extends Directory {
+interface RecallLimitGroups extends SessionsProvider {
   readonly coordination: Replica;
   shards(): Iterable<Replica>;
 }
@@ -79,7 +79,7 @@ export class RecallLimit {
       } else if (age_ms >= RECLAIM_AFTER_MS) this.#reclaim(shard, session, false);
     }
     // Only the cache of a node receives an owner's writes, so no other backup has anything to recover.
-    for (const backup of lines.awaited()) {
+    for (const backup of lines.watchedSessions()) {
       if (this.#ttlOfClient(backup) === undefined) continue;
       this.#hasOpenRecalls = true;
       this.#reclaim(shard, backup, true);

@@ -7,7 +7,7 @@ import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupId } from '../raft/types.js';
 import { isContainable } from '../replicas/stop.js';
-import { prefixOf } from '../services/cut.js';
+import { keyPrefixOf } from '../services/cut.js';
 import { FILE_ROW, hashBytes } from '../services/files/rows.js';
 import { stringKey } from '../services/keys.js';
 import { Chunks } from '../snapshots/chunks.js';
@@ -22,7 +22,7 @@ const IDLE_TIMEOUT_MS = 60_000;
 /** Bytes of rows in which one part looks for files. */
 const FILE_SCAN_BYTES = 64 << 10;
 
-const FILES_PREFIX = prefixOf('files');
+const FILES_PREFIX = keyPrefixOf('files');
 
 /** The next part of a group: rows, or behind the last of them the files that they name. Of the last part both are empty. */
 export interface BackupPart {

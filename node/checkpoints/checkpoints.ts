@@ -6,7 +6,7 @@
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import type { Cut } from '../services/cut.js';
+import type { CheckpointView } from '../services/cut.js';
 import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import type { Pin } from '../storage/inventory.js';
 import type { Log } from '../storage/log.js';
@@ -70,7 +70,7 @@ interface RunningCheckpoint {
   readonly term: number;
   /** When the checkpoint began, monotonic ms. */
   readonly startedAt: number;
-  readonly view: Cut;
+  readonly view: CheckpointView;
   readonly transaction: StoreWrite;
   /** Bytes of the rows that were added to the transaction. */
   bytes: number;
@@ -220,7 +220,7 @@ export class Checkpoints {
   #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
     const { raft, machine } = replica;
     const index = replica.applied;
-    if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.countRows();
+    if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
     const metadata: CheckpointHead = {
       space: this.#latest.get(raft.id)?.space ?? this.allocateSpace(),
       index,
@@ -232,7 +232,7 @@ export class Checkpoints {
     const startedAt = this.#host.now();
     this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });
     const transaction = this.#store.begin();
-    const view = machine.cut();
+    const view = machine.beginCheckpoint();
     const progress = { bytes: 0, hasAllRows: false, isCommitting: false };
     this.#running.set(raft.id, {
       replica,
@@ -301,7 +301,7 @@ export class Checkpoints {
         const replay_max = now > begun.at + BUSY_CHECKPOINT_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
         const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_FRACTION);
         if (isReplayTooLong && this.#canBegin(replica)) return replica;
-        observed = { applied: replica.appliedBytes, dirty: replica.machine.dirty, at: now };
+        observed = { applied: replica.appliedBytes, dirty: replica.machine.dirtyBytes, at: now };
         this.#observed.set(id, observed);
       }
       dirty += observed.dirty;
@@ -362,7 +362,7 @@ export class Checkpoints {
 
   #onCommitted(group: GroupId, checkpoint: RunningCheckpoint): void {
     const { metadata, view, startedAt, bytes } = checkpoint;
-    view.flushed();
+    view.onFlushed();
     this.writtenCount++;
     this.durations.recordMs(this.#host.now() - startedAt);
     this.sizes.record(bytes);

@@ -33,7 +33,7 @@ export function restoreCheckpoint(
       const rows = reader.next(bytes_max);
       bytes_max = Math.min(4 * bytes_max, SLICE_BYTES_MAX);
       for (const { key, value } of rows) {
-        const resumeAfter = machine.feed(key, value);
+        const resumeAfter = machine.loadRow(key, value);
         if (resumeAfter === undefined) continue;
         reader.close();
         reader = store.read(metadata.space, resumeAfter);
@@ -44,7 +44,7 @@ export function restoreCheckpoint(
         scheduler.defer(loadSlice);
         return;
       }
-      machine.restored(metadata.time);
+      machine.onRestored(metadata.time);
     } catch (error) {
       reader.close();
       done(error as Error);

@@ -34,12 +34,12 @@ export class DirtyLimit {
     const { applied, appliedBytes, machine } = replica;
     const count = this.#counts.get(replica) as DirtyCount;
     if (appliedBytes < count.recountBytes && applied < count.recountIndex) return false;
-    const { dirty } = machine;
-    if (dirty > this.#bytes_max) return true;
+    const { dirtyBytes } = machine;
+    if (dirtyBytes > this.#bytes_max) return true;
     const total_max = Math.max(this.#bytes_max, TOTAL_BYTES_MIN);
     // A group within its equal share does not wait for the others, so busy shards cannot stop `c` or quiet shards.
-    const isAboveEqualShare = dirty > total_max / this.#counts.size;
-    count.bytes = dirty;
+    const isAboveEqualShare = dirtyBytes > total_max / this.#counts.size;
+    count.bytes = dirtyBytes;
     count.index = applied;
     // A cached count is too high if that group has written a checkpoint since.
     if (isAboveEqualShare && this.#totalDirtyBytes(false) > total_max && this.#totalDirtyBytes(true) > total_max)
@@ -53,7 +53,7 @@ export class DirtyLimit {
   #totalDirtyBytes(isExact: boolean): number {
     let total = 0;
     for (const [{ applied, machine }, count] of this.#counts) {
-      if (isExact || count.index !== applied) count.bytes = machine.dirty;
+      if (isExact || count.index !== applied) count.bytes = machine.dirtyBytes;
       count.index = applied;
       total += count.bytes;
     }

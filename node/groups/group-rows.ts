@@ -1,7 +1,7 @@
 /** The rows of one table of a group in the state store, for a table that reads rows only when they are wanted. */
 import type { GroupId } from '../raft/types.js';
 import type { ReadBudget } from '../services/read-cache.js';
-import type { RowsBelow } from '../services/rows-below.js';
+import type { StoredRows } from '../services/rows-below.js';
 import type { StoredRow } from '../world/state-store.js';
 
 /** Reads rows of groups by their whole keys. */
@@ -10,7 +10,7 @@ export interface GroupRowSource {
   rowsAfter(group: GroupId, key: Buffer): IterableIterator<StoredRow>;
 }
 
-export class GroupRows implements RowsBelow {
+export class GroupRows implements StoredRows {
   readonly budget: ReadBudget | undefined;
   readonly #source: GroupRowSource;
   readonly #group: GroupId;
@@ -28,7 +28,7 @@ export class GroupRows implements RowsBelow {
     return this.#source.readRow(this.#group, Buffer.concat([this.#prefix, key]));
   }
 
-  *behind(after: Buffer): IterableIterator<readonly [Buffer, Buffer]> {
+  *scanAfter(after: Buffer): IterableIterator<readonly [Buffer, Buffer]> {
     const { length } = this.#prefix;
     for (const { key, value } of this.#source.rowsAfter(this.#group, Buffer.concat([this.#prefix, after]))) {
       if (key.length < length || this.#prefix.compare(key, 0, length) !== 0) return;

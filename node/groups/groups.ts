@@ -20,7 +20,7 @@ import type { GroupMachine } from '../services/group-machine.js';
 import type { Locks } from '../services/locks/locks.js';
 import { type MachineLimits, ServiceCounts } from '../services/machines.js';
 import type { Messages } from '../services/messages/messages.js';
-import type { Sessions } from '../services/sessions.js';
+import type { SessionService } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
 import { DirtyLimit } from './dirty-limit.js';
@@ -124,7 +124,7 @@ export class Groups {
     this.#dirtyLimit = new DirtyLimit(this.replicas(), options.memory_budget);
   }
 
-  get sessions(): Sessions {
+  get sessions(): SessionService {
     return this.#machines.services.sessions;
   }
 

@@ -6,7 +6,7 @@ import { PermissionRevoker } from '../leader/revoker.js';
 import { SessionExpirer } from '../leader/session-expiry.js';
 import { SessionSweeper } from '../leader/sweeper.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
-import type { Directory } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions.js';
 import type { UserChange, Users } from '../services/users/users.js';
 
 /** Delay before the tasks of a Raft group run again after one of them has thrown, ms. */
@@ -18,7 +18,7 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
   readonly onScheduleProblem?: ProblemReporter;
 }
 
-interface HostedGroups extends Directory {
+interface HostedGroups extends SessionsProvider {
   readonly users: Users;
   readonly requiresLogin: boolean;
   readonly coordination: Replica;

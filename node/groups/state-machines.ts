@@ -2,15 +2,15 @@
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupId } from '../raft/types.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
-import { prefixOf } from '../services/cut.js';
+import { keyPrefixOf } from '../services/cut.js';
 import type { Version } from '../services/files/rows.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import {
-  type Coordination,
-  coordinationMachine,
+  type CoordinationMachine,
+  createCoordinationMachine,
+  createShardMachine,
   type MachineLimits,
   type ServiceCounts,
-  shardMachine,
 } from '../services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
@@ -28,14 +28,14 @@ export interface StateMachinesHost extends GroupRowSource {
 
 export class StateMachines {
   /** The services of `c`. `reset` replaces them. */
-  services: Coordination;
+  services: CoordinationMachine;
   /** For each shard, the messages of its queues and the values of its keys. */
   readonly messageStores = new Map<GroupId, readonly Messages[]>();
   readonly #limits: MachineLimits;
   readonly #counts: ServiceCounts;
   readonly #host: StateMachinesHost;
   readonly #readBudget: ReadBudget;
-  readonly #createServices: () => Coordination;
+  readonly #createServices: () => CoordinationMachine;
 
   constructor(
     { limits = {}, memory_budget }: { readonly limits?: MachineLimits; readonly memory_budget: number },
@@ -48,7 +48,7 @@ export class StateMachines {
     this.#host = host;
     this.#readBudget = new ReadBudget(memory_budget * READ_CACHE_FRACTION);
     this.#createServices = () =>
-      coordinationMachine(new Tables(), limits, counts, host.onFileVersionRemoved, onUserChanged);
+      createCoordinationMachine(new Tables(), limits, counts, host.onFileVersionRemoved, onUserChanged);
     this.services = this.#createServices();
   }
 
@@ -60,11 +60,11 @@ export class StateMachines {
   }
 
   #createShard(id: GroupId): GroupMachine {
-    const rowsOf = (table: string) => new GroupRows(this.#host, id, prefixOf(table), this.#readBudget);
+    const rowsOf = (table: string) => new GroupRows(this.#host, id, keyPrefixOf(table), this.#readBudget);
     const readerOf = (rows: GroupRows) => (key: Buffer) => rows.get(key);
     const messages = new Messages(readerOf(rowsOf(MESSAGES_TABLE)));
     const values = new Values(readerOf(rowsOf(VALUES_TABLE)));
     this.messageStores.set(id, [messages, values]);
-    return shardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
+    return createShardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
   }
 }

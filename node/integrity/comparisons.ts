@@ -9,7 +9,7 @@ import type { ComparisonResult, ReplicaDifference } from '../../protocol/node-st
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { DIGEST_VERSION, type TableHashes } from '../services/digest.js';
-import { digestEntry } from '../services/entry.js';
+import { encodeDigestEntry } from '../services/entry.js';
 import type { LogPosition } from '../services/machine.js';
 import { RULES_V4 } from '../services/rules.js';
 import { ReplicaDigester } from './digests.js';
@@ -185,7 +185,7 @@ export class ReplicaComparer {
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
       if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
       else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.findOutdated(RULES_V4) === '') {
-        replica.propose(toProposal(digestEntry(), RULES_V4), null);
+        replica.propose(toProposal(encodeDigestEntry(), RULES_V4), null);
         group.nextComparisonAt = now + PEER_DIGEST_WAIT_MS;
       }
     }

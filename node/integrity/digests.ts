@@ -50,7 +50,7 @@ export class ReplicaDigester {
     const { id: group } = replica.raft;
     this.#jobs.get(group)?.reader?.close();
     const pausedUntil = this.#host.now() + PAUSE_MS_MAX;
-    const job: DigestJob = { replica, index, digest: replica.machine.newDigest(), pausedUntil, reader: undefined };
+    const job: DigestJob = { replica, index, digest: replica.machine.createDigest(), pausedUntil, reader: undefined };
     this.#jobs.set(group, job);
     if (this.#jobs.size > CONCURRENT_DIGESTS_MAX) this.#finishJob(job, null);
     else if (!this.#tryStartCheckpoint(job)) replica.pause(pausedUntil);

@@ -11,7 +11,7 @@
  * highest.
  */
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { fencesEntry } from '../services/entry.js';
+import { encodeFencesEntry } from '../services/entry.js';
 
 /** Locks that a shard remembers before it needs a floor. */
 export const FENCE_PRUNE_THRESHOLD = 1000;
@@ -35,7 +35,7 @@ export class FencePruner {
     this.#nextPruneAt = now + PRUNE_INTERVAL_MS_MIN;
     const lowWaterMark = this.#lowestHeldToken();
     if (this.#shard.machine.fences.lowest < lowWaterMark)
-      this.#shard.propose(toProposal(fencesEntry(lowWaterMark)), null);
+      this.#shard.propose(toProposal(encodeFencesEntry(lowWaterMark)), null);
   }
 
   deadline(): number {

@@ -1,7 +1,7 @@
 /** Decides the next run of a cron schedule from its last run and the wall clock, which may have been corrected since. */
 import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
-import type { Unplanned } from '../services/machine.js';
+import type { UnplannedSchedule } from '../services/machine.js';
 import type { CronState } from '../services/queues/schedules.js';
 
 /** If the clock is at most this far behind the last run, no run is repeated, ms. Clocks can differ by this much. */
@@ -27,7 +27,7 @@ interface CachedSearch {
 const searchCache = new Map<string, CachedSearch>();
 
 /** The plan for a schedule that is new or has just run. The next run can be overdue. */
-export function planRun({ cron, timezone, last }: Unplanned, wall: number): NextRun {
+export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: number): NextRun {
   try {
     const search = getCachedSearch(cron, timezone);
     const timeAfter = (after: number) => {

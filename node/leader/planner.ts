@@ -5,9 +5,15 @@
 import { clipText } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { PLANS_MAX, planEntry, WALL_PLANS_MAX, type WallPlan, wallPlanEntry } from '../services/entry.js';
+import {
+  encodePlanEntry,
+  encodeWallPlanEntry,
+  PLANS_MAX,
+  WALL_PLANS_MAX,
+  type WallPlannedRun,
+} from '../services/entry.js';
 import { compareStrings } from '../services/keys.js';
-import type { Unplanned } from '../services/machine.js';
+import type { UnplannedSchedule } from '../services/machine.js';
 import { Queues } from '../services/queues/queues.js';
 import type { Schedules, Times } from '../services/queues/schedules.js';
 import { RULES_V4 } from '../services/rules.js';
@@ -38,7 +44,7 @@ export type ProblemReporter = (fields: { group: string; queue: string; schedule:
 
 /** The plans of one entry. */
 class PlanBatch {
-  readonly plans: WallPlan[] = [];
+  readonly plans: WallPlannedRun[] = [];
   #characters = 0;
   readonly #plans_max: number;
   readonly #shard: Replica;
@@ -55,7 +61,7 @@ class PlanBatch {
     return isFull || this.#shard.time >= this.#deadline;
   }
 
-  add({ queue, name, made, last }: Unplanned, { next, problem }: NextRun): void {
+  add({ queue, name, made, last }: UnplannedSchedule, { next, problem }: NextRun): void {
     this.plans.push([queue, name, made, last, next, clipText(problem, LIMITS.message_length_max)]);
     this.#characters += queue.length + name.length + problem.length;
   }
@@ -72,7 +78,7 @@ export class CronPlanner {
   /** The counters of the schedules when the entry in flight was proposed, and where its review began. */
   #inFlight: { readonly applied: number; readonly cut: number; readonly review: Times | undefined } | undefined;
   /** The last unplanned schedule that was visited. */
-  #lastVisited: Unplanned | undefined;
+  #lastVisited: UnplannedSchedule | undefined;
   /** Schedules that cannot wait for their turn behind thousands of others, by `made`, with their planned run. */
   readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
   /** The key at which the review continues; undefined if all plans are reviewed. */
@@ -144,8 +150,8 @@ export class CronPlanner {
 
   /** After a jump forward, plans simply become due. After a jump back, an earlier time can be the next one. */
   #detectClockSetBack(): void {
-    const { dates, time } = this.#shard.machine;
-    const wall = dates.wallAt(time);
+    const { timeline, time } = this.#shard.machine;
+    const wall = timeline.wallAt(time);
     if (wall === 0) return;
     const isSetBack = wall - time < this.#highestWallOffset - CLOCK_SET_BACK_MS;
     if (isSetBack) this.#reviewCursor = FIRST_KEY;
@@ -160,7 +166,7 @@ export class CronPlanner {
     const { wall } = shard;
     if (wall === 0 || this.#nextCheckAt === Number.POSITIVE_INFINITY) return;
     // Overdue runs go first. The entry that produces the last of them brings the planner back.
-    if (schedules.wallDeadline() <= shard.machine.dates.wallAt(shard.machine.time)) {
+    if (schedules.wallDeadline() <= shard.machine.timeline.wallAt(shard.machine.time)) {
       this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
@@ -176,10 +182,10 @@ export class CronPlanner {
     }
     this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansCut, review };
     this.#nextCheckAt = now + REPROPOSE_MS;
-    if (this.#usesWallClock) shard.propose(toProposal(wallPlanEntry(batch.plans), RULES_V4), null);
+    if (this.#usesWallClock) shard.propose(toProposal(encodeWallPlanEntry(batch.plans), RULES_V4), null);
     else {
       const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
-      shard.propose(toProposal(planEntry(wall, plans), PLAN_ENTRY_VERSION), null);
+      shard.propose(toProposal(encodePlanEntry(wall, plans), PLAN_ENTRY_VERSION), null);
     }
   }
 
@@ -200,7 +206,7 @@ export class CronPlanner {
     }
   }
 
-  #planSchedule(schedule: Unplanned, wall: number, batch: PlanBatch): void {
+  #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
     const { queue, name, made, last } = schedule;
     const usesWallClock = this.#usesWallClock;
     // A `plan` entry has no way to express an overdue run, and would end a blocked schedule for good.
@@ -231,7 +237,7 @@ export class CronPlanner {
     this.#reviewCursor = undefined;
   }
 
-  #reportProblem({ queue, name, made }: Unplanned, problem: string): void {
+  #reportProblem({ queue, name, made }: UnplannedSchedule, problem: string): void {
     if (problem === '' || this.#loggedProblems.has(made) || this.#loggedProblems.size >= LOGGED_PROBLEMS_MAX) return;
     this.#loggedProblems.add(made);
     this.#logProblem({ group: this.#shard.raft.id, queue, schedule: name, problem });
@@ -239,7 +245,10 @@ export class CronPlanner {
 }
 
 /** Continues after `previous` and wraps around, so that frequent schedules cannot starve later names. */
-function* roundRobin(schedules: Schedules, previous: Unplanned | undefined): IterableIterator<Unplanned> {
+function* roundRobin(
+  schedules: Schedules,
+  previous: UnplannedSchedule | undefined,
+): IterableIterator<UnplannedSchedule> {
   if (previous !== undefined)
     for (const schedule of schedules.unplanned([previous.queue, previous.name]))
       if (compareNames(schedule, previous) > 0) yield schedule;
@@ -250,6 +259,6 @@ function* roundRobin(schedules: Schedules, previous: Unplanned | undefined): Ite
 }
 
 /** The order of `unplanned()`. */
-function compareNames(a: Unplanned, b: Unplanned): number {
+function compareNames(a: UnplannedSchedule, b: UnplannedSchedule): number {
   return compareStrings(a.queue, b.queue) || compareStrings(a.name, b.name);
 }

@@ -8,9 +8,9 @@
  */
 import { getOrInsert } from '../../protocol/maps.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { type Revocation, revokeEntries } from '../services/entry.js';
+import { encodeRevokeEntries, type Revocation } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
-import type { Directory } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 
 /** Delay before a new leader checks again whether it can compare, ms. */
@@ -18,7 +18,7 @@ const CATCH_UP_POLL_MS = 10;
 /** The same delay while a member runs release 0.2.0, which cannot apply revocations, or while `c` is stopped, ms. */
 const POSTPONED_RETRY_MS = 500;
 
-export interface RevokerHost extends Directory {
+export interface RevokerHost extends SessionsProvider {
   readonly coordination: Replica;
   readonly users: Users;
   /** True if clients must log in. A restarted node cannot tell that from its users, which it may not have applied. */
@@ -43,7 +43,7 @@ export class PermissionRevoker {
     // Permissions that a restarted node replays may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
     if (!isCurrent || !replica.raft.isLeader || replica.findOutdated(RULES_V4) !== '') this.reset();
-    else for (const entry of revokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
+    else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
   /** Changes of users may have been missed, for example because a snapshot has replaced them. */
@@ -88,11 +88,11 @@ export class PermissionRevoker {
     for (const id of machine.sessions()) {
       const user = sessions.userOf(id);
       if (user !== '') getOrInsert(byUser, user, () => []).push(id);
-      else if (id <= coordination.readableIndex && !sessions.alive(id)) ended.push(id);
+      else if (id <= coordination.readableIndex && !sessions.isOpen(id)) ended.push(id);
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
     // The sessions of a removed user may have ended already, and then no longer name their user.
-    const violated = machine.violated([...current, { rights: [], sessions: ended }]);
-    this.#replica.proposeFirst(revokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
+    const violated = machine.filterEffective([...current, { rights: [], sessions: ended }]);
+    this.#replica.proposeFirst(encodeRevokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
   }
 }

@@ -6,8 +6,8 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { ENTRY_SESSIONS_MAX, expireEntry } from '../services/entry.js';
-import type { Directory } from '../services/sessions.js';
+import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../services/entry.js';
+import type { SessionsProvider } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 
 /** Least time between two checks for expired sessions, cluster ms: it limits the work when many sessions expire one by one. */
@@ -20,7 +20,7 @@ const REPROPOSE_MS = 2000;
  */
 const URGENT_TTL_FRACTION = 1 / 2;
 
-interface UserDirectory extends Directory {
+interface UserDirectory extends SessionsProvider {
   readonly users: Users;
 }
 
@@ -61,9 +61,9 @@ export class SessionExpirer {
       }
       // The keepalive may have waited for the first entry of this term, and no TTL was counted before that.
       this.#startTracking();
-      if (!this.#directory.sessions.alive(session))
+      if (!this.#directory.sessions.isOpen(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
-      else if (this.#expiryProposedAt.has(session) || this.#directory.sessions.isLeaving(session))
+      else if (this.#expiryProposedAt.has(session) || this.#directory.sessions.isExpiring(session))
         done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewedAt.set(session, Math.max(arrivedAt, this.#renewedAt.get(session) ?? 0));
@@ -146,7 +146,7 @@ export class SessionExpirer {
     if (expired.length === 0) return;
     this.expiredCount += expired.length;
     for (const id of expired) this.#expiryProposedAt.set(id, now);
-    this.#replica.propose(toProposal(expireEntry(expired)), null);
+    this.#replica.propose(toProposal(encodeExpireEntry(expired)), null);
   }
 
   /**
@@ -158,8 +158,8 @@ export class SessionExpirer {
     const user = sessions.userOf(session);
     return (
       user !== '' &&
-      (sessions.isLeaving(session) || users.find(user) === undefined) &&
-      !sessions.isCacheOfOther(session, 0)
+      (sessions.isExpiring(session) || users.find(user) === undefined) &&
+      !sessions.shouldDeferClose(session, 0)
     );
   }
 

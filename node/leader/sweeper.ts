@@ -3,8 +3,8 @@
  * ended according to this node's replica of `c`, and proposes to sweep them.
  */
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { ENTRY_SESSIONS_MAX, sweepEntry } from '../services/entry.js';
-import type { Directory } from '../services/sessions.js';
+import { ENTRY_SESSIONS_MAX, encodeSweepEntry } from '../services/entry.js';
+import type { SessionsProvider } from '../services/sessions.js';
 
 /** Delay before checking a sweep that was proposed, ms: if the leader was transferring its leadership, it may not have been applied. */
 const RECHECK_MS = 2000;
@@ -12,12 +12,12 @@ const RECHECK_MS = 2000;
 export class SessionSweeper {
   readonly #shard: Replica;
   readonly #coordination: Replica;
-  readonly #directory: Directory;
+  readonly #directory: SessionsProvider;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   /** On a leader: the last entry that earlier leaders may have committed. Before it is applied, some lanes may be missing here. */
   #inheritedCommit = Number.POSITIVE_INFINITY;
 
-  constructor(shard: Replica, coordination: Replica, directory: Directory) {
+  constructor(shard: Replica, coordination: Replica, directory: SessionsProvider) {
     this.#shard = shard;
     this.#coordination = coordination;
     this.#directory = directory;
@@ -48,10 +48,10 @@ export class SessionSweeper {
     const { readableIndex } = this.#coordination;
     const ended: number[] = [];
     for (const id of this.#shard.machine.sessions()) {
-      if (id <= readableIndex && !this.#directory.sessions.alive(id)) ended.push(id);
+      if (id <= readableIndex && !this.#directory.sessions.isOpen(id)) ended.push(id);
       if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
     this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
-    if (ended.length > 0) this.#shard.propose(toProposal(sweepEntry(readableIndex, ended)), null);
+    if (ended.length > 0) this.#shard.propose(toProposal(encodeSweepEntry(readableIndex, ended)), null);
   }
 }

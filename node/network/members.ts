@@ -6,7 +6,7 @@ import { allGroupNames } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { ownValue } from '../../protocol/records.js';
-import type { Newcomer } from '../services/entry.js';
+import type { JoiningNode } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 import { isOlderCopy } from '../storage/starts.js';
@@ -143,7 +143,7 @@ export class Membership {
   }
 
   /** The first members as they were when the cluster was founded. Only for a node that was one of them. */
-  initialMembers(): Newcomer[] {
+  initialMembers(): JoiningNode[] {
     const { node, incarnation, firstMembers, members } = this.identity;
     return firstMembers.map((id) => [
       id,

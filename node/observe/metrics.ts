@@ -14,7 +14,7 @@ import {
   type MetricRow,
 } from '../../protocol/metrics.js';
 import type { RequestCounts } from '../counts/tally.js';
-import { fitsGlob } from '../services/glob.js';
+import { matchesGlob } from '../services/glob.js';
 
 /** Series of a node: labels name what is bounded by configuration, and never more than a few names of clients' making. */
 const SERIES_MAX = 16_384;
@@ -240,5 +240,6 @@ type NameMatcher = (name: string) => boolean;
 export function createNameMatcher(pattern: string): NameMatcher {
   if (!/[*?]/.test(pattern)) return (name) => name.includes(pattern);
   return (name) =>
-    fitsGlob(name, pattern) || (name.startsWith(METRIC_PREFIX) && fitsGlob(name.slice(METRIC_PREFIX.length), pattern));
+    matchesGlob(name, pattern) ||
+    (name.startsWith(METRIC_PREFIX) && matchesGlob(name.slice(METRIC_PREFIX.length), pattern));
 }

@@ -19,7 +19,7 @@ import type { Replica } from '../replicas/replica.js';
 import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/last-backup.js';
-import type { HoldingName } from '../services/machine.js';
+import type { ResourceName } from '../services/machine.js';
 import { CHUNKS_IN_FLIGHT_MAX, SENDING_MAX } from '../snapshots/sender.js';
 import type { ProcessProbe } from '../world/process.js';
 import { addLockMetrics } from './lock-metrics.js';
@@ -138,7 +138,7 @@ function addReplicaMetrics(
   metrics.add('proposed_bytes_total', labels, () => counts.proposedBytes);
   metrics.add('proposals_refused_total', labels, () => counts.rejectedProposals);
   metrics.add('entries_applied_total', labels, () => counts.appliedEntries);
-  metrics.add('entries_ignored_total', labels, () => replica.machine.ignored);
+  metrics.add('entries_ignored_total', labels, () => replica.machine.ignoredEntries);
   metrics.add('commit_index', labels, () => raft.commit);
   metrics.add('applied_index', labels, () => replica.applied);
   metrics.add('durable_index', labels, () => raft.log.durable);
@@ -174,9 +174,9 @@ function uncommittedBytes({ raft }: Replica): number {
 
 function addResourceUsageMetrics(metrics: MetricsRegistry, replica: Replica): void {
   const labels = { group: replica.raft.id };
-  for (const [key, { limit }] of Object.entries(replica.machine.holdings())) {
-    const name = key as HoldingName;
-    metrics.addWithLimit(name, labels, limit, () => replica.machine.holdings()[name]?.held ?? 0);
+  for (const [key, { limit }] of Object.entries(replica.machine.resourceUsage())) {
+    const name = key as ResourceName;
+    metrics.addWithLimit(name, labels, limit, () => replica.machine.resourceUsage()[name]?.held ?? 0);
   }
 }
 
@@ -191,7 +191,7 @@ function waitersByCache(groups: Groups): (readonly [requests: number, cache: str
   const requests = new Map<string, number>();
   for (const { raft, machine, suspended } of groups.shards()) {
     if (!raft.isLeader || suspended) continue;
-    for (const [session, waiting] of machine.waitedFor()) {
+    for (const [session, waiting] of machine.blockedRequests()) {
       const cache = groups.sessions.find(session)?.client ?? `session ${session}`;
       requests.set(cache, (requests.get(cache) ?? 0) + waiting);
     }
@@ -244,7 +244,7 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
     const { id } = replica.raft;
     const labels = { group: id };
     metrics.add('checkpoint_index', labels, () => checkpoints.indexOf(id));
-    metrics.addWithLimit('dirty_bytes', labels, dirtyBytesMax(budgets), () => replica.machine.dirty);
+    metrics.addWithLimit('dirty_bytes', labels, dirtyBytesMax(budgets), () => replica.machine.dirtyBytes);
     if (groups.messageStoresOf(id).length === 0) continue;
     metrics.add('message_bodies_bytes', labels, () => messageBytes(id, 'resident'));
     metrics.add('message_index_bytes', labels, () => messageBytes(id, 'indexed'));

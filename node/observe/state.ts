@@ -22,7 +22,7 @@ import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { Queues } from '../services/queues/queues.js';
-import type { Sessions } from '../services/sessions.js';
+import type { SessionService } from '../services/sessions.js';
 import type { Log } from '../storage/log.js';
 import type { World } from '../world/world.js';
 
@@ -166,7 +166,7 @@ function roundToTenth(ms: number): number {
 }
 
 /** Of the shards that it leads: those that had something to do last, the fullest first. */
-function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: Sessions): QueueState[] {
+function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
   const views = ledMachines.flatMap((machine) => machine.service(Queues)?.recentQueues() ?? []);
   const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
   return views
@@ -197,12 +197,12 @@ function recentLocks(groups: Groups): LockState[] {
 export function listSessions(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
   const rows: SessionRow[] = [];
   const now = groups.coordination.time;
-  for (const { id, client, ttl_ms, opened } of groups.sessions.all(after + 1)) {
+  for (const { id, client, ttl_ms, openedAt } of groups.sessions.all(after + 1)) {
     if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
     const silence = groups.sessionWatch.idleTimeOf(id);
-    const age = Math.max(0, now - opened);
+    const age = Math.max(0, now - openedAt);
     const listening = groups.locks.isListening(id) ? 1 : 0;
-    const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pending(id), -listening);
+    const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pendingCount(id), -listening);
     const locks = groups.locks.holdsOf(id);
     const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.addressOf(id) ?? null };
     rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });

@@ -9,7 +9,14 @@ import { type Replica, toProposal } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Member } from '../services/cluster/members.js';
 import type { Placement } from '../services/cluster/placements.js';
-import { foundEntry, goneEntry, type Move, type Newcomer, placeEntry, settledEntry } from '../services/entry.js';
+import {
+  encodeBootstrapEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+  type JoiningNode,
+  type ShardMove,
+} from '../services/entry.js';
 import { planPlacements } from '../shards/plan.js';
 import { votersAmong } from '../shards/voters.js';
 
@@ -31,7 +38,7 @@ export interface PlacementControllerHost {
   map(): ClusterMap;
   /** The full name of the cluster. */
   clusterName(): string;
-  initialMembers(): readonly Newcomer[];
+  initialMembers(): readonly JoiningNode[];
   /** There is a link to the member. */
   isConnected(id: string): boolean;
   /** How long a member has been under repair, ms; 0: it is not. */
@@ -86,7 +93,7 @@ export class PlacementController {
       return;
     }
     const { shards, copies } = this.#settings;
-    this.#propose(foundEntry(this.#host.clusterName(), shards, copies, this.#host.initialMembers()));
+    this.#propose(encodeBootstrapEntry(this.#host.clusterName(), shards, copies, this.#host.initialMembers()));
   }
 
   deadline(): number {
@@ -104,7 +111,7 @@ export class PlacementController {
       return placement?.epoch === epoch && !placement.settled;
     });
     if (this.#coordination.raft.isEstablishedLeader && newlySettled.length > 0)
-      this.#propose(settledEntry(newlySettled));
+      this.#propose(encodeSettledEntry(newlySettled));
   }
 
   #reconcile(map: ClusterMap, copies: number, now: number): void {
@@ -205,7 +212,7 @@ export class PlacementController {
       map.zoneOf,
     );
     let moving = placements.filter(({ settled }) => !settled).length;
-    const moves: Move[] = [];
+    const moves: ShardMove[] = [];
     const isEligible = (id: string) => nodes.some((node) => node.id === id);
     placements.forEach(({ group, replicas, leader, epoch, settled }, i) => {
       const plan = planned[i];
@@ -217,7 +224,7 @@ export class PlacementController {
       if (!hasSameReplicas && settled && ++moving > CONCURRENT_MOVES_MAX) return;
       moves.push([group, epoch, plan.replicas, plan.leader ?? '']);
     });
-    if (moves.length > 0) this.#propose(placeEntry(moves));
+    if (moves.length > 0) this.#propose(encodePlaceEntry(moves));
   }
 
   /** Removes leaving members that have nothing left on them. */
@@ -229,7 +236,7 @@ export class PlacementController {
     const removable = members.filter(
       ({ id, state }) => state === 'leaving' && !allMembers(configuration).includes(id) && isDrained(id),
     );
-    if (removable.length > 0) this.#propose(goneEntry(removable.map(({ id, since }) => [id, since])));
+    if (removable.length > 0) this.#propose(encodeRemovalEntry(removable.map(({ id, since }) => [id, since])));
   }
 
   #propose(entry: Buffer): void {

@@ -4,9 +4,9 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../services/cache/entries.js';
-import { prefixOf } from '../services/cut.js';
+import { keyPrefixOf } from '../services/cut.js';
 import type { GroupMachine } from '../services/group-machine.js';
-import { coordinationMachine, shardMachine } from '../services/machines.js';
+import { createCoordinationMachine, createShardMachine } from '../services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
@@ -31,7 +31,7 @@ export class OfflineMachine {
     this.#space = space;
     if (group === COORDINATION_GROUP) {
       this.#tables = new Tables();
-      this.machine = coordinationMachine(this.#tables).machine;
+      this.machine = createCoordinationMachine(this.#tables).machine;
       return;
     }
     const reads: GroupRowSource = {
@@ -39,13 +39,13 @@ export class OfflineMachine {
       rowsAfter: (_, key) => rowsBehind(store, space, key),
     };
     const budget = new ReadBudget(CACHE_BYTES);
-    const rowsOf = (table: string) => new GroupRows(reads, group, prefixOf(table), budget);
+    const rowsOf = (table: string) => new GroupRows(reads, group, keyPrefixOf(table), budget);
     const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
     const messages = new Messages((key) => messageRows.get(key));
     const values = new Values((key) => valueRows.get(key));
     this.#bodyCaches = [messages, values];
     this.#tables = new Tables(undefined, rowsOf);
-    this.machine = shardMachine(group, this.#tables, {}, messages, values);
+    this.machine = createShardMachine(group, this.#tables, {}, messages, values);
   }
 
   /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
@@ -60,17 +60,17 @@ export class OfflineMachine {
   decodeRows(): void {
     for (const { key, value } of rowsBehind(this.#store, this.#space, Buffer.alloc(0))) {
       const nameEnd = key.indexOf(0);
-      const { form } = this.#tables.describe(key.toString('utf8', 0, nameEnd));
+      const { codec } = this.#tables.lookUp(key.toString('utf8', 0, nameEnd));
       // The empty key holds the table's row count.
-      if (nameEnd < key.length - 1) form?.row.unpack(decode(value), form.key.decode(key.subarray(nameEnd + 1)));
+      if (nameEnd < key.length - 1) codec?.row.unpack(decode(value), codec.key.decode(key.subarray(nameEnd + 1)));
     }
   }
 
   /** Writes the changed rows to the state store. */
   async flush(): Promise<void> {
     // Derived tables leave memory only once rows are counted.
-    this.machine.countRows();
-    const checkpointView = this.machine.cut();
+    this.machine.enableRowCounts();
+    const checkpointView = this.machine.beginCheckpoint();
     const write = this.#store.begin();
     for (
       let rows = checkpointView.next(FLUSH_BATCH_BYTES);
@@ -79,7 +79,7 @@ export class OfflineMachine {
     )
       if (rows.length > 0) write.add(this.#space, rows);
     await called<void>((done) => write.commit(null, done));
-    checkpointView.flushed();
+    checkpointView.onFlushed();
     for (const cache of this.#bodyCaches) cache.shrink(CACHE_BYTES);
   }
 }

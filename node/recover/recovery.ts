@@ -128,7 +128,7 @@ export class ClusterRecovery {
         const { metadata, machine, faultyEntries } = replayed;
         for (const { index, operation, error } of faultyEntries)
           warn(`entry ${index} of ${group} (${operation}) is skipped, because it hit a bug in Concord: ${error}`);
-        this.groups.push({ group, survivor, metadata, lastEntryAt: machine.dates.wallAt(metadata.time) });
+        this.groups.push({ group, survivor, metadata, lastEntryAt: machine.timeline.wallAt(metadata.time) });
         return replayed;
       } catch (error) {
         if (!isContainable(error) && !isDataLossError(error)) throw error;

@@ -74,7 +74,7 @@ export async function replayReplica(
         isUsable &&= apply(machine, entry, { index, term, time, version });
       });
       if (!isUsable) return null;
-      if (machine.dirty < DIRTY_BYTES_MAX && batch !== batches.at(-1)) continue;
+      if (machine.dirtyBytes < DIRTY_BYTES_MAX && batch !== batches.at(-1)) continue;
       await offline.flush();
       metadata = {
         space: metadata.space,

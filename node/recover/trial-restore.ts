@@ -25,13 +25,13 @@ export async function trialRestore(env: World, from: string, data: string): Prom
     let lastEntryAt = 0;
     for (const [group, metadata] of checkpoints) {
       const machine = await loadGroup(env, store, group, metadata);
-      const { queues, queue_messages, cache_keys, files, users } = machine.holdings();
+      const { queues, queue_messages, cache_keys, files, users } = machine.resourceUsage();
       counts.queues += queues?.held ?? 0;
       counts.messages += queue_messages?.held ?? 0;
       counts.keys += cache_keys?.held ?? 0;
       counts.files += files?.held ?? 0;
       counts.users += users?.held ?? 0;
-      lastEntryAt = Math.max(lastEntryAt, machine.dates.wallAt(metadata.time));
+      lastEntryAt = Math.max(lastEntryAt, machine.timeline.wallAt(metadata.time));
     }
     const date = new Date(restored.date ?? lastEntryAt);
     return {

@@ -3,7 +3,7 @@
  * otherwise. The date is that of a majority of clocks; when these no longer agree, it goes on by the leader's own monotonic clock. Free of I/O: it only
  * remembers what it told in its term.
  */
-import { dateEntry } from '../services/entry.js';
+import { encodeTimestampEntry } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 
 /** Dates may be wrong by less than this, ms. */
@@ -86,7 +86,9 @@ export class TimestampProposer {
 
   /** The entry that tells a date. Versions before 4 cannot express a spread, so they log such a date as unknown. */
   encodeEntry({ wall, spread }: ClockReading, version: number): Buffer {
-    return spread > 0 && version < RULES_V4 ? dateEntry(0, this.hasJumped) : dateEntry(wall, this.hasJumped, spread);
+    return spread > 0 && version < RULES_V4
+      ? encodeTimestampEntry(0, this.hasJumped)
+      : encodeTimestampEntry(wall, this.hasJumped, spread);
   }
 
   /** That entry has been proposed: dates go on from there. */

@@ -16,10 +16,10 @@ import type { Client } from '../network/client.js';
 import type { RaftGroup } from '../raft/group.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/run.js';
 import type { Proposal } from '../raft/types.js';
-import { ENTRY_KINDS, tickEntry } from '../services/entry.js';
+import { ENTRY_KINDS, encodeTickEntry } from '../services/entry.js';
 import { explainEntry, operationNameOf } from '../services/explain.js';
-import type { Applied, GroupMachine } from '../services/group-machine.js';
-import type { Coming, LogPosition, Outcome } from '../services/machine.js';
+import type { ApplyResult, GroupMachine } from '../services/group-machine.js';
+import type { LogPosition, Outcome, ProposedCommand } from '../services/machine.js';
 import { RULES_V4 } from '../services/rules.js';
 import { readArgument } from '../services/values.js';
 import { SessionConnections } from './attached.js';
@@ -97,7 +97,7 @@ export interface ReplicaHost extends PendingReadsHost {
   /** A member that is not known to understand entries of that version, or ''. */
   findOutdated(raft: RaftGroup, version: number): string;
   /** An entry has been applied. */
-  onApplied(replica: Replica, applied: Applied): void;
+  onApplied(replica: Replica, applied: ApplyResult): void;
   /** Events for stopped replicas and comparisons. */
   readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
@@ -300,8 +300,8 @@ export class Replica {
   }
 
   /** A command has been proposed. Caches that hold lines which it needs are told before it is committed, so that they give them back meanwhile. */
-  recallLinesEarly(command: Coming): void {
-    if (this.raft.isLeader && this.#isRunning) this.#cacheNotifier.notify(this.#machine.foresee(command));
+  recallLinesEarly(command: ProposedCommand): void {
+    if (this.raft.isLeader && this.#isRunning) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
   }
 
   /**
@@ -354,7 +354,7 @@ export class Replica {
       const proposal = toProposal(this.#timestamps.encodeEntry(timestamp, version), version);
       const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
-    } else if (isTickDue) queue.push({ proposal: toProposal(tickEntry()), waiter: null });
+    } else if (isTickDue) queue.push({ proposal: toProposal(encodeTickEntry()), waiter: null });
     this.#isTickInFlight ||= isTickDue;
     const first = this.raft.propose(
       queue.map(({ proposal }) => proposal),
@@ -521,7 +521,7 @@ export class Replica {
   }
 
   /** Applies an entry to the state machine. Returns undefined if that threw, which stops the replica. */
-  #execute(entry: Buffer, position: LogPosition): Applied | undefined {
+  #execute(entry: Buffer, position: LogPosition): ApplyResult | undefined {
     const isSkipped = this.#host.integrity?.isSkipped(this.raft.id, position) === true;
     try {
       return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
@@ -598,11 +598,11 @@ export class Replica {
     const { wall, spread } = this.#sampleClock();
     // An entry is wanted at once in two cases. Without a first date, dates do not count stops. And when clocks were set, dates follow them until an entry says
     // so.
-    const needsTimestamp = machine.dates.dated
-      ? this.#timestamps.isUrgent(machine.dates.spread)
-      : machine.waitsForDate && this.findOutdated(TIMESTAMPS_VERSION) === '';
+    const needsTimestamp = machine.timeline.hasTimestamp
+      ? this.#timestamps.isUrgent(machine.timeline.spread)
+      : machine.hasWallClockDeadline && this.findOutdated(TIMESTAMPS_VERSION) === '';
     try {
-      return needsTimestamp ? time : Math.min(machine.deadline(time, wall, spread), machine.quietUntil());
+      return needsTimestamp ? time : Math.min(machine.deadline(time, wall, spread), machine.idleDeadline());
     } catch (error) {
       this.fail('state', error);
       return Number.POSITIVE_INFINITY;

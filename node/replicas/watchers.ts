@@ -1,7 +1,7 @@
 /** Tells caches which lines they have to give back. Each cache is told on the connection on which it last sent `line.watch`. */
 import { LIMITS } from '../../protocol/limits.js';
 import type { Client } from '../network/client.js';
-import type { Notice, Notices } from '../services/machine.js';
+import type { CacheNotice, CacheNotices } from '../services/machine.js';
 import { SessionConnections } from './attached.js';
 
 export class CacheNotifier extends SessionConnections {
@@ -13,17 +13,17 @@ export class CacheNotifier extends SessionConnections {
   }
 
   /** A cache has sent `line.watch`. The answer has the first part of its notices; the others follow at once. */
-  watch(session: number, client: Client, { recalls, orphans }: Notices): void {
+  watch(session: number, client: Client, { recalls, orphans }: CacheNotices): void {
     this.add(session, client);
     this.#push(session, recalls.slice(LIMITS.recalls_max), orphans.slice(LIMITS.recalls_max));
   }
 
   /** Tells caches what an entry has changed: one message for each cache, unless there is too much for one. */
-  notify(notices: readonly Notice[]): void {
+  notify(notices: readonly CacheNotice[]): void {
     if (notices.length === 0) return;
     const bySession = new Map<
       number,
-      { recalls: Notices['recalls'][number][]; orphans: Notices['orphans'][number][] }
+      { recalls: CacheNotices['recalls'][number][]; orphans: CacheNotices['orphans'][number][] }
     >();
     for (const notice of notices) {
       const { session } = notice;
@@ -35,7 +35,7 @@ export class CacheNotifier extends SessionConnections {
     for (const [session, { recalls, orphans }] of bySession) this.#push(session, recalls, orphans);
   }
 
-  #push(session: number, recalls: Notices['recalls'], orphans: Notices['orphans']): void {
+  #push(session: number, recalls: CacheNotices['recalls'], orphans: CacheNotices['orphans']): void {
     const client = this.get(session);
     if (client === undefined) return;
     for (let offset = 0; offset < Math.max(recalls.length, orphans.length); offset += LIMITS.recalls_max) {

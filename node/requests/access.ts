@@ -4,7 +4,7 @@ import { formatRequirement } from '../../protocol/rights.js';
 import { hashSecret, parseSecret } from '../../protocol/secret.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login, RequestDescription } from '../network/client.js';
-import type { Sessions } from '../services/sessions.js';
+import type { SessionService } from '../services/sessions.js';
 import { missingOf } from '../services/users/rights.js';
 import type { User, Users } from '../services/users/users.js';
 
@@ -13,7 +13,7 @@ export interface AccessState {
   /** Up to this index. */
   readonly knownIndex: number;
   readonly users: Users;
-  readonly sessions: Sessions;
+  readonly sessions: SessionService;
 }
 
 export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
@@ -72,7 +72,7 @@ export function checkPermissions(
   // Whose it is can be told once this node has heard of it.
   if (needs.some((need) => 'session' in need && need.session > knownIndex))
     return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
-  const ownsSession = (session: number) => !sessions.alive(session) || sessions.userOf(session) === user;
+  const ownsSession = (session: number) => !sessions.isOpen(session) || sessions.userOf(session) === user;
   const missing = missingOf(rights, needs, ownsSession);
   if (missing === undefined) return null;
   const details = { user, operation: description, needs: formatRequirement(missing) };

@@ -8,8 +8,8 @@ import { REQUEST_OUTCOMES } from '../counts/tally.js';
 import type { Groups } from '../groups/groups.js';
 import { type Client, sendFailure } from '../network/client.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { ENTRY_KINDS, firstCommandEntry } from '../services/entry.js';
-import { LEAVING_SINCE, OWNED_SINCE } from '../services/sessions.js';
+import { ENTRY_KINDS, encodeFirstCommandEntry } from '../services/entry.js';
+import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions.js';
 import { readArgument } from '../services/values.js';
 import { findCronProblem } from './cron-check.js';
 import { canReleaseHold, isReleasingOwnHold } from './letting-go.js';
@@ -346,7 +346,7 @@ export class CommandHandler {
     const hasLane = session === 0 || machine.hasLane(session);
     // Its first command here: whether the session is alive is for `c` to say, as far as this node's replica has read it.
     const knownIndex = this.#coordination.readableIndex;
-    const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.horizon));
+    const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.sweptIndex));
     const remaining_ms = deadline - now;
     const version = this.#requiredEntryVersion(command);
     const outdated = replica.findOutdated(version);
@@ -368,23 +368,23 @@ export class CommandHandler {
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
     if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
-    else if (this.#groups.sessions.alive(session))
-      replica.propose(toProposal(firstCommandEntry(knownIndex, bytes), version), waiter);
+    else if (this.#groups.sessions.isOpen(session))
+      replica.propose(toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
     else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
   }
 
   #ownershipError(session: number, user: string): ConcordError {
-    if (!this.#groups.sessions.alive(session))
+    if (!this.#groups.sessions.isOpen(session))
       return new ConcordError('SESSION_EXPIRED', `session ${session} has ended`);
     return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
 
   /** The version of entries that it needs. */
   #requiredEntryVersion({ client, operation, session, closedSession }: PendingCommand): number {
-    if (operation === OPEN && client.user !== undefined) return OWNED_SINCE;
-    return closedSession > 0 && this.#groups.sessions.isCacheOfOther(closedSession, session)
-      ? LEAVING_SINCE
+    if (operation === OPEN && client.user !== undefined) return SESSION_USER_SINCE;
+    return closedSession > 0 && this.#groups.sessions.shouldDeferClose(closedSession, session)
+      ? DEFERRED_CLOSE_SINCE
       : (findOperation(operation)?.operation.since ?? 1);
   }
 

@@ -4,16 +4,16 @@
  */
 import { decode } from '../../protocol/codec.js';
 import { type Client, observeResponse } from '../network/client.js';
-import type { Directory } from '../services/sessions.js';
+import type { SessionsProvider } from '../services/sessions.js';
 
 /** Entries of ended sessions that are tolerated in addition to one per open session. */
 const STALE_ADDRESSES_MAX = 64;
 
 export class SessionAddresses {
-  readonly #provider: Directory;
+  readonly #provider: SessionsProvider;
   readonly #addresses = new Map<number, string>();
 
-  constructor(provider: Directory) {
+  constructor(provider: SessionsProvider) {
     this.#provider = provider;
   }
 
@@ -30,9 +30,9 @@ export class SessionAddresses {
 
   record(session: number, { address }: Client): void {
     const { sessions } = this.#provider;
-    if (!address || !sessions.alive(session)) return;
+    if (!address || !sessions.isOpen(session)) return;
     this.#addresses.set(session, address);
     if (this.#addresses.size <= 2 * sessions.size + STALE_ADDRESSES_MAX) return;
-    for (const id of this.#addresses.keys()) if (!sessions.alive(id)) this.#addresses.delete(id);
+    for (const id of this.#addresses.keys()) if (!sessions.isOpen(id)) this.#addresses.delete(id);
   }
 }

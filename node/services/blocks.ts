@@ -7,7 +7,7 @@ const BLOCK_ROWS_MAX = 512;
 const LOOP_ROWS_MAX = 16;
 
 /** Neighbouring rows: `values[i]` and `marks[i]` belong to `keys[i]`. A block in a table is never empty. */
-export interface Block<K, V> {
+export interface RowBlock<K, V> {
   readonly keys: K[];
   readonly values: V[];
   /** A small integer for each row. Its meaning is up to the table. */
@@ -17,15 +17,15 @@ export interface Block<K, V> {
 }
 
 /** Sorted rows: O(log n) to find, cheap to append at the end and to remove at the front. */
-export class Blocks<K, V> {
+export class SortedBlocks<K, V> {
   size = 0;
   /** Ordered by key, without overlaps. */
-  readonly list: Block<K, V>[] = [];
+  readonly list: RowBlock<K, V>[] = [];
   /** Counts the changes that move rows, so that a scan knows when it has to find its place again. */
-  moves = 0;
+  changeCount = 0;
   /** The result of the last `find`: the row of the key, or the place where it would be. Undefined in an empty table. */
-  block: Block<K, V> | undefined;
-  at = 0;
+  block: RowBlock<K, V> | undefined;
+  blockIndex = 0;
   row = 0;
   readonly #compare: Compare<K>;
 
@@ -35,30 +35,30 @@ export class Blocks<K, V> {
 
   /** Finds the row with that key; false when there is none. */
   find(key: K): boolean {
-    this.at = this.#blockOf(key);
-    const block = this.list[this.at];
+    this.blockIndex = this.#findBlock(key);
+    const block = this.list[this.blockIndex];
     this.block = block;
     if (block === undefined) return false;
-    this.row = this.#rowOf(block, key);
+    this.row = this.#findRow(block, key);
     return this.row < block.keys.length && this.#compare(block.keys[this.row] as K, key) === 0;
   }
 
   /** Adds a row at the place that `find` returned for its key. */
   insert(key: K, value: V, mark: number): void {
     this.size++;
-    this.moves++;
+    this.changeCount++;
     if (this.block === undefined) this.list.push({ keys: [key], values: [value], marks: [mark], mark_max: mark });
-    else this.#add(this.block, key, value, mark);
+    else this.#insertIntoBlock(this.block, key, value, mark);
   }
 
   /** Removes the row that `find` returned. */
   remove(): void {
-    const { block, at, row } = this;
+    const { block, blockIndex, row } = this;
     if (block === undefined) return;
     removeAt(block, row);
-    this.#tidy(at, block);
+    this.#compact(blockIndex, block);
     this.size--;
-    this.moves++;
+    this.changeCount++;
   }
 
   /** The row with the least key. */
@@ -69,45 +69,47 @@ export class Blocks<K, V> {
 
   /** As `Table.scan`. */
   *scan(from?: K, to?: K): IterableIterator<[K, V]> {
-    let at = from === undefined ? 0 : this.#blockOf(from);
-    const start = this.list[at];
-    let row = start === undefined || from === undefined ? 0 : this.#rowOf(start, from);
+    let blockIndex = from === undefined ? 0 : this.#findBlock(from);
+    const start = this.list[blockIndex];
+    let row = start === undefined || from === undefined ? 0 : this.#findRow(start, from);
     for (;;) {
-      const block = this.list[at];
+      const block = this.list[blockIndex];
       if (block === undefined) return;
       if (row >= block.keys.length) {
-        at++;
+        blockIndex++;
         row = 0;
         continue;
       }
       const key = block.keys[row] as K;
       if (to !== undefined && this.#compare(key, to) >= 0) return;
-      const { moves } = this;
+      const { changeCount } = this;
       yield rowAt(block, row);
       row++;
-      if (moves !== this.moves) [at, row] = this.behind(key);
+      if (changeCount !== this.changeCount) [blockIndex, row] = this.positionAfter(key);
     }
   }
 
   /** The place of the first row behind `key`: its block, and its row, which may be one past the end of the block. */
-  behind(key: K): [number, number] {
-    return this.find(key) ? [this.at, this.row + 1] : [this.at, this.block === undefined ? 0 : this.row];
+  positionAfter(key: K): [number, number] {
+    return this.find(key)
+      ? [this.blockIndex, this.row + 1]
+      : [this.blockIndex, this.block === undefined ? 0 : this.row];
   }
 
   /** The block that has or would have `key`: the last one that starts at or before it, else the first. */
-  #blockOf(key: K): number {
+  #findBlock(key: K): number {
     let low = 0;
     let high = this.list.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if (this.#compare((this.list[middle] as Block<K, V>).keys[0] as K, key) <= 0) low = middle;
+      if (this.#compare((this.list[middle] as RowBlock<K, V>).keys[0] as K, key) <= 0) low = middle;
       else high = middle - 1;
     }
     return low;
   }
 
   /** The first row of `block` whose key is not before `key`. */
-  #rowOf(block: Block<K, V>, key: K): number {
+  #findRow(block: RowBlock<K, V>, key: K): number {
     const { keys } = block;
     // Most new rows come behind all others.
     if (this.#compare(keys[keys.length - 1] as K, key) < 0) return keys.length;
@@ -121,53 +123,53 @@ export class Blocks<K, V> {
     return low;
   }
 
-  #add(block: Block<K, V>, key: K, value: V, mark: number): void {
-    const { at, row } = this;
+  #insertIntoBlock(block: RowBlock<K, V>, key: K, value: V, mark: number): void {
+    const { blockIndex, row } = this;
     if (block.keys.length < BLOCK_ROWS_MAX) {
       insertAt(block, row, key, value, mark);
       return;
     }
-    const last = at === this.list.length - 1 && row === block.keys.length;
+    const isAppend = blockIndex === this.list.length - 1 && row === block.keys.length;
     // Rows that arrive in order leave full blocks behind; any other full block is halved.
-    const cut = last ? block.keys.length : block.keys.length >>> 1;
+    const splitAt = isAppend ? block.keys.length : block.keys.length >>> 1;
     const { keys, values, marks, mark_max } = block;
-    const next = { keys: keys.splice(cut), values: values.splice(cut), marks: marks.splice(cut), mark_max };
-    this.list.splice(at + 1, 0, next);
-    if (row > cut || last) insertAt(next, row - cut, key, value, mark);
+    const next = { keys: keys.splice(splitAt), values: values.splice(splitAt), marks: marks.splice(splitAt), mark_max };
+    this.list.splice(blockIndex + 1, 0, next);
+    if (row > splitAt || isAppend) insertAt(next, row - splitAt, key, value, mark);
     else insertAt(block, row, key, value, mark);
   }
 
   /** Keeps blocks few and large: removes an empty one, and joins a small one with a small neighbour. */
-  #tidy(at: number, block: Block<K, V>): void {
+  #compact(blockIndex: number, block: RowBlock<K, V>): void {
     if (block.keys.length === 0) {
-      this.list.splice(at, 1);
+      this.list.splice(blockIndex, 1);
     } else {
-      this.#join(at);
-      if (at > 0) this.#join(at - 1);
+      this.#mergeWithNext(blockIndex);
+      if (blockIndex > 0) this.#mergeWithNext(blockIndex - 1);
     }
   }
 
-  #join(at: number): void {
-    if (at + 1 >= this.list.length) return;
-    const block = this.list[at] as Block<K, V>;
-    const next = this.list[at + 1] as Block<K, V>;
+  #mergeWithNext(blockIndex: number): void {
+    if (blockIndex + 1 >= this.list.length) return;
+    const block = this.list[blockIndex] as RowBlock<K, V>;
+    const next = this.list[blockIndex + 1] as RowBlock<K, V>;
     if (block.keys.length + next.keys.length > BLOCK_ROWS_MAX / 2) return;
     block.keys.push(...next.keys);
     block.values.push(...next.values);
     block.marks.push(...next.marks);
     block.mark_max = Math.max(block.mark_max, next.mark_max);
-    this.list.splice(at + 1, 1);
+    this.list.splice(blockIndex + 1, 1);
   }
 }
 
-function rowAt<K, V>(block: Block<K, V>, row: number): [K, V] {
+function rowAt<K, V>(block: RowBlock<K, V>, row: number): [K, V] {
   return [block.keys[row] as K, block.values[row] as V];
 }
 
-function insertAt<K, V>(block: Block<K, V>, row: number, key: K, value: V, mark: number): void {
+function insertAt<K, V>(block: RowBlock<K, V>, row: number, key: K, value: V, mark: number): void {
   const { keys, values, marks } = block;
   if (keys.length - row <= LOOP_ROWS_MAX) {
-    for (let at = keys.length; at > row; at--) move(block, at - 1, at);
+    for (let i = keys.length; i > row; i--) copyRow(block, i - 1, i);
     keys[row] = key;
     values[row] = value;
     marks[row] = mark;
@@ -179,10 +181,10 @@ function insertAt<K, V>(block: Block<K, V>, row: number, key: K, value: V, mark:
   if (mark > block.mark_max) block.mark_max = mark;
 }
 
-function removeAt<K, V>(block: Block<K, V>, row: number): void {
+function removeAt<K, V>(block: RowBlock<K, V>, row: number): void {
   const { keys, values, marks } = block;
   if (keys.length - row <= LOOP_ROWS_MAX) {
-    for (let at = row + 1; at < keys.length; at++) move(block, at, at - 1);
+    for (let i = row + 1; i < keys.length; i++) copyRow(block, i, i - 1);
     keys.pop();
     values.pop();
     marks.pop();
@@ -194,7 +196,7 @@ function removeAt<K, V>(block: Block<K, V>, row: number): void {
   }
 }
 
-function move<K, V>({ keys, values, marks }: Block<K, V>, from: number, to: number): void {
+function copyRow<K, V>({ keys, values, marks }: RowBlock<K, V>, from: number, to: number): void {
   keys[to] = keys[from] as K;
   values[to] = values[from] as V;
   marks[to] = marks[from] as number;

@@ -4,7 +4,7 @@
  */
 import { type AccessRequirement, formatRequirement, type Permission } from '../../protocol/rights.js';
 import type { Revocation } from './entry.js';
-import { type Effects, type Outcome, type Position, refusal } from './machine.js';
+import { type Effects, type Outcome, type Position, rejection } from './machine.js';
 import { missingOf } from './users/rights.js';
 
 export interface Claim {
@@ -42,7 +42,7 @@ export class RevocationCheck {
   }
 
   /** Returns a copy, so that the caller can end the claims while it iterates. */
-  forbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
+  findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)
       if (missingOf(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined) found.push(claim);
@@ -51,7 +51,7 @@ export class RevocationCheck {
 }
 
 /** The outcome of a wait that has lost its permission. */
-export function revokedWait({ need }: Claim): Outcome {
+export function rejectRevokedWait({ need }: Claim): Outcome {
   const needs = formatRequirement(need);
-  return refusal('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
+  return rejection('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
 }

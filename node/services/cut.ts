@@ -1,22 +1,22 @@
 /** A cut: the rows of a group's tables that have changed up to one moment, written in slices as bytes for a state store. */
 import { RowPacker } from '../world/packed-rows.js';
-import type { Part } from './part.js';
+import type { RowStore } from './part.js';
 
 /** The beginning of all keys of a part: its name and a zero. */
-export function prefixOf(name: string): Buffer {
+export function keyPrefixOf(name: string): Buffer {
   return Buffer.from(`${name}\0`);
 }
 
 /** A running cut. Its rows are ordered by the names of their parts and by their keys, and are as they were when it began. */
-export class Cut {
-  readonly #parts: readonly (readonly [name: string, part: Part])[];
-  readonly #done: () => void;
+export class CheckpointView {
+  readonly #stores: readonly (readonly [name: string, store: RowStore])[];
+  readonly #onDone: () => void;
   /** Number of parts that are completely written. */
-  #told = 0;
+  #storesWritten = 0;
 
-  constructor(parts: readonly (readonly [name: string, part: Part])[], done: () => void) {
-    this.#parts = parts;
-    this.#done = done;
+  constructor(stores: readonly (readonly [name: string, store: RowStore])[], onDone: () => void) {
+    this.#stores = stores;
+    this.#onDone = onDone;
   }
 
   /**
@@ -25,19 +25,20 @@ export class Cut {
    */
   next(bytes_max: number, memory?: Buffer): Buffer | null {
     const slice = new RowPacker(bytes_max, memory);
-    for (; this.#told < this.#parts.length; this.#told++) {
-      const [name, part] = this.#parts[this.#told] as readonly [string, Part];
-      slice.prefix = prefixOf(name);
-      if (!part.write(slice)) return slice.take();
+    for (; this.#storesWritten < this.#stores.length; this.#storesWritten++) {
+      const [name, store] = this.#stores[this.#storesWritten] as readonly [string, RowStore];
+      slice.prefix = keyPrefixOf(name);
+      if (!store.write(slice)) return slice.take();
     }
     const bytes = slice.take();
     return bytes.length === 0 ? null : bytes;
   }
 
   /** All rows are durable in the state store. To be called once, after `next` has returned null. */
-  flushed(): void {
-    if (this.#told < this.#parts.length) throw new Error('a checkpoint view was flushed before all its rows were read');
-    for (const [, part] of this.#parts) part.flushed();
-    this.#done();
+  onFlushed(): void {
+    if (this.#storesWritten < this.#stores.length)
+      throw new Error('a checkpoint view was flushed before all its rows were read');
+    for (const [, store] of this.#stores) store.onFlushed();
+    this.#onDone();
   }
 }

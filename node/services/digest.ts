@@ -42,15 +42,15 @@ export class StateDigest {
     const end = storedKey.indexOf(0);
     const table = storedKey.toString('utf8', 0, Math.max(0, end));
     const key = storedKey.subarray(end + 1);
-    const { part, form } = this.#tables.describe(table);
+    const { store, codec } = this.#tables.lookUp(table);
     // The empty key holds a table's row count, which is derived too.
-    if (part?.derived === true || key.length === 0) return;
+    if (store?.isDerived === true || key.length === 0) return;
     try {
-      if (part instanceof Messages) this.#addMessages(table, key, value);
-      else if (form === undefined) this.#hash(table, key, value);
+      if (store instanceof Messages) this.#addMessages(table, key, value);
+      else if (codec === undefined) this.#hash(table, key, value);
       else {
-        const { logical = form.row.pack } = form.row;
-        this.#hash(table, key, encodeBorrowed(logical(form.row.unpack(decode(value), form.key.decode(key)))));
+        const { logical = codec.row.pack } = codec.row;
+        this.#hash(table, key, encodeBorrowed(logical(codec.row.unpack(decode(value), codec.key.decode(key)))));
       }
     } catch {
       // A row that does not decode has no logical value. Its bytes still show whether the replicas differ.
@@ -59,7 +59,7 @@ export class StateDigest {
   }
 
   finish(): TableHashes {
-    this.#endPage();
+    this.#hashPage();
     return [...this.#hashes]
       .map(([table, hash]) => [table, hash.digest('hex').slice(0, HASH_LENGTH)] as const)
       .sort(([a], [b]) => (a < b ? -1 : 1));
@@ -68,22 +68,22 @@ export class StateDigest {
   #addMessages(table: string, key: Buffer, value: Buffer): void {
     const [backlog, base, kind] = CHUNK_KEY.decode(key);
     if (kind === KIND.states) {
-      this.#endPage(value);
+      this.#hashPage(value);
       return;
     }
-    this.#endPage();
+    this.#hashPage();
     this.#page = { table, backlog, base, row: new BodiesRow(value) };
   }
 
   /** Hashes the messages of the pending page one by one. Without `states`, all of them are new. */
-  #endPage(states?: Buffer): void {
+  #hashPage(states?: Buffer): void {
     if (this.#page === undefined) return;
     const { table, backlog, base, row } = this.#page;
     this.#page = undefined;
-    let at = 0;
+    let offset = 0;
     const visit = (slot: number, bits: number, ...state: [due: number, holder: number, end: number]) => {
-      const body = row.bodies.subarray(at, at + row.length(slot));
-      at += body.length;
+      const body = row.bodies.subarray(offset, offset + row.length(slot));
+      offset += body.length;
       if (bits !== GONE) this.#hash(table, encodeBorrowed([backlog, base + row.offset(slot), bits, ...state]), body);
     };
     if (states !== undefined) eachState(states, row.count, visit);

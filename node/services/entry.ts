@@ -55,13 +55,13 @@ const REVOCATIONS_MAX = 16;
 export const PLANS_MAX = 100;
 
 /** The next time of a schedule, ms since 1970; 0 for never. `made`: index of the entry that made the schedule or last changed its times. */
-export type Plan = readonly [queue: string, name: string, made: number, next: number];
+export type PlannedRun = readonly [queue: string, name: string, made: number, next: number];
 
 /** Maximum number of schedules in a `wallPlan` entry. */
 export const WALL_PLANS_MAX = 1000;
 
 /** A `Plan` that is ignored unless the schedule still has that `made` and `last`. See `CronState` for the fields. */
-export type WallPlan = readonly [
+export type WallPlannedRun = readonly [
   queue: string,
   name: string,
   made: number,
@@ -71,10 +71,10 @@ export type WallPlan = readonly [
 ];
 
 /** A node as it comes to a cluster, with the incarnation of its data. */
-export type Newcomer = readonly [id: string, address: string, incarnation: string];
+export type JoiningNode = readonly [id: string, address: string, incarnation: string];
 
 /** Where a shard should be from now on, unless its epoch has changed. `leader` may be ''. */
-export type Move = readonly [group: string, epoch: number, replicas: readonly string[], leader: string];
+export type ShardMove = readonly [group: string, epoch: number, replicas: readonly string[], leader: string];
 
 /** The permissions that a user has left, and that user's sessions. */
 export interface Revocation {
@@ -83,9 +83,9 @@ export interface Revocation {
 }
 
 /** A decoded entry. The body of an envelope is a slice of the entry's bytes. */
-export type Entry =
+export type DecodedEntry =
   | { readonly kind: 'command'; readonly envelope: Envelope }
-  | { readonly kind: 'firstCommand'; readonly alive: number; readonly envelope: Envelope }
+  | { readonly kind: 'firstCommand'; readonly openAtIndex: number; readonly envelope: Envelope }
   | { readonly kind: 'sweep'; readonly horizon: number; readonly sessions: readonly number[] }
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
@@ -94,144 +94,149 @@ export type Entry =
   | {
       readonly kind: 'date';
       readonly wall: number;
-      readonly set: boolean;
+      readonly isClockReset: boolean;
       readonly spread?: number;
       readonly isDeferred?: true;
     }
-  | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly Plan[] }
-  | { readonly kind: 'wallPlan'; readonly plans: readonly WallPlan[] }
+  | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly PlannedRun[] }
+  | { readonly kind: 'wallPlan'; readonly plans: readonly WallPlannedRun[] }
   | {
       readonly kind: 'found';
       readonly cluster: string;
       readonly shards: number;
       readonly copies: number;
-      readonly members: readonly Newcomer[];
+      readonly members: readonly JoiningNode[];
     }
-  | { readonly kind: 'place'; readonly moves: readonly Move[] }
+  | { readonly kind: 'place'; readonly moves: readonly ShardMove[] }
   | { readonly kind: 'settled'; readonly shards: readonly (readonly [group: string, epoch: number])[] }
   | { readonly kind: 'gone'; readonly members: readonly (readonly [id: string, since: number])[] };
 
 /** An entry that no client has sent. */
-export type Housekeeping = Exclude<Entry, { envelope: Envelope }>;
+export type InternalEntry = Exclude<DecodedEntry, { envelope: Envelope }>;
 
 const INDEX_BYTES = 6;
 const SWEEP = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES = tuple(u53);
-const DATE = tuple(u53, flag);
-const SPREAD_DATE = tuple(u53, flag, u53);
+const TIMESTAMP = tuple(u53, flag);
+const TIMESTAMP_WITH_SPREAD = tuple(u53, flag, u53);
 const PLAN = tuple(u53, list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX));
 const name = text(LIMITS.name_length_max);
 const WALL_PLAN = list(tuple(name, name, u53, u53, u53, text(LIMITS.message_length_max)), WALL_PLANS_MAX);
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
-const NEWCOMER = tuple(id, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
-const FOUND = tuple(text(LIMITS.name_length_max), u32, u32, list(NEWCOMER, LIMITS.members_max));
+const JOINING_NODE = tuple(id, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
+const BOOTSTRAP = tuple(text(LIMITS.name_length_max), u32, u32, list(JOINING_NODE, LIMITS.members_max));
 const PLACE = list(tuple(group, u53, list(id, LIMITS.members_max), id), LIMITS.shards_max);
 const SETTLED = list(tuple(group, u53), LIMITS.shards_max);
-const GONE = list(tuple(id, u53), LIMITS.members_max);
-const TICK: Entry = { kind: 'tick' };
-const DIGEST: Entry = { kind: 'digest' };
+const REMOVAL = list(tuple(id, u53), LIMITS.members_max);
+const TICK: DecodedEntry = { kind: 'tick' };
+const DIGEST: DecodedEntry = { kind: 'digest' };
 
 /** The entry of a command. `envelope`: the bytes that came from the client. */
-export function commandEntry(envelope: Buffer): Buffer {
-  return withHead(ENTRY_KINDS.command, 1, envelope);
+export function encodeCommandEntry(envelope: Buffer): Buffer {
+  return withHeader(ENTRY_KINDS.command, 1, envelope);
 }
 
 /** The entry of a command whose session may have no lane in this shard. `alive`: an index of `c`, below 2^48, at which the session was open. */
-export function firstCommandEntry(alive: number, envelope: Buffer): Buffer {
-  const bytes = withHead(ENTRY_KINDS.firstCommand, 1 + INDEX_BYTES, envelope);
-  bytes.writeUIntBE(alive, 1, INDEX_BYTES);
+export function encodeFirstCommandEntry(openAtIndex: number, envelope: Buffer): Buffer {
+  const bytes = withHeader(ENTRY_KINDS.firstCommand, 1 + INDEX_BYTES, envelope);
+  bytes.writeUIntBE(openAtIndex, 1, INDEX_BYTES);
   return bytes;
 }
 
 /** The entry that removes at most ENTRY_SESSIONS_MAX sessions from a shard. All of them have ended by the index `horizon` of `c`. */
-export function sweepEntry(horizon: number, sessions: readonly number[]): Buffer {
-  return withHead(ENTRY_KINDS.sweep, 1, encode([horizon, sessions]));
+export function encodeSweepEntry(horizon: number, sessions: readonly number[]): Buffer {
+  return withHeader(ENTRY_KINDS.sweep, 1, encode([horizon, sessions]));
 }
 
 /** The entry that ends at most ENTRY_SESSIONS_MAX sessions in `c` whose TTL has passed. */
-export function expireEntry(sessions: readonly number[]): Buffer {
-  return withHead(ENTRY_KINDS.expire, 1, encode(sessions));
+export function encodeExpireEntry(sessions: readonly number[]): Buffer {
+  return withHeader(ENTRY_KINDS.expire, 1, encode(sessions));
 }
 
 /** The entries that apply these revocations, each with at most ENTRY_SESSIONS_MAX sessions. */
-export function revokeEntries(revocations: readonly Revocation[]): Buffer[] {
+export function encodeRevokeEntries(revocations: readonly Revocation[]): Buffer[] {
   const entries: unknown[][] = [];
-  let room = 0;
+  let capacity = 0;
   for (const { rights, sessions } of revocations)
     for (let from = 0; from < sessions.length; ) {
-      if (room === 0 || entries.at(-1)?.length === REVOCATIONS_MAX) {
+      if (capacity === 0 || entries.at(-1)?.length === REVOCATIONS_MAX) {
         entries.push([]);
-        room = ENTRY_SESSIONS_MAX;
+        capacity = ENTRY_SESSIONS_MAX;
       }
-      const part = sessions.slice(from, from + room);
-      entries.at(-1)?.push([packPermissions(rights), part]);
-      from += part.length;
-      room -= part.length;
+      const batch = sessions.slice(from, from + capacity);
+      entries.at(-1)?.push([packPermissions(rights), batch]);
+      from += batch.length;
+      capacity -= batch.length;
     }
-  return entries.map((rows) => withHead(ENTRY_KINDS.revoke, 1, encode(rows)));
+  return entries.map((rows) => withHeader(ENTRY_KINDS.revoke, 1, encode(rows)));
 }
 
 /** The entry that only lets cluster time pass. */
-export function tickEntry(): Buffer {
+export function encodeTickEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.tick]);
 }
 
 /** The entry at which the replicas compare their state. */
-export function digestEntry(): Buffer {
+export function encodeDigestEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.digest]);
 }
 
 /** The entry after which a shard refuses tokens below `floor`, and forgets them. */
-export function fencesEntry(floor: number): Buffer {
-  return withHead(ENTRY_KINDS.fences, 1, encode([floor]));
+export function encodeFencesEntry(floor: number): Buffer {
+  return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
 }
 
 /** The entry that tells the date by the wall clocks of a majority, 0 when it is not known, and whether clocks may have been set. See dates.ts. */
-export function dateEntry(wall: number, set: boolean, spread = 0): Buffer {
-  return withHead(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, set] : [wall, set, spread]));
+export function encodeTimestampEntry(wall: number, isClockReset: boolean, spread = 0): Buffer {
+  return withHeader(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, isClockReset] : [wall, isClockReset, spread]));
 }
 
 /** An entry with the next times of at most PLANS_MAX schedules. `wall`: the present date, ms since 1970. */
-export function planEntry(wall: number, plans: readonly Plan[]): Buffer {
-  return withHead(ENTRY_KINDS.plan, 1, encode([wall, plans]));
+export function encodePlanEntry(wall: number, plans: readonly PlannedRun[]): Buffer {
+  return withHeader(ENTRY_KINDS.plan, 1, encode([wall, plans]));
 }
 
 /** An entry with the next times of at most WALL_PLANS_MAX schedules. */
-export function wallPlanEntry(plans: readonly WallPlan[]): Buffer {
-  return withHead(ENTRY_KINDS.wallPlan, 1, encode(plans));
+export function encodeWallPlanEntry(plans: readonly WallPlannedRun[]): Buffer {
+  return withHeader(ENTRY_KINDS.wallPlan, 1, encode(plans));
 }
 
 /**
  * The entry that founds the cluster with that full name: 1 to LIMITS.shards_max `shards`, with at least 1 of `copies` each. `members` are the configuration
  * with which every replica of every group has begun. Has no effect once there are members.
  */
-export function foundEntry(cluster: string, shards: number, copies: number, members: readonly Newcomer[]): Buffer {
-  return withHead(ENTRY_KINDS.found, 1, encode([cluster, shards, copies, members]));
+export function encodeBootstrapEntry(
+  cluster: string,
+  shards: number,
+  copies: number,
+  members: readonly JoiningNode[],
+): Buffer {
+  return withHeader(ENTRY_KINDS.found, 1, encode([cluster, shards, copies, members]));
 }
 
 /** The entry that changes where shards should be. A move has no effect if its epoch is over, or if one of its replicas is no member. */
-export function placeEntry(moves: readonly Move[]): Buffer {
-  return withHead(ENTRY_KINDS.place, 1, encode(moves));
+export function encodePlaceEntry(moves: readonly ShardMove[]): Buffer {
+  return withHeader(ENTRY_KINDS.place, 1, encode(moves));
 }
 
 /** The entry that records that shards have the replicas which were wanted at these epochs. */
-export function settledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
-  return withHead(ENTRY_KINDS.settled, 1, encode(shards));
+export function encodeSettledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
+  return withHeader(ENTRY_KINDS.settled, 1, encode(shards));
 }
 
 /**
  * The entry that removes members for good, each with the `since` of its row, which changes when the node joins again. Before it is proposed, the members have
  * to be leaving and, after that, in no configuration of any group.
  */
-export function goneEntry(members: readonly (readonly [id: string, since: number])[]): Buffer {
-  return withHead(ENTRY_KINDS.gone, 1, encode(members));
+export function encodeRemovalEntry(members: readonly (readonly [id: string, since: number])[]): Buffer {
+  return withHeader(ENTRY_KINDS.gone, 1, encode(members));
 }
 
 /** Decodes an entry; undefined when its kind is not known here, or its payload does not fit the kind. */
-export function decodeEntry(bytes: Buffer): Entry | undefined {
+export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
   try {
     switch (bytes[0]) {
       case ENTRY_KINDS.command:
@@ -239,7 +244,7 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
       case ENTRY_KINDS.firstCommand:
         return {
           kind: 'firstCommand',
-          alive: bytes.readUIntBE(1, INDEX_BYTES),
+          openAtIndex: bytes.readUIntBE(1, INDEX_BYTES),
           envelope: decodeEnvelope(bytes, 1 + INDEX_BYTES),
         };
       case ENTRY_KINDS.sweep: {
@@ -264,14 +269,14 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
       case ENTRY_KINDS.date: {
         const payload = decode(bytes.subarray(1));
         if (Array.isArray(payload) && payload.length === 3) {
-          const [wall, set, spread] = SPREAD_DATE.check(payload);
-          return { kind: 'date', wall, set, spread };
+          const [wall, isClockReset, spread] = TIMESTAMP_WITH_SPREAD.check(payload);
+          return { kind: 'date', wall, isClockReset, spread };
         }
-        const [wall, set] = DATE.check(payload);
-        return { kind: 'date', wall, set };
+        const [wall, isClockReset] = TIMESTAMP.check(payload);
+        return { kind: 'date', wall, isClockReset };
       }
       case ENTRY_KINDS.deferredDate: {
-        const date = decodeEntry(withHead(ENTRY_KINDS.date, 1, bytes.subarray(1)));
+        const date = decodeEntry(withHeader(ENTRY_KINDS.date, 1, bytes.subarray(1)));
         return date?.kind === 'date' ? { ...date, isDeferred: true } : undefined;
       }
       case ENTRY_KINDS.plan: {
@@ -281,7 +286,7 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
       case ENTRY_KINDS.wallPlan:
         return { kind: 'wallPlan', plans: WALL_PLAN.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.found: {
-        const [cluster, shards, copies, members] = FOUND.check(decode(bytes.subarray(1)));
+        const [cluster, shards, copies, members] = BOOTSTRAP.check(decode(bytes.subarray(1)));
         return { kind: 'found', cluster, shards, copies, members };
       }
       case ENTRY_KINDS.place:
@@ -289,7 +294,7 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
       case ENTRY_KINDS.settled:
         return { kind: 'settled', shards: SETTLED.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.gone:
-        return { kind: 'gone', members: GONE.check(decode(bytes.subarray(1))) };
+        return { kind: 'gone', members: REMOVAL.check(decode(bytes.subarray(1))) };
       default:
         return undefined;
     }
@@ -298,9 +303,9 @@ export function decodeEntry(bytes: Buffer): Entry | undefined {
   }
 }
 
-function withHead(kind: number, head: number, payload: Buffer): Buffer {
-  const bytes = Buffer.allocUnsafe(head + payload.length);
+function withHeader(kind: number, headerBytes: number, payload: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(headerBytes + payload.length);
   bytes[0] = kind;
-  payload.copy(bytes, head);
+  payload.copy(bytes, headerBytes);
   return bytes;
 }

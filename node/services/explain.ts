@@ -2,11 +2,11 @@
 import { decode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { DEFAULT_QUEUE, type DeclaredOperation, findOperation } from '../../protocol/operations.js';
-import { decodeEntry, type Housekeeping, type Move } from './entry.js';
+import { decodeEntry, type InternalEntry, type ShardMove } from './entry.js';
 
 /** The description of an entry. */
-export interface Explanation {
-  readonly kind: 'command' | Housekeeping['kind'] | 'unknown';
+export interface EntryDescription {
+  readonly kind: 'command' | InternalEntry['kind'] | 'unknown';
   /** 0 when the entry is no command of a session. */
   readonly session: number;
   /** For example `enqueue(5)`, `jobs: dequeue` or `open session cli-1 10s`. At most 80 characters, without control characters. */
@@ -18,25 +18,33 @@ export interface Explanation {
 const COMMAND_LENGTH_MAX = 80;
 
 /** Describes any entry, even a malformed one. */
-export function explainEntry(bytes: Buffer): Explanation {
+export function explainEntry(bytes: Buffer): EntryDescription {
   const entry = decodeEntry(bytes);
-  const explain = (kind: Explanation['kind'], session: number, text: string): Explanation => ({
+  const explain = (kind: EntryDescription['kind'], session: number, text: string): EntryDescription => ({
     kind,
     session,
-    command: printable(text),
+    command: toPrintable(text),
     bytes: bytes.length,
   });
   switch (entry?.kind) {
     case 'command':
     case 'firstCommand':
-      return explain('command', entry.envelope.session, commandText(entry.envelope));
+      return explain('command', entry.envelope.session, formatCommand(entry.envelope));
     case 'sweep':
-      return explain('sweep', 0, `sweep ${countOf(entry.sessions.length)} ended by ${entry.horizon}`);
+      return explain('sweep', 0, `sweep ${formatSessionCount(entry.sessions.length)} ended by ${entry.horizon}`);
     case 'expire':
-      return explain('expire', 0, `expire ${countOf(entry.sessions.length)}: ${entry.sessions.slice(0, 16).join(' ')}`);
+      return explain(
+        'expire',
+        0,
+        `expire ${formatSessionCount(entry.sessions.length)}: ${entry.sessions.slice(0, 16).join(' ')}`,
+      );
     case 'revoke': {
       const ids = entry.revocations.flatMap(({ sessions }) => sessions);
-      return explain('revoke', 0, `revoke permissions of ${countOf(ids.length)}: ${ids.slice(0, 16).join(' ')}`);
+      return explain(
+        'revoke',
+        0,
+        `revoke permissions of ${formatSessionCount(ids.length)}: ${ids.slice(0, 16).join(' ')}`,
+      );
     }
     case 'tick':
       return explain('tick', 0, 'tick');
@@ -45,25 +53,25 @@ export function explainEntry(bytes: Buffer): Explanation {
     case 'fences':
       return explain('fences', 0, `fencing tokens below ${entry.floor} are no longer held`);
     case 'date':
-      return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : dateText(entry.wall)}`);
+      return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : formatTime(entry.wall)}`);
     case 'wallPlan': {
-      const plans = entry.plans.map(([, name, , , next]) => `${name} ${next === 0 ? 'never' : dateText(next)}`);
+      const plans = entry.plans.map(([, name, , , next]) => `${name} ${next === 0 ? 'never' : formatTime(next)}`);
       return explain('plan', 0, `next runs: ${plans.join(', ')}`);
     }
     case 'plan':
       return explain(
         'plan',
         0,
-        `next runs: ${entry.plans.map(([, name, , at]) => `${name} ${dateText(at)}`).join(', ')}`,
+        `next runs: ${entry.plans.map(([, name, , next]) => `${name} ${formatTime(next)}`).join(', ')}`,
       );
     case 'found':
-      return explain('found', 0, `bootstrap ${entry.shards} shards on ${idsOf(entry.members)}`);
+      return explain('found', 0, `bootstrap ${entry.shards} shards on ${joinIds(entry.members)}`);
     case 'place':
-      return explain('place', 0, `place ${entry.moves.map(moveText).join(', ')}`);
+      return explain('place', 0, `place ${entry.moves.map(formatMove).join(', ')}`);
     case 'settled':
-      return explain('settled', 0, `settled ${idsOf(entry.shards)}`);
+      return explain('settled', 0, `settled ${joinIds(entry.shards)}`);
     case 'gone':
-      return explain('gone', 0, `removed ${idsOf(entry.members)}`);
+      return explain('gone', 0, `removed ${joinIds(entry.members)}`);
     case undefined:
       return explain('unknown', 0, `unknown entry of kind ${bytes[0] ?? 'none'}`);
   }
@@ -76,42 +84,45 @@ export function operationNameOf(bytes: Buffer): string {
   return findOperation(entry.envelope.operation)?.name ?? 'unknown';
 }
 
-function commandText(envelope: Envelope): string {
+function formatCommand(envelope: Envelope): string {
   const fence = envelope.fence === '' ? '' : ` --fence ${envelope.fence}`;
   const declared = findOperation(envelope.operation);
   if (declared === undefined) return `operation ${envelope.operation}${fence}`;
-  return `${operationText(declared, envelope)}${fence}`;
+  return `${formatOperation(declared, envelope)}${fence}`;
 }
 
-function operationText({ name: word, operation }: DeclaredOperation, { name, lane, body }: Envelope): string {
+function formatOperation(
+  { name: operationName, operation }: DeclaredOperation,
+  { name, lane, body }: Envelope,
+): string {
   try {
     return operation.explain(decode(body), name, lane);
   } catch {
-    const about = name === '' || name === DEFAULT_QUEUE ? '' : `${name}: `;
-    return `${about}${word} (malformed)`;
+    const prefix = name === '' || name === DEFAULT_QUEUE ? '' : `${name}: `;
+    return `${prefix}${operationName} (malformed)`;
   }
 }
 
-function dateText(wall: number): string {
+function formatTime(wall: number): string {
   const date = new Date(wall);
   return Number.isNaN(date.getTime()) ? `${wall}` : date.toISOString();
 }
 
-function countOf(sessions: number): string {
-  return sessions === 1 ? '1 session' : `${sessions} sessions`;
+function formatSessionCount(count: number): string {
+  return count === 1 ? '1 session' : `${count} sessions`;
 }
 
 /** The first elements of the rows. */
-function idsOf(rows: readonly (readonly [string, ...unknown[]])[]): string {
+function joinIds(rows: readonly (readonly [string, ...unknown[]])[]): string {
   return rows.map(([id]) => id).join(' ');
 }
 
-function moveText([group, , replicas, leader]: Move): string {
+function formatMove([group, , replicas, leader]: ShardMove): string {
   return `${group} on ${replicas.join(' ')}${leader === '' ? '' : ` led by ${leader}`}`;
 }
 
 /** One line without characters that could move the cursor, or hide or reorder text. */
-function printable(text: string): string {
+function toPrintable(text: string): string {
   const characters = [...text.replace(/[\p{Cc}\p{Cf}\p{Cs}\p{Co}\p{Zl}\p{Zp}]/gu, '\ufffd')];
   if (characters.length <= COMMAND_LENGTH_MAX) return characters.join('');
   return `${characters.slice(0, COMMAND_LENGTH_MAX - 1).join('')}…`;

@@ -13,7 +13,7 @@ import { writeAccess } from '../../protocol/rights.js';
 import type { WaitClaim } from './claims.js';
 import { pairKey, tupleKey } from './keys.js';
 import { plainRow } from './stored-table.js';
-import { type Index, makeIndex, type Table } from './table.js';
+import { createIndex, type SortedIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
 /** A waiting command and its fence. */
@@ -22,7 +22,7 @@ export interface FencedWait extends Fence {
   readonly lane: number;
 }
 
-type Key = readonly [lock: string, token: number, session: number, lane: number];
+type FencedWaitKey = readonly [lock: string, token: number, session: number, lane: number];
 
 const waitKey = tupleKey('string', 'number', 'number', 'number');
 const FENCE = tuple(text(LIMITS.name_length_max), u53);
@@ -32,14 +32,14 @@ export class FencedWaits {
   /** (session, lane) -> [lock, token]. */
   readonly #byCommand: Table<readonly [number, number], readonly [string, number]>;
   /** Derived from `byCommand`. */
-  readonly #byFence: Index<Key, true> = makeIndex(waitKey.compare);
+  readonly #byFence: SortedIndex<FencedWaitKey, true> = createIndex(waitKey.compare);
 
   constructor(tables: Tables) {
     this.#byCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
   }
 
   /** Rebuilds the index after the commands were read back. */
-  restored(): void {
+  onRestored(): void {
     for (const [command, fence] of this.#byCommand.scan()) this.#byFence.put([...fence, ...command], true);
   }
 
@@ -50,9 +50,9 @@ export class FencedWaits {
   }
 
   /** The waiting commands with a smaller token of the same lock, the smallest first. */
-  overtaken(by: Fence): FencedWait[] {
+  findSuperseded(newer: Fence): FencedWait[] {
     if (this.#byFence.size === 0) return [];
-    const rows = this.#byFence.scan([by.lock, 0, 0, 0], [by.lock, by.token, 0, 0]);
+    const rows = this.#byFence.scan([newer.lock, 0, 0, 0], [newer.lock, newer.token, 0, 0]);
     return [...rows].map(([[lock, token, session, lane]]) => ({ lock, token, session, lane }));
   }
 
@@ -73,7 +73,7 @@ export class FencedWaits {
   }
 
   /** All commands of a session have ended. */
-  endSession(session: number): void {
+  removeSession(session: number): void {
     for (const [[, lane]] of this.#byCommand.scan([session, 0], [session + 1, 0])) this.remove(session, lane);
   }
 }

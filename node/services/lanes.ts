@@ -15,10 +15,10 @@ import { LIMITS } from '../../protocol/limits.js';
 import { LANE_SERVICE } from '../../protocol/services/lanes.js';
 import { type LimitValues, toLimitValues } from '../../protocol/services/service.js';
 import { numberKey, pairKey } from './keys.js';
-import { type Holdings, type Outcome, PENDING, refusal, result } from './machine.js';
-import { Replies } from './replies.js';
+import { type Outcome, PENDING, type ResourceUsage, rejection, result } from './machine.js';
+import { ResponseCache } from './replies.js';
 import { RULES_V3, RULES_V4 } from './rules.js';
-import type { RowForm } from './stored-table.js';
+import type { RowCodec } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
@@ -30,51 +30,51 @@ export const LANE_LIMITS: LaneLimits = toLimitValues(LANE_SERVICE.limits);
 /** The lane of a session. Only `Lanes` changes it. */
 export interface Lane {
   readonly session: number;
-  readonly replies: Replies;
+  readonly responses: ResponseCache;
   /** Number of the session's rows in `outcomes`: commands that were answered PENDING and whose outcome is not confirmed. Derived. */
-  pending: number;
+  pendingCount: number;
   /** Bytes of the outcomes in these rows. Derived. */
   outcomeBytes: number;
   /** Number of refusals in `replies`. Derived. */
-  refusals: number;
+  rejectionCount: number;
   /** Encoded size of the messages of these refusals. Derived. */
   messageBytes: number;
   /** The generation of the table in which the row of the lane was last touched; 0 when it was not. */
-  touched: number;
+  touchedGeneration: number;
 }
 
 /** Kinds of records. */
 const RESULT = 0;
-const REFUSED = 1;
+const REJECTED = 1;
 const WAITED = 2;
 
 const NO_BYTES = Buffer.alloc(0);
 /** Bytes that a refusal counts for. */
-const REFUSAL_BYTES = 128;
+const REJECTION_BYTES = 128;
 
 /** MessagePack: a short string has its length in the type byte. `str 8` is followed by `str 16` and `str 32`. */
 const FIXSTR_LENGTH_MASK = 0x1f;
 const STR_8 = 0xd9;
 
 /** Release 0.2.0 stored messages that are longer than a response may be. */
-const STORED_REFUSAL = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
+const STORED_REJECTION = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
 
-const LANE_ROW: RowForm<number, Lane> = {
-  pack: ({ replies }) => replies.pack(),
-  unpack: (packed, session) => laneOf(session, Replies.unpack(packed)),
-  logical: ({ replies }) => [replies.last, replies.confirmed, logicalRecords(replies)],
+const LANE_ROW: RowCodec<number, Lane> = {
+  pack: ({ responses }) => responses.pack(),
+  unpack: (packed, session) => createLane(session, ResponseCache.unpack(packed)),
+  logical: ({ responses }) => [responses.last, responses.confirmed, logicalRecords(responses)],
 };
-const OUTCOME_ROW: RowForm<unknown, Outcome> = {
+const OUTCOME_ROW: RowCodec<unknown, Outcome> = {
   pack: packOutcome,
   unpack: unpackOutcome,
-  logical: (outcome) => packOutcome(withoutWording(outcome)),
+  logical: (outcome) => packOutcome(withoutMessage(outcome)),
 };
 
-export const FORGOTTEN = refusal('LANE_FORGOTTEN');
+export const RESPONSE_FORGOTTEN = rejection('LANE_FORGOTTEN');
 /** Recorded for every delivery. Under RULES_V3 its size counts towards the limits, so the text is that of release 0.2.0. */
-export const VOIDED = refusal('VOID', 'The command was closed before it ran.');
+export const VOIDED = rejection('VOID', 'The command was closed before it ran.');
 const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
-const WINDOW_FULL = refusal('WINDOW_FULL');
+const WINDOW_FULL = rejection('WINDOW_FULL');
 
 /** The lanes of one group. */
 export class Lanes {
@@ -83,9 +83,9 @@ export class Lanes {
   readonly #outcomes: Table<readonly [number, number], Outcome>;
   readonly #limits: LaneLimits;
   /** Bytes that all lanes hold: the sum of `held`. */
-  #bytes = 0;
+  #totalBytes = 0;
   /** The sum of `wordingBytes` over all lanes. */
-  #wordingBytes = 0;
+  #excessBytes = 0;
   readonly #rules: () => number;
 
   /** `rules` returns the version of the active apply behaviour. */
@@ -97,16 +97,16 @@ export class Lanes {
   }
 
   /** Rebuilds the counts after lanes and outcomes were read back. */
-  restored(): void {
+  onRestored(): void {
     for (const [[session], outcome] of this.#outcomes.scan()) {
       const lane = this.#lanes.get(session);
       if (lane === undefined) continue;
-      lane.pending++;
+      lane.pendingCount++;
       lane.outcomeBytes += outcomeBytes(outcome);
     }
     for (const [, lane] of this.#lanes.scan()) {
-      this.#bytes += held(lane);
-      for (let n = lane.replies.confirmed + 1; n <= lane.replies.last; n++) this.#countWording(lane, n, 1);
+      this.#totalBytes += laneBytes(lane);
+      for (let n = lane.responses.confirmed + 1; n <= lane.responses.last; n++) this.#countErrorMessage(lane, n, 1);
     }
   }
 
@@ -116,20 +116,20 @@ export class Lanes {
   }
 
   /** An empty lane. It gets a row with its first record. */
-  start(session: number): Lane {
-    return laneOf(session, new Replies());
+  create(session: number): Lane {
+    return createLane(session, new ResponseCache());
   }
 
   /** True when no other session can get a lane. */
-  get full(): boolean {
+  get isFull(): boolean {
     return this.#lanes.size >= this.#limits.lanes_max;
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     const { lanes_max, lane_bytes_max } = this.#limits;
     return {
       lanes: { held: this.#lanes.size, limit: lanes_max },
-      lane_bytes: { held: this.#counted(this.#bytes, this.#wordingBytes), limit: lane_bytes_max },
+      lane_bytes: { held: this.#chargedBytes(this.#totalBytes, this.#excessBytes), limit: lane_bytes_max },
     };
   }
 
@@ -142,111 +142,111 @@ export class Lanes {
    * Returns undefined when the command with that number may run now; otherwise the answer: the outcome that it has, or a refusal that changes nothing. First
    * forgets the replies up to the watermark `confirmed`. `frees`: the command makes room, so limits of bytes do not stop it.
    */
-  admit(lane: Lane, number: number, confirmed: number, frees: boolean): Outcome | undefined {
-    const { replies } = lane;
-    this.#forget(lane, confirmed);
-    if (number <= replies.last) return this.#recorded(lane, number);
-    if (number > replies.last + 1) return refusal('LANE_GAP', undefined, { expected: replies.last + 1 });
-    if (replies.size >= LIMITS.window_max) return WINDOW_FULL;
-    return frees || this.#roomIn(lane) ? undefined : WINDOW_FULL;
+  admit(lane: Lane, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
+    const { responses } = lane;
+    this.#dropConfirmed(lane, confirmed);
+    if (sequence <= responses.last) return this.#readResponse(lane, sequence);
+    if (sequence > responses.last + 1) return rejection('LANE_GAP', undefined, { expected: responses.last + 1 });
+    if (responses.size >= LIMITS.window_max) return WINDOW_FULL;
+    return freesSpace || this.#isWithinLimits(lane) ? undefined : WINDOW_FULL;
   }
 
   /** Records the outcome of the admitted command, under the next number. */
-  record(lane: Lane, outcome: Outcome): void {
+  cacheResponse(lane: Lane, outcome: Outcome): void {
     this.#touch(lane);
-    const before = held(lane);
+    const before = laneBytes(lane);
     switch (outcome.form) {
       case 'result':
         // A lent result is kept by its service. If the service takes it back, the command is as if it had been given up.
-        if (outcome.lent) lane.replies.append(REFUSED, VOIDED_RECORD);
-        else lane.replies.append(RESULT, outcome.bytes);
+        if (outcome.isReserved) lane.responses.append(REJECTED, VOIDED_RECORD);
+        else lane.responses.append(RESULT, outcome.bytes);
         break;
       case 'refusal':
-        lane.replies.append(REFUSED, encode([outcome.code, outcome.message, outcome.details]));
+        lane.responses.append(REJECTED, encode([outcome.code, outcome.message, outcome.details]));
         break;
       case 'pending':
-        lane.replies.append(WAITED, NO_BYTES);
-        lane.pending++;
-        this.#outcomes.put([lane.session, lane.replies.last], PENDING);
+        lane.responses.append(WAITED, NO_BYTES);
+        lane.pendingCount++;
+        this.#outcomes.put([lane.session, lane.responses.last], PENDING);
         break;
     }
-    this.#bytes += held(lane) - before;
-    this.#countWording(lane, lane.replies.last, 1);
+    this.#totalBytes += laneBytes(lane) - before;
+    this.#countErrorMessage(lane, lane.responses.last, 1);
   }
 
   /** The outcome of a command that has run, to answer a repeat; undefined when it has not run. */
-  outcome(session: number, number: number): Outcome | undefined {
+  cachedResponse(session: number, sequence: number): Outcome | undefined {
     const lane = this.#lanes.get(session);
-    return lane === undefined || number > lane.replies.last ? undefined : this.#recorded(lane, number);
+    return lane === undefined || sequence > lane.responses.last ? undefined : this.#readResponse(lane, sequence);
   }
 
   /** Sets the outcome of a pending command; false when it is not pending. A lent result is kept by its service, and the command stays pending here. */
-  settle(session: number, number: number, outcome: Outcome): boolean {
+  settle(session: number, sequence: number, outcome: Outcome): boolean {
     const lane = this.#lanes.get(session);
-    if (lane === undefined || this.#outcomes.get([session, number])?.form !== 'pending') return false;
-    if (outcome.form === 'result' && outcome.lent) return true;
-    this.#outcomes.put([session, number], outcome);
-    this.#count(lane, outcomeBytes(outcome));
+    if (lane === undefined || this.#outcomes.get([session, sequence])?.form !== 'pending') return false;
+    if (outcome.form === 'result' && outcome.isReserved) return true;
+    this.#outcomes.put([session, sequence], outcome);
+    this.#addOutcomeBytes(lane, outcomeBytes(outcome));
     return true;
   }
 
   /** Forgets the outcomes of commands that were pending. */
-  confirm(lane: Lane, numbers: readonly number[]): void {
-    for (const number of numbers) {
-      const outcome = this.#outcomes.get([lane.session, number]);
+  confirm(lane: Lane, sequences: readonly number[]): void {
+    for (const sequence of sequences) {
+      const outcome = this.#outcomes.get([lane.session, sequence]);
       if (outcome === undefined || outcome.form === 'pending') continue;
-      this.#outcomes.delete([lane.session, number]);
-      this.#count(lane, -outcomeBytes(outcome));
-      lane.pending--;
+      this.#outcomes.delete([lane.session, sequence]);
+      this.#addOutcomeBytes(lane, -outcomeBytes(outcome));
+      lane.pendingCount--;
     }
   }
 
   /** Forgets a pending command whose lent result is confirmed. */
-  confirmLent(lane: Lane, number: number): void {
-    if (this.#outcomes.delete([lane.session, number])) lane.pending--;
+  confirmReserved(lane: Lane, sequence: number): void {
+    if (this.#outcomes.delete([lane.session, sequence])) lane.pendingCount--;
   }
 
   /** True while the session may have another pending command. */
-  mayWait(session: number): boolean {
-    return (this.#lanes.get(session)?.pending ?? 0) < LIMITS.window_max;
+  canWait(session: number): boolean {
+    return (this.#lanes.get(session)?.pendingCount ?? 0) < LIMITS.window_max;
   }
 
   /** True while another outcome can be kept for the session. */
-  hasRoom(session: number): boolean {
+  hasCapacity(session: number): boolean {
     const lane = this.#lanes.get(session);
-    return lane === undefined || this.#roomIn(lane);
+    return lane === undefined || this.#isWithinLimits(lane);
   }
 
   /** Removes the lane of a session with all its records; false when there was none. */
   drop(session: number): boolean {
     const lane = this.#lanes.get(session);
     if (lane === undefined) return false;
-    this.#bytes -= held(lane);
-    this.#wordingBytes -= wordingBytes(lane);
+    this.#totalBytes -= laneBytes(lane);
+    this.#excessBytes -= excessMessageBytes(lane);
     this.#lanes.delete(session);
     for (const [key] of this.#outcomes.scan([session, 0], [session + 1, 0])) this.#outcomes.delete(key);
     return true;
   }
 
-  #recorded(lane: Lane, number: number): Outcome {
-    const { replies } = lane;
-    const waited = lane.pending > 0 ? this.#outcomes.get([lane.session, number]) : undefined;
+  #readResponse(lane: Lane, sequence: number): Outcome {
+    const { responses } = lane;
+    const waited = lane.pendingCount > 0 ? this.#outcomes.get([lane.session, sequence]) : undefined;
     if (waited !== undefined) return waited;
-    if (!replies.has(number)) return FORGOTTEN;
-    switch (replies.kindOf(number)) {
+    if (!responses.has(sequence)) return RESPONSE_FORGOTTEN;
+    switch (responses.kindOf(sequence)) {
       case RESULT:
-        return result(replies.bytesOf(number));
-      case REFUSED:
-        return refusalOf(decode(replies.bytesOf(number)));
+        return result(responses.bytesOf(sequence));
+      case REJECTED:
+        return unpackRejection(decode(responses.bytesOf(sequence)));
       default:
-        return FORGOTTEN; // The command was pending, and its outcome is confirmed.
+        return RESPONSE_FORGOTTEN; // The command was pending, and its outcome is confirmed.
     }
   }
 
-  #roomIn(lane: Lane): boolean {
+  #isWithinLimits(lane: Lane): boolean {
     return (
-      this.#counted(held(lane), wordingBytes(lane)) < this.#limits.session_bytes_max &&
-      this.#counted(this.#bytes, this.#wordingBytes) < this.#limits.lane_bytes_max
+      this.#chargedBytes(laneBytes(lane), excessMessageBytes(lane)) < this.#limits.session_bytes_max &&
+      this.#chargedBytes(this.#totalBytes, this.#excessBytes) < this.#limits.lane_bytes_max
     );
   }
 
@@ -254,69 +254,78 @@ export class Lanes {
    * The size that the limits apply to. Releases may word an error differently, so from RULES_V4 on every message counts
    * as REFUSAL_BYTES. Release 0.2.0 counts its actual size.
    */
-  #counted(stored: number, wording: number): number {
-    return this.#rules() >= RULES_V4 ? stored - wording : stored;
+  #chargedBytes(stored: number, excess: number): number {
+    return this.#rules() >= RULES_V4 ? stored - excess : stored;
   }
 
   /** If the record is a refusal, adds its message to the counts or subtracts it. */
-  #countWording(lane: Lane, number: number, sign: 1 | -1): void {
-    if (lane.replies.kindOf(number) !== REFUSED) return;
-    const bytes = encodedMessageBytes(lane.replies, number);
-    lane.refusals += sign;
+  #countErrorMessage(lane: Lane, sequence: number, sign: 1 | -1): void {
+    if (lane.responses.kindOf(sequence) !== REJECTED) return;
+    const bytes = encodedMessageBytes(lane.responses, sequence);
+    lane.rejectionCount += sign;
     lane.messageBytes += sign * bytes;
-    this.#wordingBytes += sign * (bytes - REFUSAL_BYTES);
+    this.#excessBytes += sign * (bytes - REJECTION_BYTES);
   }
 
-  #forget(lane: Lane, confirmed: number): void {
-    if (confirmed <= lane.replies.confirmed || lane.replies.size === 0) return;
+  #dropConfirmed(lane: Lane, confirmed: number): void {
+    if (confirmed <= lane.responses.confirmed || lane.responses.size === 0) return;
     this.#touch(lane);
-    const before = held(lane);
-    const last = Math.min(confirmed, lane.replies.last);
-    for (let n = lane.replies.confirmed + 1; n <= last && lane.refusals > 0; n++) this.#countWording(lane, n, -1);
-    lane.replies.forget(confirmed);
-    this.#bytes += held(lane) - before;
+    const before = laneBytes(lane);
+    const last = Math.min(confirmed, lane.responses.last);
+    for (let n = lane.responses.confirmed + 1; n <= last && lane.rejectionCount > 0; n++)
+      this.#countErrorMessage(lane, n, -1);
+    lane.responses.dropUpTo(confirmed);
+    this.#totalBytes += laneBytes(lane) - before;
   }
 
-  #count(lane: Lane, bytes: number): void {
+  #addOutcomeBytes(lane: Lane, bytes: number): void {
     lane.outcomeBytes += bytes;
-    this.#bytes += bytes;
+    this.#totalBytes += bytes;
   }
 
   /** Called before the replies of a lane change in place, for every command. A new lane gets its row. Once in a generation is enough. */
   #touch(lane: Lane): void {
     const { generation } = this.#lanes;
-    if (lane.touched === generation) return;
-    lane.touched = generation;
+    if (lane.touchedGeneration === generation) return;
+    lane.touchedGeneration = generation;
     this.#lanes.put(lane.session, lane);
   }
 }
 
-function laneOf(session: number, replies: Replies): Lane {
-  return { session, replies, pending: 0, outcomeBytes: 0, refusals: 0, messageBytes: 0, touched: 0 };
+function createLane(session: number, responses: ResponseCache): Lane {
+  return {
+    session,
+    responses,
+    pendingCount: 0,
+    outcomeBytes: 0,
+    rejectionCount: 0,
+    messageBytes: 0,
+    touchedGeneration: 0,
+  };
 }
 
 /** Bytes that a lane holds for its session. */
-function held(lane: Lane): number {
-  return lane.replies.bytes + lane.outcomeBytes;
+function laneBytes(lane: Lane): number {
+  return lane.responses.bytes + lane.outcomeBytes;
 }
 
 /** By how much the stored messages of a lane exceed REFUSAL_BYTES each. Negative if they are shorter. */
-function wordingBytes(lane: Lane): number {
-  return lane.messageBytes - lane.refusals * REFUSAL_BYTES;
+function excessMessageBytes(lane: Lane): number {
+  return lane.messageBytes - lane.rejectionCount * REJECTION_BYTES;
 }
 
 /** Size of the message in a record `[code, message, details]`. Reads only the headers, because it runs for every delivery. */
-function encodedMessageBytes(replies: Replies, number: number): number {
-  return encodedStringBytes(replies, number, 1 + encodedStringBytes(replies, number, 1));
+function encodedMessageBytes(responses: ResponseCache, sequence: number): number {
+  return encodedStringBytes(responses, sequence, 1 + encodedStringBytes(responses, sequence, 1));
 }
 
 /** Size of the MessagePack string at offset `at` of a record, including its header. */
-function encodedStringBytes(replies: Replies, number: number, at: number): number {
-  const type = replies.byteAt(number, at);
+function encodedStringBytes(responses: ResponseCache, sequence: number, offset: number): number {
+  const type = responses.byteAt(sequence, offset);
   if (type < STR_8) return 1 + (type & FIXSTR_LENGTH_MASK);
   const lengthBytes = 1 << (type - STR_8);
   let length = 0;
-  for (let i = 1; i <= lengthBytes; i++) length = length * 256 + replies.byteAt(number, at + i);
+  for (let i = 1; i <= lengthBytes; i++) length = length * 256 + responses.byteAt(sequence, offset + i);
   return 1 + lengthBytes + length;
 }
 
@@ -325,7 +334,7 @@ function outcomeBytes(outcome: Outcome): number {
     case 'result':
       return outcome.bytes.length;
     case 'refusal':
-      return REFUSAL_BYTES + valueBytes(outcome.details);
+      return REJECTION_BYTES + valueBytes(outcome.details);
     case 'pending':
       return 0;
   }
@@ -336,21 +345,21 @@ function valueBytes({ value }: ErrorDetails): number {
   return Buffer.isBuffer(value) ? value.length : 0;
 }
 
-function refusalOf(packed: unknown): Outcome {
-  const [code, message, details] = STORED_REFUSAL.check(packed);
-  return refusal(isErrorCode(code) ? code : 'INTERNAL', message, details as Record<string, unknown>);
+function unpackRejection(packed: unknown): Outcome {
+  const [code, message, details] = STORED_REJECTION.check(packed);
+  return rejection(isErrorCode(code) ? code : 'INTERNAL', message, details as Record<string, unknown>);
 }
 
 /** Releases may word the same error differently, so replicas are compared without the message. */
-function withoutWording(outcome: Outcome): Outcome {
+function withoutMessage(outcome: Outcome): Outcome {
   return outcome.form === 'refusal' ? { ...outcome, message: '' } : outcome;
 }
 
-function logicalRecords(replies: Replies): unknown[] {
-  return Array.from({ length: replies.size }, (_, i) => {
-    const kind = replies.kindOf(replies.confirmed + 1 + i);
-    const bytes = replies.bytesOf(replies.confirmed + 1 + i);
-    return [kind, kind === REFUSED ? encode(packOutcome(withoutWording(refusalOf(decode(bytes))))) : bytes];
+function logicalRecords(responses: ResponseCache): unknown[] {
+  return Array.from({ length: responses.size }, (_, i) => {
+    const kind = responses.kindOf(responses.confirmed + 1 + i);
+    const bytes = responses.bytesOf(responses.confirmed + 1 + i);
+    return [kind, kind === REJECTED ? encode(packOutcome(withoutMessage(unpackRejection(decode(bytes))))) : bytes];
   });
 }
 
@@ -367,5 +376,5 @@ function packOutcome(outcome: Outcome): unknown {
 
 function unpackOutcome(packed: unknown): Outcome {
   if (packed === null) return PENDING;
-  return Buffer.isBuffer(packed) ? result(packed) : refusalOf(packed);
+  return Buffer.isBuffer(packed) ? result(packed) : unpackRejection(packed);
 }

@@ -2,12 +2,12 @@
 import { encode } from '../../protocol/codec.js';
 import { BACKUP_SERVICE } from '../../protocol/services/backups.js';
 import { numberKey } from './keys.js';
-import { type Handlers, type Holdings, result, type Service } from './machine.js';
+import { type Handlers, type ResourceUsage, result, type Service } from './machine.js';
 import { numberRow } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 
-const KEY = 0;
+const ROW_KEY = 0;
 
 export class LastBackup implements Service<typeof BACKUP_SERVICE> {
   readonly declaration = BACKUP_SERVICE;
@@ -16,7 +16,7 @@ export class LastBackup implements Service<typeof BACKUP_SERVICE> {
     'backup.done': ([clientTime], _command, { wall = 0 }) => {
       // A client whose clock is ahead would hide missed backups from the alert, so its time is only a fallback.
       const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
-      this.#table.put(KEY, time);
+      this.#table.put(ROW_KEY, time);
       return result(encode(time));
     },
   };
@@ -27,10 +27,10 @@ export class LastBackup implements Service<typeof BACKUP_SERVICE> {
 
   /** Milliseconds since 1970; 0 if no backup was recorded. */
   get time(): number {
-    return this.#table.get(KEY) ?? 0;
+    return this.#table.get(ROW_KEY) ?? 0;
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     return {};
   }
 }

@@ -4,7 +4,7 @@ import { Values } from './cache/entries.js';
 import { LineCounts, type LineLimits, Lines } from './cache/lines.js';
 import { ClusterMap } from './cluster/cluster-map.js';
 import type { MemberLimits } from './cluster/members.js';
-import { Fences } from './fences.js';
+import { FencingTokens } from './fences.js';
 import { type FileLimits, Files, type Forgotten } from './files/files.js';
 import { GroupMachine } from './group-machine.js';
 import type { LaneLimits } from './lanes.js';
@@ -17,7 +17,7 @@ import { QueueCounts } from './queues/counts.js';
 import type { QueueLimits } from './queues/limits.js';
 import { Queues } from './queues/queues.js';
 import { type SemaphoreLimits, Semaphores } from './semaphores/semaphores.js';
-import { Sessions } from './sessions.js';
+import { SessionService } from './sessions.js';
 import { Tables } from './tables.js';
 import { type OnUserChange, type UserLimits, Users } from './users/users.js';
 
@@ -43,9 +43,9 @@ export class ServiceCounts {
 }
 
 /** The machine of `c`, and those of its services that the node reads. */
-export interface Coordination {
+export interface CoordinationMachine {
   readonly machine: GroupMachine;
-  readonly sessions: Sessions;
+  readonly sessions: SessionService;
   readonly locks: Locks;
   readonly cluster: ClusterMap;
   readonly files: Files;
@@ -56,23 +56,23 @@ export interface Coordination {
  * The state machine of `c` with empty tables. This group keeps sessions, locks, semaphores, the map of the cluster, the names of files, and users. `forgotten`
  * is called with each version of a file that is removed.
  */
-export function coordinationMachine(
+export function createCoordinationMachine(
   tables = new Tables(),
   limits: MachineLimits = {},
   counts = new ServiceCounts(),
-  forgotten?: Forgotten,
-  userChanged?: OnUserChange,
-): Coordination {
-  const sessions = new Sessions(tables, limits.sessions_max);
+  onVersionDeleted?: Forgotten,
+  onUserChange?: OnUserChange,
+): CoordinationMachine {
+  const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
   const locks = new Locks(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new Semaphores(tables, clientOf, limits.semaphores);
   semaphores.onForbidden = (session, owner, name, effects) => locks.reportForbidden(session, owner, name, effects);
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
-  const fences = new Fences(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
+  const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
-  const files = new Files(tables, () => cluster.members(), limits.files, forgotten, cluster);
-  const users = new Users(tables, sessions, limits.users, userChanged);
+  const files = new Files(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
+  const users = new Users(tables, sessions, limits.users, onUserChange);
   const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
@@ -82,7 +82,7 @@ export function coordinationMachine(
  * The state machine of a shard with empty tables. A shard keeps queues and lines of the cache. `messages` and `values` are empty stores, for messages of queues
  * and values of keys.
  */
-export function shardMachine(
+export function createShardMachine(
   group: string,
   tables = new Tables(),
   limits: MachineLimits = {},
@@ -90,7 +90,7 @@ export function shardMachine(
   values = new Values(),
   counts = new ServiceCounts(),
 ): GroupMachine {
-  const fences = new Fences(tables, limits.fence_marks_max);
+  const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new Queues(tables, messages, limits.queue, counts.queues);
   const lines = new Lines(tables, values, limits.lines, counts.lines);
   return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);

@@ -11,7 +11,7 @@ import type { Tables } from './tables.js';
 const COUNTER_BITS = 12;
 
 /** Where counters begin that have no row. It is 0, but in a cluster that began with a backup: there the old cluster may have used them since. */
-export class Floor {
+export class CounterFloor {
   readonly #table: Table<string, number>;
 
   constructor(tables: Tables) {
@@ -26,11 +26,11 @@ export class Floor {
 export class MessageIds {
   /** counter -> the last id that it gave. */
   readonly #counters: Table<number, number>;
-  readonly #floor: Floor;
+  readonly #floor: CounterFloor;
 
   constructor(tables: Tables) {
     this.#counters = tables.open('queues.ids', numberKey, numberRow);
-    this.#floor = new Floor(tables);
+    this.#floor = new CounterFloor(tables);
   }
 
   /** The greatest id that a message of the queue can have had. */

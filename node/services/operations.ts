@@ -7,78 +7,86 @@ import {
   type Command,
   type Effects,
   type Instant,
+  type OperationProvider,
   type Outcome,
-  type Refusal,
-  refusal,
-  type Serving,
+  type Rejection,
+  rejection,
 } from './machine.js';
 
-interface Served {
+interface RegisteredOperation {
   readonly name: string;
   readonly operation: Operation<unknown, unknown>;
-  readonly handle: (argument: unknown, asked: Asked, at: Instant, effects: Effects) => Outcome;
-  readonly read: ((body: Buffer) => unknown) | undefined;
+  readonly handle: (argument: unknown, request: OperationRequest, at: Instant, effects: Effects) => Outcome;
+  readonly readArgument: ((body: Buffer) => unknown) | undefined;
 }
 
 /** A request for an operation. */
-type Asked = Pick<Command, 'operation' | 'name' | 'body'>;
+type OperationRequest = Pick<Command, 'operation' | 'name' | 'body'>;
 
 const WRONG_FORM = {
-  command: refusal('INVALID', 'this operation is a read, but was sent as a command'),
-  read: refusal('INVALID', 'this operation is a command, but was sent as a read'),
+  command: rejection('INVALID', 'this operation is a read, but was sent as a command'),
+  read: rejection('INVALID', 'this operation is a command, but was sent as a read'),
 };
 
-export class Operations {
-  readonly #served = new Map<number, Served>();
+export class OperationDispatcher {
+  readonly #registry = new Map<number, RegisteredOperation>();
 
-  constructor(services: readonly Serving[]) {
+  constructor(services: readonly OperationProvider[]) {
     for (const { declaration, handlers, readers = {} } of services)
       for (const [name, operation] of Object.entries(declaration.operations))
-        this.#served.set(operation.number, {
+        this.#registry.set(operation.number, {
           name,
           operation,
-          handle: handlers[name] as Served['handle'],
-          read: readers[name],
+          handle: handlers[name] as RegisteredOperation['handle'],
+          readArgument: readers[name],
         });
   }
 
   /** The operation with that number; undefined when no service of this group has it. */
   find(number: number): Operation<unknown, unknown> | undefined {
-    return this.#served.get(number)?.operation;
+    return this.#registry.get(number)?.operation;
   }
 
   /** Answers a read that did not come through the log, so that the declared bounds apply to it. */
-  read(asked: Asked, now: Instant, effects: Effects): Outcome {
+  read(request: OperationRequest, now: Instant, effects: Effects): Outcome {
     const invalid =
-      this.find(asked.operation)?.form === 'read' ? validateArgument(asked.operation, asked.body) : undefined;
-    return invalid === undefined ? this.run('read', asked, now, effects, true) : refusal(invalid.code, invalid.message);
+      this.find(request.operation)?.form === 'read' ? validateArgument(request.operation, request.body) : undefined;
+    return invalid === undefined
+      ? this.run('read', request, now, effects, true)
+      : rejection(invalid.code, invalid.message);
   }
 
   /**
    * Checks a command or a read, and has it handled. `precisely`: an argument that is too long gets a code of its own. Earlier releases answer INVALID to it,
    * so commands do as well until all members are of this release.
    */
-  run(form: OperationKind, asked: Asked, at: Instant, effects: Effects, precisely: boolean): Outcome {
-    const served = this.#served.get(asked.operation);
-    if (served === undefined) return refusal('UNKNOWN_COMMAND');
-    const { name, operation, read, handle } = served;
+  run(
+    form: OperationKind,
+    request: OperationRequest,
+    at: Instant,
+    effects: Effects,
+    useSpecificCodes: boolean,
+  ): Outcome {
+    const registered = this.#registry.get(request.operation);
+    if (registered === undefined) return rejection('UNKNOWN_COMMAND');
+    const { name, operation, readArgument, handle } = registered;
     const { about, argument: field } = operation;
-    if (about !== undefined && !about.isValid(asked.name)) return refusal('INVALID', about.rule);
+    if (about !== undefined && !about.isValid(request.name)) return rejection('INVALID', about.rule);
     if (operation.form !== form) return WRONG_FORM[form];
     let argument: unknown;
     try {
-      argument = read?.(asked.body) ?? field.check(decode(asked.body));
+      argument = readArgument?.(request.body) ?? field.check(decode(request.body));
     } catch (error) {
-      const isNamed = precisely && error instanceof FieldError && error.code !== undefined;
-      return isNamed ? refusal(error.code, error.message) : malformed(name, operation);
+      const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
+      return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);
     }
-    return handle(argument, asked, at, effects);
+    return handle(argument, request, at, effects);
   }
 }
 
 /** The refusal of an argument that does not fit the operation. */
-export function malformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Refusal {
-  return refusal(
+export function rejectMalformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Rejection {
+  return rejection(
     'INVALID',
     takes ?? `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`,
   );

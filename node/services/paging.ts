@@ -5,7 +5,7 @@
  */
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { type Outcome, refusal, result } from './machine.js';
+import { type Outcome, rejection, result } from './machine.js';
 
 /** Encoded size of a page's rows. The rest of a frame is left for the values and the message around the list. */
 export const PAGE_BYTES_MAX = LIMITS.frame_bytes_max - 8192;
@@ -13,7 +13,7 @@ export const PAGE_BYTES_MAX = LIMITS.frame_bytes_max - 8192;
 export const PAGE_ITEMS_MAX = LIMITS.items_max - 64;
 
 /** The rows of one list response. */
-export class Page<Row = unknown> {
+export class ResponsePage<Row = unknown> {
   readonly rows: Row[] = [];
   readonly #rows_max: number;
   readonly #bytes_max: number;
@@ -60,16 +60,16 @@ export class Page<Row = unknown> {
     else if (typeof value !== 'object' || value === null) this.#bytes += 1;
     else if (value instanceof Uint8Array) this.#bytes += sizedBytes(value.length, 0);
     else {
-      const inside: readonly unknown[] = Array.isArray(value) ? value : Object.entries(value).flat();
-      this.#bytes += inside.length < 16 ? 1 : 5;
-      for (const item of inside) this.#measure(item);
+      const children: readonly unknown[] = Array.isArray(value) ? value : Object.entries(value).flat();
+      this.#bytes += children.length < 16 ? 1 : 5;
+      for (const item of children) this.#measure(item);
     }
   }
 }
 
 /** The first rows of `source` that fit one page. Reads at most one more row than it returns. */
-export function pageOf<Row>(source: Iterable<Row>, rows_max: number, bytes_max?: number): Page<Row> {
-  const page = new Page<Row>(rows_max, bytes_max);
+export function fillPage<Row>(source: Iterable<Row>, rows_max: number, bytes_max?: number): ResponsePage<Row> {
+  const page = new ResponsePage<Row>(rows_max, bytes_max);
   for (const row of source) if (!page.add(row)) break;
   return page;
 }
@@ -78,10 +78,10 @@ export function pageOf<Row>(source: Iterable<Row>, rows_max: number, bytes_max?:
  * The response of an operation whose clients treat a short list as the end: the first `rows_max` rows, or TOO_BIG if
  * they do not fit. `advice` is the next step for the error message.
  */
-export function allOrTooBig(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
-  const { rows, hasMore } = pageOf(source, rows_max);
+export function listAllOrReject(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
+  const { rows, hasMore } = fillPage(source, rows_max);
   if (!hasMore || rows.length >= rows_max) return result(encode(rows));
-  return refusal('TOO_BIG', `the list does not fit in one response (maximum: ${rows.length} rows): ${advice}`);
+  return rejection('TOO_BIG', `the list does not fit in one response (maximum: ${rows.length} rows): ${advice}`);
 }
 
 function numberBytes(value: number): number {

@@ -7,11 +7,11 @@
 export const ROWS_VERSION = { oldest: 2, newest: 5 } as const;
 
 /** Rows with a common name. They can be written as they were at one moment while they go on changing, and read back. */
-export interface Part {
+export interface RowStore {
   /** Number of rows. For a store that puts several things into a row, the number of these things. */
   readonly size: number;
   /** Bytes changed since the last cut, roughly. This decides when the next cut begins. */
-  readonly dirty: number;
+  readonly dirtyBytes: number;
   /** The oldest version of rows in which the present rows can be stored. */
   readonly version: number;
   /**
@@ -20,22 +20,22 @@ export interface Part {
    */
   rows(): IterableIterator<[Buffer, Buffer]>;
   /** Begins a cut: everything that has changed since the last one belongs to it. Not called again before the last cut is flushed. */
-  cut(): void;
+  beginCheckpoint(): void;
   /**
    * Writes rows of the cut as they were when it began, each once, ascending by the bytes of the key, until `out` is full. True when none is left. It may return
    * false before `out` is full, because a call looks only at a limited number of rows.
    */
   write(out: RowSink): boolean;
   /** The whole cut is in the state store. */
-  flushed(): void;
+  onFlushed(): void;
   /** Loads a row that was read back, before anything else happens to the part. Rows come ascending by the bytes of the key. */
   load(key: Buffer, value: Buffer): void;
   /** True when the following rows need not be loaded: the part reads them when they are wanted. */
-  readonly counted?: boolean;
+  readonly hasStoredCount?: boolean;
   /** True when the rows are derived from those of other parts, so that they add nothing to the state. */
-  readonly derived?: boolean;
+  readonly isDerived?: boolean;
   /** All members understand the row with the number of rows. */
-  countRows?(): void;
+  enableRowCounts?(): void;
 }
 
 /** Receives the rows of a cut. Keys come without the name of the part. Keys and values have to be copied within the call. */

@@ -1,6 +1,6 @@
 /** Caches of rows that paged tables have read from the state store. Their contents never influence a result. */
 import type { Compare } from './keys.js';
-import { type Index, makeIndex } from './table.js';
+import { createIndex, type SortedIndex } from './table.js';
 
 /** Limits the bytes of several caches together. When the limit is reached, all of them are emptied. */
 export class ReadBudget {
@@ -13,8 +13,8 @@ export class ReadBudget {
   }
 
   /** Accounts for a row that the cache is about to add. A single row may exceed the limit. */
-  take(cache: { clear(): void }, bytes: number): void {
-    if (this.#bytes + bytes > this.#bytes_max) for (const one of this.#caches) one.clear();
+  reserve(cache: { clear(): void }, bytes: number): void {
+    if (this.#bytes + bytes > this.#bytes_max) for (const other of this.#caches) other.clear();
     this.#caches.add(cache);
     this.#bytes += bytes;
   }
@@ -30,13 +30,13 @@ export class ReadBudget {
 export class ReadCache<K, V> {
   readonly #compare: Compare<K>;
   readonly #budget: ReadBudget;
-  #rows: Index<K, V>;
+  #rows: SortedIndex<K, V>;
   #bytes = 0;
 
   constructor(compare: Compare<K>, budget: ReadBudget) {
     this.#compare = compare;
     this.#budget = budget;
-    this.#rows = makeIndex(compare);
+    this.#rows = createIndex(compare);
   }
 
   get(key: K): V | undefined {
@@ -45,14 +45,14 @@ export class ReadCache<K, V> {
 
   /** Adds a row that is not cached yet. */
   add(key: K, value: V, bytes: number): void {
-    this.#budget.take(this, bytes);
+    this.#budget.reserve(this, bytes);
     this.#rows.put(key, value);
     this.#bytes += bytes;
   }
 
   clear(): void {
     this.#budget.release(this, this.#bytes);
-    this.#rows = makeIndex(this.#compare);
+    this.#rows = createIndex(this.#compare);
     this.#bytes = 0;
   }
 }

@@ -8,10 +8,10 @@ export class RecentNames {
 
   touch(name: string): void {
     const names = this.#names;
-    let at = names.indexOf(name);
-    if (at < 0) at = names.length < NAMES_MAX ? names.length : 0;
-    for (; at < names.length - 1; at++) names[at] = names[at + 1] as string;
-    names[at] = name;
+    let index = names.indexOf(name);
+    if (index < 0) index = names.length < NAMES_MAX ? names.length : 0;
+    for (; index < names.length - 1; index++) names[index] = names[index + 1] as string;
+    names[index] = name;
   }
 
   /** The names, the one that was used last at the end. */

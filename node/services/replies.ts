@@ -7,29 +7,29 @@ import { bytes, FieldError, list, tuple, u32, u53 } from '../../protocol/fields.
 import { LIMITS } from '../../protocol/limits.js';
 
 /** Length of the ring at first, and after all replies were confirmed. */
-const ENDS_MIN = 8;
+const RING_LENGTH_MIN = 8;
 /** Length of the first buffer. */
-const BYTES_MIN = 64;
+const BUFFER_BYTES_MIN = 64;
 /** When all replies are confirmed, a ring or buffer that is longer than this is given back. */
-const KEPT_ENDS_MAX = 64;
-const KEPT_BYTES_MAX = 4096;
+const IDLE_RING_LENGTH_MAX = 64;
+const IDLE_BUFFER_BYTES_MAX = 4096;
 /** Up to this many bytes, a loop copies faster than a call. */
 const LOOP_BYTES_MAX = 24;
 
-const NOTHING: Buffer = Buffer.alloc(0);
+const EMPTY_BUFFER: Buffer = Buffer.alloc(0);
 
 const PACKED = tuple(u53, u53, list(u32, LIMITS.window_max), bytes(Number.POSITIVE_INFINITY));
 
 /** The records of the lane numbers `confirmed` + 1 to `last`: a kind byte and bytes each. */
-export class Replies {
+export class ResponseCache {
   /** The number of the last command that has run here, or was closed. */
   last = 0;
   /** Records up to this number are forgotten. */
   confirmed = 0;
   /** The end of record n is at n modulo the length, which is a power of 2. Offsets count all bytes since the lane began. */
-  #ends = new Float64Array(ENDS_MIN);
+  #ends = new Float64Array(RING_LENGTH_MIN);
   /** The bytes from offset `base` on. Those before offset `start` are no longer used. */
-  #arena: Buffer = NOTHING;
+  #arena: Buffer = EMPTY_BUFFER;
   #base = 0;
   #start = 0;
   #end = 0;
@@ -46,47 +46,49 @@ export class Replies {
 
   /** Adds the record with the number `last` + 1. The bytes are copied. */
   append(kind: number, bytes: Buffer): void {
-    if (this.size === this.#ends.length) this.#widen();
-    this.#makeRoom(1 + bytes.length);
-    let to = this.#end - this.#base;
-    this.#arena[to++] = kind;
-    if (bytes.length > LOOP_BYTES_MAX) bytes.copy(this.#arena, to);
-    else for (let i = 0; i < bytes.length; i++) this.#arena[to + i] = bytes[i] as number;
+    if (this.size === this.#ends.length) this.#growRing();
+    this.#ensureCapacity(1 + bytes.length);
+    let position = this.#end - this.#base;
+    this.#arena[position++] = kind;
+    if (bytes.length > LOOP_BYTES_MAX) bytes.copy(this.#arena, position);
+    else for (let i = 0; i < bytes.length; i++) this.#arena[position + i] = bytes[i] as number;
     this.#end += 1 + bytes.length;
     this.last++;
-    this.#ends[this.#slot(this.last)] = this.#end;
+    this.#ends[this.#slotOf(this.last)] = this.#end;
   }
 
   /** Forgets the records up to `number`. */
-  forget(number: number): void {
-    const upTo = Math.min(number, this.last);
+  dropUpTo(sequence: number): void {
+    const upTo = Math.min(sequence, this.last);
     if (upTo <= this.confirmed) return;
-    this.#start = this.#ends[this.#slot(upTo)] as number;
+    this.#start = this.#ends[this.#slotOf(upTo)] as number;
     this.confirmed = upTo;
     if (this.size > 0) return;
     this.#base = this.#end;
-    if (this.#arena.length > KEPT_BYTES_MAX) this.#arena = NOTHING;
-    if (this.#ends.length > KEPT_ENDS_MAX) this.#ends = new Float64Array(ENDS_MIN);
+    if (this.#arena.length > IDLE_BUFFER_BYTES_MAX) this.#arena = EMPTY_BUFFER;
+    if (this.#ends.length > IDLE_RING_LENGTH_MAX) this.#ends = new Float64Array(RING_LENGTH_MIN);
   }
 
   /** True while the record with that number is remembered. */
-  has(number: number): boolean {
-    return number > this.confirmed && number <= this.last;
+  has(sequence: number): boolean {
+    return sequence > this.confirmed && sequence <= this.last;
   }
 
   /** The kind of a remembered record. */
-  kindOf(number: number): number {
-    return this.#arena[this.#startOf(number) - this.#base] as number;
+  kindOf(sequence: number): number {
+    return this.#arena[this.#startOf(sequence) - this.#base] as number;
   }
 
   /** One byte of a remembered record, without a copy. */
-  byteAt(number: number, offset: number): number {
-    return this.#arena[this.#startOf(number) + 1 + offset - this.#base] as number;
+  byteAt(sequence: number, offset: number): number {
+    return this.#arena[this.#startOf(sequence) + 1 + offset - this.#base] as number;
   }
 
   /** The bytes of a remembered record, as a copy. */
-  bytesOf(number: number): Buffer {
-    return Buffer.from(this.#arena.subarray(this.#startOf(number) + 1 - this.#base, this.#endOf(number) - this.#base));
+  bytesOf(sequence: number): Buffer {
+    return Buffer.from(
+      this.#arena.subarray(this.#startOf(sequence) + 1 - this.#base, this.#endOf(sequence) - this.#base),
+    );
   }
 
   /** All records as a MessagePack value: [last, confirmed, lengths, bytes]. */
@@ -97,47 +99,48 @@ export class Replies {
   }
 
   /** Reads what `pack` returned. @throws FieldError when the value is invalid */
-  static unpack(packed: unknown): Replies {
+  static unpack(packed: unknown): ResponseCache {
     const [last, confirmed, lengths, records] = PACKED.check(packed);
-    const replies = new Replies();
-    replies.confirmed = confirmed;
-    replies.last = last;
-    while (replies.#ends.length < lengths.length) replies.#ends = new Float64Array(replies.#ends.length * 2);
+    const cache = new ResponseCache();
+    cache.confirmed = confirmed;
+    cache.last = last;
+    while (cache.#ends.length < lengths.length) cache.#ends = new Float64Array(cache.#ends.length * 2);
     for (const [i, length] of lengths.entries()) {
-      replies.#end += length;
-      replies.#ends[replies.#slot(confirmed + 1 + i)] = replies.#end;
+      cache.#end += length;
+      cache.#ends[cache.#slotOf(confirmed + 1 + i)] = cache.#end;
     }
-    if (last - confirmed !== lengths.length || replies.#end !== records.length || lengths.includes(0))
+    if (last - confirmed !== lengths.length || cache.#end !== records.length || lengths.includes(0))
       throw new FieldError('the cached responses do not match their sequence numbers or lengths');
-    replies.#arena = records;
-    return replies;
+    cache.#arena = records;
+    return cache;
   }
 
-  #startOf(number: number): number {
-    return number === this.confirmed + 1 ? this.#start : this.#endOf(number - 1);
+  #startOf(sequence: number): number {
+    return sequence === this.confirmed + 1 ? this.#start : this.#endOf(sequence - 1);
   }
 
-  #endOf(number: number): number {
-    return this.#ends[this.#slot(number)] as number;
+  #endOf(sequence: number): number {
+    return this.#ends[this.#slotOf(sequence)] as number;
   }
 
   /** Lane numbers may exceed 2^32, but only the low bits matter here. */
-  #slot(number: number): number {
-    return number & (this.#ends.length - 1);
+  #slotOf(sequence: number): number {
+    return sequence & (this.#ends.length - 1);
   }
 
-  #widen(): void {
+  #growRing(): void {
     const wider = new Float64Array(this.#ends.length * 2);
     for (let n = this.confirmed + 1; n <= this.last; n++) wider[n & (wider.length - 1)] = this.#endOf(n);
     this.#ends = wider;
   }
 
   /** Makes room for `size` bytes behind the last record: moves the used bytes to the front when they are the smaller part, else takes a larger buffer. */
-  #makeRoom(size: number): void {
+  #ensureCapacity(size: number): void {
     if (this.#end - this.#base + size <= this.#arena.length) return;
     const live = this.#arena.subarray(this.#start - this.#base, this.#end - this.#base);
-    const wanted = 2 * (live.length + size);
-    const target = wanted <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(BYTES_MIN, wanted));
+    const capacity = 2 * (live.length + size);
+    const target =
+      capacity <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(BUFFER_BYTES_MIN, capacity));
     live.copy(target);
     this.#arena = target;
     this.#base = this.#start;

@@ -14,7 +14,7 @@ export const RULES_V3 = 3;
 /** The apply behaviour of release 0.3.0. */
 export const RULES_V4 = 4;
 
-const KEY = 0;
+const ROW_KEY = 0;
 
 export class Rules {
   /** The version of entries whose apply behaviour is active. */
@@ -25,15 +25,15 @@ export class Rules {
     this.#table = tables.open('rules', numberKey, { ...numberRow, since: 5 });
   }
 
-  restored(): void {
-    this.version = this.#table.get(KEY) ?? RULES_V3;
+  onRestored(): void {
+    this.version = this.#table.get(ROW_KEY) ?? RULES_V3;
   }
 
   /** Switches if the entry's run has a newer version. Returns the version that applies to the entry. */
   advance({ version = RULES_V3 }: LogPosition): number {
     if (version > this.version) {
       this.version = version;
-      this.#table.put(KEY, version);
+      this.#table.put(ROW_KEY, version);
     }
     return this.version;
   }

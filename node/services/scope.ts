@@ -1,17 +1,17 @@
 /** The names that a listing may return: those that match one of a user's permission patterns. */
-import { beginningOf, compileGlob, fitsGlob } from './glob.js';
+import { compileGlob, literalPrefixOf, matchesGlob } from './glob.js';
 import { compareStrings } from './keys.js';
 
 /** Adjacent names that can match `patterns`. */
-interface Range {
+interface NameRange {
   readonly prefix: string;
   /** True if only `prefix` itself can match. */
   readonly isExact: boolean;
   readonly patterns: string[];
 }
 
-export class Scope {
-  static readonly ALL = new Scope(['*']);
+export class ListingScope {
+  static readonly ALL = new ListingScope(['*']);
   readonly #patterns: readonly string[];
   readonly #isAll: boolean;
 
@@ -21,7 +21,7 @@ export class Scope {
   }
 
   has(name: string): boolean {
-    return this.#isAll || this.#patterns.some((pattern) => fitsGlob(name, pattern));
+    return this.#isAll || this.#patterns.some((pattern) => matchesGlob(name, pattern));
   }
 
   /**
@@ -44,15 +44,15 @@ export class Scope {
   }
 
   /** Disjoint and in order. */
-  #rangesWithin(prefix: string): Range[] {
-    const candidates = this.#patterns.flatMap((pattern): Range[] => {
-      const literal = beginningOf(pattern);
+  #rangesWithin(prefix: string): NameRange[] {
+    const candidates = this.#patterns.flatMap((pattern): NameRange[] => {
+      const literal = literalPrefixOf(pattern);
       const isExact = literal === pattern;
       if (literal.startsWith(prefix)) return [{ prefix: literal, isExact, patterns: [pattern] }];
       return !isExact && prefix.startsWith(literal) ? [{ prefix, isExact, patterns: [pattern] }] : [];
     });
     candidates.sort((a, b) => compareStrings(a.prefix, b.prefix) || Number(a.isExact) - Number(b.isExact));
-    const ranges: Range[] = [];
+    const ranges: NameRange[] = [];
     for (const range of candidates) {
       const last = ranges.at(-1);
       const isInside = last?.isExact ? range.prefix === last.prefix : last && range.prefix.startsWith(last.prefix);

@@ -7,67 +7,67 @@ import type { ArgumentOf } from '../../protocol/operations.js';
 import { isPrintable } from '../../protocol/printable.js';
 import { isCacheClient, nodeOfCache } from '../../protocol/services/cache.js';
 import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../protocol/services/sessions.js';
-import type { Housekeeping } from './entry.js';
+import type { InternalEntry } from './entry.js';
 import { numberKey } from './keys.js';
 import {
   type Command,
   type Effects,
   type Handlers,
-  type Holdings,
   type Outcome,
   type Position,
-  refusal,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
 } from './machine.js';
-import { numberRow, plainRow, type RowForm } from './stored-table.js';
+import { numberRow, plainRow, type RowCodec } from './stored-table.js';
 import type { Table } from './table.js';
 import type { Tables } from './tables.js';
 import { FALSE_VALUE, TRUE_VALUE, writeInteger } from './values.js';
 
 /** An open session. */
-export interface Session {
+export interface OpenSession {
   /** Index of the entry that opened the session. */
   readonly id: number;
   /** The name that the client gave itself. */
   readonly client: string;
   readonly ttl_ms: number;
   /** Cluster time at which the session was opened, ms. */
-  readonly opened: number;
+  readonly openedAt: number;
 }
 
 const SESSION = tuple(text(LIMITS.name_length_max), u53, u53);
-export const SESSION_ROW: RowForm<number, Session> = {
-  pack: ({ client, ttl_ms, opened }) => [client, ttl_ms, opened],
+export const SESSION_ROW: RowCodec<number, OpenSession> = {
+  pack: ({ client, ttl_ms, openedAt }) => [client, ttl_ms, openedAt],
   unpack(packed, id) {
-    const [client, ttl_ms, opened] = SESSION.check(packed);
-    return { id, client, ttl_ms, opened };
+    const [client, ttl_ms, openedAt] = SESSION.check(packed);
+    return { id, client, ttl_ms, openedAt };
   },
 };
 
 const { limits } = SESSION_SERVICE;
 
 /** The version of entries in which `session.close` lets a cache end by its TTL. */
-export const LEAVING_SINCE = 2;
+export const DEFERRED_CLOSE_SINCE = 2;
 
 /** The version of entries in which `session.open` records the user. */
-export const OWNED_SINCE = 3;
+export const SESSION_USER_SINCE = 3;
 
 const USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
 
 /** Gives the present table of sessions, which a snapshot replaces. */
-export interface Directory {
-  readonly sessions: Sessions;
+export interface SessionsProvider {
+  readonly sessions: SessionService;
 }
 
 /** The table of open sessions. Renewals make no entries: the leader counts TTLs, and proposes the end of expired sessions. */
-export class Sessions implements Service<typeof SESSION_SERVICE> {
+export class SessionService implements Service<typeof SESSION_SERVICE> {
   readonly declaration = SESSION_SERVICE;
-  readonly #table: Table<number, Session>;
+  readonly #table: Table<number, OpenSession>;
   /** Closed caches and sessions of removed users, with the index of that entry. They can no longer be renewed. */
-  readonly #leaving: Table<number, number>;
+  readonly #expiring: Table<number, number>;
   /** Clients that only have the name of a node's cache, with the index of the entry that opened them. */
-  readonly #namesakes: Table<number, number>;
+  readonly #cacheLookalikes: Table<number, number>;
   /** The user of each session, where a login is needed: numbers of foreign sessions could be guessed. */
   readonly #users: Table<number, string>;
   /** Derived from `users`: the sessions of each user, ascending. */
@@ -85,14 +85,14 @@ export class Sessions implements Service<typeof SESSION_SERVICE> {
 
   constructor(tables: Tables, sessions_max: number = limits.sessions_max.value) {
     this.#table = tables.open('sessions', numberKey, SESSION_ROW);
-    this.#leaving = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
-    this.#namesakes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
+    this.#expiring = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
+    this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
     this.#users = tables.open('sessions.users', numberKey, USER_ROW);
     this.#sessions_max = sessions_max;
   }
 
-  restored(): void {
-    for (const [id, user] of this.#users.scan()) this.#index(id, user);
+  onRestored(): void {
+    for (const [id, user] of this.#users.scan()) this.#indexByUser(id, user);
   }
 
   get size(): number {
@@ -100,7 +100,7 @@ export class Sessions implements Service<typeof SESSION_SERVICE> {
   }
 
   /** True while the session is open. */
-  alive(id: number): boolean {
+  isOpen(id: number): boolean {
     return this.#table.get(id) !== undefined;
   }
 
@@ -110,7 +110,7 @@ export class Sessions implements Service<typeof SESSION_SERVICE> {
   }
 
   /** The open sessions of a user, ascending. */
-  ofUser(user: string): number[] {
+  sessionsOf(user: string): number[] {
     return [...(this.#byUser.get(user) ?? [])];
   }
 
@@ -118,103 +118,103 @@ export class Sessions implements Service<typeof SESSION_SERVICE> {
    * Stops the renewal of a removed user's sessions. The leader ends them right after its revocation, which their
    * clients would not be notified of if the sessions ended here (leader/session-expiry.ts).
    */
-  dismiss(user: string, at: Position): void {
-    for (const id of this.ofUser(user)) if (!this.isLeaving(id)) this.#leaving.put(id, at.index);
+  stopRenewals(user: string, at: Position): void {
+    for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
   }
 
   /** True when the session is no longer kept alive. */
-  isLeaving(id: number): boolean {
-    return this.#leaving.get(id) !== undefined;
+  isExpiring(id: number): boolean {
+    return this.#expiring.get(id) !== undefined;
   }
 
   /**
    * True when a living cache has to end by its TTL after `by` has closed it: it goes on answering hits until its own clock ends its session. A cache of the
    * same name may end it at once, because it knows that the other one is gone.
    */
-  isCacheOfOther(id: number, by: number): boolean {
+  shouldDeferClose(id: number, by: number): boolean {
     const client = this.#table.get(id)?.client ?? '';
-    const isCache = isCacheClient(client) && !this.#isNamesake(id);
-    return isCache && id !== by && (this.#table.get(by)?.client !== client || this.#isNamesake(by));
+    const isCache = isCacheClient(client) && !this.#isCacheLookalike(id);
+    return isCache && id !== by && (this.#table.get(by)?.client !== client || this.#isCacheLookalike(by));
   }
 
   /** Like `all`, with the node whose cache has the session; undefined for all other sessions. */
-  *ofNodes(from = 0): IterableIterator<{ readonly id: number; readonly node: string | undefined }> {
+  *allWithNodes(from = 0): IterableIterator<{ readonly id: number; readonly node: string | undefined }> {
     for (const { id } of this.all(from)) yield { id, node: this.nodeOf(id) };
   }
 
   /** The node whose cache has that session; undefined when the session has ended, or belongs to no node's cache. */
   nodeOf(id: number): string | undefined {
-    return this.#isNamesake(id) ? undefined : nodeOfCache(this.#table.get(id)?.client ?? '');
+    return this.#isCacheLookalike(id) ? undefined : nodeOfCache(this.#table.get(id)?.client ?? '');
   }
 
   /** The open session with that id. */
-  find(id: number): Session | undefined {
+  find(id: number): OpenSession | undefined {
     return this.#table.get(id);
   }
 
   /** Open sessions, by id. */
-  *all(from = 0): IterableIterator<Session> {
+  *all(from = 0): IterableIterator<OpenSession> {
     for (const [, session] of this.#table.scan(from)) yield session;
   }
 
   /** Ends sessions whose TTL is over. Some may have been closed since that was proposed. */
-  housekeep(entry: Housekeeping, _at: Position, effects: Effects): boolean {
+  applyInternalEntry(entry: InternalEntry, _at: Position, effects: Effects): boolean {
     if (entry.kind !== 'expire') return false;
     for (const id of entry.sessions) this.#end(id, effects);
     return true;
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
   }
 
   #open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
-    if (command.session !== 0) return refusal('INVALID', 'session.open must not be sent within a session');
+    if (command.session !== 0) return rejection('INVALID', 'session.open must not be sent within a session');
     const { ttl_ms_min, ttl_ms_max } = LIMITS;
     if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {
-      return refusal('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
+      return rejection('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
     }
-    if (client.length === 0 || !isPrintable(client)) return refusal('INVALID', CLIENT_NAME_RULE);
+    if (client.length === 0 || !isPrintable(client)) return rejection('INVALID', CLIENT_NAME_RULE);
     if (this.#table.size >= this.#sessions_max) {
-      return refusal('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
+      return rejection('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
     }
-    this.#table.put(at.index, { id: at.index, client, ttl_ms, opened: at.time });
+    this.#table.put(at.index, { id: at.index, client, ttl_ms, openedAt: at.time });
     // Caches of earlier releases do not name OF_CACHE.
-    if (at.dated && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
-      this.#namesakes.put(at.index, at.index);
+    if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
+      this.#cacheLookalikes.put(at.index, at.index);
     const { principal = '' } = command;
-    if (principal !== '' && (at.version === undefined || at.version >= OWNED_SINCE)) {
+    if (principal !== '' && (at.version === undefined || at.version >= SESSION_USER_SINCE)) {
       this.#users.put(at.index, principal);
-      this.#index(at.index, principal);
+      this.#indexByUser(at.index, principal);
     }
     return result(writeInteger(at.index));
   }
 
-  #index(id: number, user: string): void {
+  #indexByUser(id: number, user: string): void {
     this.#byUser.set(user, (this.#byUser.get(user) ?? new Set<number>()).add(id));
   }
 
-  #isNamesake(id: number): boolean {
-    return this.#namesakes.size > 0 && this.#namesakes.get(id) !== undefined;
+  #isCacheLookalike(id: number): boolean {
+    return this.#cacheLookalikes.size > 0 && this.#cacheLookalikes.get(id) !== undefined;
   }
 
   #close(id: number, by: number, at: Position, effects: Effects): boolean {
     // The first release had no caches, and ended every session at once.
-    const isKnown = at.version === undefined || at.version >= LEAVING_SINCE;
-    if (!isKnown || !this.isCacheOfOther(id, by)) return this.#end(id, effects);
-    if (!this.isLeaving(id)) this.#leaving.put(id, at.index);
+    const canDefer = at.version === undefined || at.version >= DEFERRED_CLOSE_SINCE;
+    if (!canDefer || !this.shouldDeferClose(id, by)) return this.#end(id, effects);
+    if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
     return true;
   }
 
   #end(id: number, effects: Effects): boolean {
-    this.#leaving.delete(id);
-    this.#namesakes.delete(id);
+    this.#expiring.delete(id);
+    this.#cacheLookalikes.delete(id);
     const user = this.userOf(id);
-    const ofUser = this.#byUser.get(user);
-    if (ofUser?.delete(id) && ofUser.size === 0) this.#byUser.delete(user);
+    const userSessions = this.#byUser.get(user);
+    if (userSessions?.delete(id) && userSessions.size === 0) this.#byUser.delete(user);
     this.#users.delete(id);
     if (!this.#table.delete(id)) return false;
-    effects.end(id);
+    effects.endSession(id);
     return true;
   }
 }

@@ -1,9 +1,9 @@
 /** Sorted tables in memory: services keep their state in them, and build indexes from it. */
-import { Blocks } from './blocks.js';
+import { SortedBlocks } from './blocks.js';
 import type { Compare } from './keys.js';
 
 /** A map that is sorted by key. Every call is synchronous. Values are returned as they are, not as copies. */
-export interface Index<K, V> {
+export interface SortedIndex<K, V> {
   /** Number of rows. */
   readonly size: number;
   get(key: K): V | undefined;
@@ -24,7 +24,7 @@ export interface Index<K, V> {
  * State that outlives an entry: an index whose rows are written to a state store now and then, as they were at one moment. Call `touch` BEFORE a value is
  * changed in place; `put` and `delete` do it themselves. A value that was put may be changed freely within the same generation.
  */
-export interface Table<K, V> extends Index<K, V> {
+export interface Table<K, V> extends SortedIndex<K, V> {
   /** Rises whenever a cut begins, from 1: within a generation, a row need be touched only once. */
   readonly generation: number;
   /** The value of that row is about to change in place. Has no effect when there is no such row. */
@@ -32,15 +32,15 @@ export interface Table<K, V> extends Index<K, V> {
 }
 
 /** An empty index. It is never stored: use it only for what can be rebuilt from the rows of tables. */
-export function makeIndex<K, V>(compare: Compare<K>): Index<K, V> {
+export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }
 
-class MemoryIndex<K, V> implements Index<K, V> {
-  readonly #rows: Blocks<K, V>;
+class MemoryIndex<K, V> implements SortedIndex<K, V> {
+  readonly #rows: SortedBlocks<K, V>;
 
   constructor(compare: Compare<K>) {
-    this.#rows = new Blocks(compare);
+    this.#rows = new SortedBlocks(compare);
   }
 
   get size(): number {
@@ -72,7 +72,7 @@ class MemoryIndex<K, V> implements Index<K, V> {
 }
 
 /** The first key element of the first row, such as the earliest deadline. Infinity if the index is empty. */
-export function earliest<K extends readonly [number, ...unknown[]]>(index: Index<K, unknown>): number {
+export function earliest<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
   // Runs several times per log entry, so it avoids the iterators that destructuring would create.
   return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
 }

@@ -44,10 +44,10 @@ export function writeMessage(id: number, body: Buffer): Buffer {
 }
 
 /** A message as a worker gets it. */
-export type Delivery = readonly [id: number, body: Buffer, delivery: number, failures: number];
+export type DeliveryTuple = readonly [id: number, body: Buffer, delivery: number, failures: number];
 
 /** The MessagePack of a list of at most 65,535 deliveries. */
-export function writeDeliveries(list: readonly Delivery[]): Buffer {
+export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
   for (const [id, body, delivery, failures] of list)
     size += 1 + uintSize(id) + bytesSize(body) + uintSize(delivery) + uintSize(failures);

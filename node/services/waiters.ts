@@ -1,8 +1,8 @@
 /** Commands that wait for a queue or a semaphore, in a line for each name. First come, first served; each gives up at its own deadline in cluster time. */
 import { addCount } from '../../protocol/maps.js';
-import { comparePairs, type KeyOf, tupleKey } from './keys.js';
-import type { RowForm } from './stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from './table.js';
+import { comparePairs, type TupleKey, tupleKey } from './keys.js';
+import type { RowCodec } from './stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from './table.js';
 import type { Tables } from './tables.js';
 
 /** A command in a line. */
@@ -10,7 +10,7 @@ export interface Waiter {
   /** The name of the queue or semaphore. */
   readonly name: string;
   /** The index of the command's entry, and so of no other waiter in any line. */
-  readonly place: number;
+  readonly logIndex: number;
   readonly session: number;
   readonly lane: number;
   /** Cluster time until which it waits, ms. */
@@ -19,34 +19,34 @@ export interface Waiter {
 
 type Pair = readonly [number, number];
 
-const PLACE = tupleKey('string', 'number');
-type InLine = KeyOf<readonly ['string', 'number']>;
+const WAITER_KEY = tupleKey('string', 'number');
+type WaiterKey = TupleKey<readonly ['string', 'number']>;
 
 /** The format of waiters in a table. The key has their name and place. */
-export type WaiterRow<W> = RowForm<InLine, W>;
+export type WaiterCodec<W> = RowCodec<WaiterKey, W>;
 
 /** The lines of all names. */
-export class Waiters<W extends Waiter = Waiter> {
+export class WaitQueues<W extends Waiter = Waiter> {
   /** All lines, one after the other. */
-  readonly #lines: Table<InLine, W>;
+  readonly #table: Table<WaiterKey, W>;
   /** Made from the lines: waiters by (deadline, place) and by (session, lane), and the length of each line. */
-  readonly #byDeadline: Index<Pair, W> = makeIndex(comparePairs);
-  readonly #byCommand: Index<Pair, W> = makeIndex(comparePairs);
+  readonly #byDeadline: SortedIndex<Pair, W> = createIndex(comparePairs);
+  readonly #byCommand: SortedIndex<Pair, W> = createIndex(comparePairs);
   readonly #lengths = new Map<string, number>();
 
   /** `table`: the name of its table. */
-  constructor(tables: Tables, table: string, row: WaiterRow<W>) {
-    this.#lines = tables.open(table, PLACE, row);
+  constructor(tables: Tables, tableName: string, row: WaiterCodec<W>) {
+    this.#table = tables.open(tableName, WAITER_KEY, row);
   }
 
   /** Rebuilds the indexes after the lines were read back. */
-  restored(): void {
-    for (const waiter of this.all()) this.#note(waiter);
+  onRestored(): void {
+    for (const waiter of this.all()) this.#addToIndexes(waiter);
   }
 
   /** Number of commands in all lines. */
   get size(): number {
-    return this.#lines.size;
+    return this.#table.size;
   }
 
   /** Number of commands in the line of that name. */
@@ -60,31 +60,31 @@ export class Waiters<W extends Waiter = Waiter> {
   }
 
   /** Number of names that have a line. */
-  get count(): number {
+  get nameCount(): number {
     return this.#lengths.size;
   }
 
   /** Puts a waiter at the end of its line. */
   add(waiter: W): void {
-    this.#lines.put([waiter.name, waiter.place], waiter);
-    this.#note(waiter);
+    this.#table.put([waiter.name, waiter.logIndex], waiter);
+    this.#addToIndexes(waiter);
   }
 
   /** Takes a waiter out of its line. */
-  remove({ name, place, session, lane, deadline }: W): void {
-    this.#lines.delete([name, place]);
-    this.#byDeadline.delete([deadline, place]);
+  remove({ name, logIndex, session, lane, deadline }: W): void {
+    this.#table.delete([name, logIndex]);
+    this.#byDeadline.delete([deadline, logIndex]);
     this.#byCommand.delete([session, lane]);
     addCount(this.#lengths, name, -1);
   }
 
   /** Removes a command and returns it; undefined when it is in no line. */
-  abandon(session: number, lane: number): W | undefined {
-    return this.#removed(this.#byCommand.get([session, lane]));
+  cancel(session: number, lane: number): W | undefined {
+    return this.#take(this.#byCommand.get([session, lane]));
   }
 
   /** Removes all commands of a session, and returns them. */
-  endSession(session: number): W[] {
+  removeSession(session: number): W[] {
     const waiters = [...this.ofSession(session)];
     for (const waiter of waiters) this.remove(waiter);
     return waiters;
@@ -94,7 +94,7 @@ export class Waiters<W extends Waiter = Waiter> {
   shiftExpired(time: number): W | undefined {
     if (this.deadline() > time) return undefined;
     const [, waiter] = this.#byDeadline.first() ?? [];
-    return this.#removed(waiter);
+    return this.#take(waiter);
   }
 
   /** The earliest deadline in all lines, or Infinity. */
@@ -103,21 +103,21 @@ export class Waiters<W extends Waiter = Waiter> {
   }
 
   /** The line of that name, in order. It may change during the loop. */
-  *in(name: string): IterableIterator<W> {
-    for (const [[of], waiter] of this.#lines.scan([name, 0])) {
-      if (of !== name) return;
+  *waitersFor(name: string): IterableIterator<W> {
+    for (const [[rowName], waiter] of this.#table.scan([name, 0])) {
+      if (rowName !== name) return;
       yield waiter;
     }
   }
 
   /** The commands of all lines. */
   *all(): IterableIterator<W> {
-    for (const [, waiter] of this.#lines.scan()) yield waiter;
+    for (const [, waiter] of this.#table.scan()) yield waiter;
   }
 
   /** The first command in the line of that name. */
   first(name: string): W | undefined {
-    for (const waiter of this.in(name)) return waiter;
+    for (const waiter of this.waitersFor(name)) return waiter;
     return undefined;
   }
 
@@ -126,14 +126,14 @@ export class Waiters<W extends Waiter = Waiter> {
     for (const [, waiter] of this.#byCommand.scan([session, 0], [session + 1, 0])) yield waiter;
   }
 
-  #note(waiter: W): void {
-    const { name, place, session, lane, deadline } = waiter;
-    this.#byDeadline.put([deadline, place], waiter);
+  #addToIndexes(waiter: W): void {
+    const { name, logIndex, session, lane, deadline } = waiter;
+    this.#byDeadline.put([deadline, logIndex], waiter);
     this.#byCommand.put([session, lane], waiter);
     this.#lengths.set(name, this.lengthOf(name) + 1);
   }
 
-  #removed(waiter: W | undefined): W | undefined {
+  #take(waiter: W | undefined): W | undefined {
     if (waiter !== undefined) this.remove(waiter);
     return waiter;
   }

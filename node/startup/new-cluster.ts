@@ -8,13 +8,13 @@ import { ENTRY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { FACTS_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
-import { prefixOf } from '../services/cut.js';
+import { keyPrefixOf } from '../services/cut.js';
 import { FILE_ROW } from '../services/files/rows.js';
-import { type KeyForm, numberKey, stringKey } from '../services/keys.js';
+import { type KeyCodec, numberKey, stringKey } from '../services/keys.js';
 import { LOCK_ROW } from '../services/locks/tables.js';
 import { ROWS_VERSION } from '../services/part.js';
 import { SESSION_ROW } from '../services/sessions.js';
-import { numberRow, type RowForm } from '../services/stored-table.js';
+import { numberRow, type RowCodec } from '../services/stored-table.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 
 /** How far logs and counters leap: at 50,000 a second the old cluster would need 700 days. */
@@ -120,9 +120,9 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
 }
 
 function rowOf(table: string, key: Buffer, value: Buffer): Row {
-  return [Buffer.concat([prefixOf(table), key]), value];
+  return [Buffer.concat([keyPrefixOf(table), key]), value];
 }
 
-function changed<K, V>(keys: KeyForm<K>, form: RowForm<NoInfer<K>, V>, change: (value: V) => V): Change {
+function changed<K, V>(keys: KeyCodec<K>, form: RowCodec<NoInfer<K>, V>, change: (value: V) => V): Change {
   return (key, value) => [key, encode(form.pack(change(form.unpack(decode(value), keys.decode(key)))))];
 }

@@ -18,7 +18,7 @@ import { ChunkStore } from '../files/chunk-store.js';
 import { hashChunk } from '../files/chunks.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import { Bootstrap } from '../network/bootstrap.js';
-import { prefixOf } from '../services/cut.js';
+import { keyPrefixOf } from '../services/cut.js';
 import { stringKey } from '../services/keys.js';
 import { Joiner } from '../snapshots/chunks.js';
 import { type CheckpointHead, decodeHead, encodeHead } from '../storage/checkpoint-head.js';
@@ -37,7 +37,7 @@ import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } fro
 const WRITE_BYTES = 4 << 20;
 /** Chunks that are written at a time. */
 const CHUNKS_MAX = 16;
-const USERS = prefixOf('users');
+const USERS = keyPrefixOf('users');
 
 const GROUP = tuple(text(LIMITS.group_length_max), bytes(LIMITS.frame_bytes_max));
 

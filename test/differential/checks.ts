@@ -53,10 +53,10 @@ export function checkRowsEqual(replayed: readonly Row[], rebuilt: readonly Row[]
 export function derivedStateOf(machine: GroupMachine): unknown {
   return {
     sessions: [...machine.sessions()],
-    holdings: machine.holdings(),
-    unplanned: [...machine.unplanned()],
+    holdings: machine.resourceUsage(),
+    unplanned: [...machine.unplannedSchedules()],
     planned: [...(machine.service(Queues)?.schedules.planned() ?? [])],
-    waitedFor: machine.waitedFor(),
+    waitedFor: machine.blockedRequests(),
     rules: machine.rules.version,
   };
 }

@@ -1,6 +1,6 @@
 /** The sessions of a run. They number their commands, check each response, and remember the requests that succeeded. */
-import { commandEntry, firstCommandEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
+import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
@@ -104,7 +104,7 @@ export class Clients {
       body,
     });
     const isFirst = group !== COORDINATION_GROUP && session?.last === 0;
-    const entry = isFirst ? firstCommandEntry(this.horizon, envelope) : commandEntry(envelope);
+    const entry = isFirst ? encodeFirstCommandEntry(this.horizon, envelope) : encodeCommandEntry(envelope);
     const applied = this.#pair.apply(entry, () => `${id}.${number}/${confirmed} ${describe()}`);
     if (session !== undefined) this.#recordSent(session, number, request);
     const answered = session?.sent.get(number) ?? request;
@@ -134,12 +134,12 @@ export class Clients {
   }
 
   #recordSent(session: Session, number: number, request: Request): void {
-    if (number !== session.last + 1 || this.#pair.machine.outcome(session.id, number) === undefined) return;
+    if (number !== session.last + 1 || this.#pair.machine.cachedResponse(session.id, number) === undefined) return;
     session.last = number;
     session.sent.set(number, request);
   }
 
-  #dispatch({ settled, ended }: Applied): void {
+  #dispatch({ settled, ended }: ApplyResult): void {
     for (const { session: id, lane, outcome } of settled) {
       const session = this.find(id);
       const request = session?.sent.get(lane);
@@ -153,7 +153,7 @@ export class Clients {
     const { declared } = request;
     const result = checkDeliverable(declared.name, outcome);
     if (result === undefined) return;
-    if (outcome.form === 'result' && outcome.lent) this.borrower = request.session;
+    if (outcome.form === 'result' && outcome.isReserved) this.borrower = request.session;
     try {
       checkDeclaredResult(declared, result);
     } catch (error) {

@@ -2,20 +2,20 @@
 
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import {
-  dateEntry,
-  digestEntry,
-  expireEntry,
-  fencesEntry,
-  foundEntry,
-  goneEntry,
-  type Housekeeping,
-  placeEntry,
-  planEntry,
-  revokeEntries,
-  settledEntry,
-  sweepEntry,
-  tickEntry,
-  wallPlanEntry,
+  encodeBootstrapEntry,
+  encodeDigestEntry,
+  encodeExpireEntry,
+  encodeFencesEntry,
+  encodePlaceEntry,
+  encodePlanEntry,
+  encodeRemovalEntry,
+  encodeRevokeEntries,
+  encodeSettledEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
+  encodeWallPlanEntry,
+  type InternalEntry,
 } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/rights.js';
@@ -37,27 +37,27 @@ export class Housekeeper {
   #offset = EPOCH;
 
   /** The type makes the compiler demand a generator for each new kind of entry. */
-  readonly entries: Readonly<Record<Housekeeping['kind'], () => Buffer>> = {
-    tick: () => tickEntry(),
-    digest: digestEntry,
-    sweep: () => sweepEntry(this.#clients.horizon, this.#someSessions()),
-    expire: () => expireEntry(this.#someSessions()),
+  readonly entries: Readonly<Record<InternalEntry['kind'], () => Buffer>> = {
+    tick: () => encodeTickEntry(),
+    digest: encodeDigestEntry,
+    sweep: () => encodeSweepEntry(this.#clients.horizon, this.#someSessions()),
+    expire: () => encodeExpireEntry(this.#someSessions()),
     revoke: () => {
       const rights = this.#dice
         .subset(RESOURCE_KINDS, 0.3)
         .map((kind) => ({ level: this.#dice.pick(['read', 'write'] as const), kind, names: '*' }));
-      return revokeEntries([{ rights, sessions: this.#someSessions() }])[0] ?? tickEntry();
+      return encodeRevokeEntries([{ rights, sessions: this.#someSessions() }])[0] ?? encodeTickEntry();
     },
-    fences: () => fencesEntry(this.#dice.below(this.#pair.index + 1)),
+    fences: () => encodeFencesEntry(this.#dice.below(this.#pair.index + 1)),
     date: () => {
       this.#offset = Math.max(1, this.#offset + this.#dice.pick(CLOCK_STEPS_MS));
-      return dateEntry(this.#dice.chance(0.1) ? 0 : this.#wall, this.#dice.chance(0.1));
+      return encodeTimestampEntry(this.#dice.chance(0.1) ? 0 : this.#wall, this.#dice.chance(0.1));
     },
     plan: () => {
       const wall = this.#wall;
       const next = () => this.#dice.pick([0, wall - 1, wall + 1, wall + 1000, wall + 60_000, Number.MAX_SAFE_INTEGER]);
-      const unplanned = [...this.#pair.machine.unplanned()].slice(0, 100);
-      return planEntry(
+      const unplanned = [...this.#pair.machine.unplannedSchedules()].slice(0, 100);
+      return encodePlanEntry(
         wall,
         unplanned.map(({ queue, name, made }) => [queue, name, made, next()]),
       );
@@ -67,7 +67,7 @@ export class Housekeeper {
       const wall = this.#wall;
       const schedules = this.#pair.machine.service(Queues)?.schedules;
       const planned = [...(schedules?.planned() ?? [])].map(([, state]) => state).filter(() => dice.chance(0.3));
-      return wallPlanEntry(
+      return encodeWallPlanEntry(
         [...(schedules?.unplanned() ?? []), ...planned]
           .slice(0, 100)
           .map(({ queue, name, made, last }) => [
@@ -82,7 +82,7 @@ export class Housekeeper {
     },
     found: () => {
       const members = NODES.slice(0, this.#dice.pick([1, 1, 3])).map((id) => [id, 'host:1', 'a'] as const);
-      return foundEntry('cluster', this.#dice.pick([1, 4, 64]), 3, members);
+      return encodeBootstrapEntry('cluster', this.#dice.pick([1, 4, 64]), 3, members);
     },
     place: () => {
       const ids = this.#members().map(({ id }) => id);
@@ -90,10 +90,10 @@ export class Housekeeper {
         const replicas = this.#dice.subset(ids, 0.6);
         return [group, epoch, replicas, this.#dice.pick(['', ...replicas])] as const;
       });
-      return placeEntry(moves);
+      return encodePlaceEntry(moves);
     },
-    settled: () => settledEntry(this.#placements().map(({ group, epoch }) => [group, epoch])),
-    gone: () => goneEntry(this.#members().map(({ id, since }) => [id, since])),
+    settled: () => encodeSettledEntry(this.#placements().map(({ group, epoch }) => [group, epoch])),
+    gone: () => encodeRemovalEntry(this.#members().map(({ id, since }) => [id, since])),
   };
 
   constructor(dice: Dice, pair: ReplicaPair, clients: Clients) {

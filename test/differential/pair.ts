@@ -1,5 +1,5 @@
 /** Two replicas of one group that get the same entries. One only replays them; the other is rebuilt from its rows. */
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { RULES_V3 } from '../../node/services/rules.js';
@@ -47,9 +47,9 @@ export class ReplicaPair {
     return this.#replayed.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
   }
 
-  apply(entry: Buffer, describe: () => string): Applied {
+  apply(entry: Buffer, describe: () => string): ApplyResult {
     const position = { index: ++this.index, term: 1, time: this.time, version: this.version };
-    let applied: Applied | undefined;
+    let applied: ApplyResult | undefined;
     this.#note(
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${showApplied(applied)}`,
     );
@@ -133,7 +133,7 @@ export class ReplicaPair {
   }
 }
 
-function showApplied(applied: Applied | undefined): string {
+function showApplied(applied: ApplyResult | undefined): string {
   if (applied === undefined) return 'exception';
   const { outcome, settled, ended, notices } = applied;
   return [

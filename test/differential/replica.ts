@@ -1,11 +1,16 @@
 /** The state machine of one group on a simulated state store, wired as in a node (node/groups/state-machines.ts). */
 import { GroupRows } from '../../node/groups/group-rows.js';
 import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
-import { type Cut, prefixOf } from '../../node/services/cut.js';
+import { type CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
 import type { TableHashes } from '../../node/services/digest.js';
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
-import { coordinationMachine, type MachineLimits, ServiceCounts, shardMachine } from '../../node/services/machines.js';
+import {
+  createCoordinationMachine,
+  createShardMachine,
+  type MachineLimits,
+  ServiceCounts,
+} from '../../node/services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
@@ -16,7 +21,7 @@ type Logged = readonly [entry: Buffer, position: LogPosition];
 
 /** A checkpoint that is being written. `entries`: the number of entries in the log that it covers. */
 interface Checkpoint {
-  readonly cut: Cut;
+  readonly cut: CheckpointView;
   readonly slices: Buffer[];
   readonly time: number;
   readonly entries: number;
@@ -60,7 +65,7 @@ export class Replica {
     return [...this.#state.tables.rows()];
   }
 
-  apply(entry: Buffer, position: LogPosition): Applied {
+  apply(entry: Buffer, position: LogPosition): ApplyResult {
     this.#log.push([entry, position]);
     return this.#apply(entry, position);
   }
@@ -68,8 +73,8 @@ export class Replica {
   /** Writes one slice of a checkpoint, beginning a new one if necessary. Returns true if that committed it. */
   writeSlice(bytes: number): boolean {
     const { machine } = this;
-    if (this.#writing === undefined) machine.countRows();
-    this.#writing ??= { cut: machine.cut(), slices: [], time: machine.time, entries: this.#log.length };
+    if (this.#writing === undefined) machine.enableRowCounts();
+    this.#writing ??= { cut: machine.beginCheckpoint(), slices: [], time: machine.time, entries: this.#log.length };
     const { cut, slices, time, entries } = this.#writing;
     const slice = cut.next(bytes, Buffer.allocUnsafeSlow(bytes));
     if (slice !== null) {
@@ -77,7 +82,7 @@ export class Replica {
       return false;
     }
     this.#store.commit(slices);
-    cut.flushed();
+    cut.onFlushed();
     this.#checkpointTime = time;
     this.#log.splice(0, entries);
     this.#writing = undefined;
@@ -92,7 +97,7 @@ export class Replica {
   /** The digest by which a cluster compares its replicas, computed from a new checkpoint. */
   digest(): TableHashes {
     this.checkpoint();
-    const digest = this.machine.newDigest();
+    const digest = this.machine.createDigest();
     for (const { key, value } of this.#store.rowsAfter(this.#group, Buffer.alloc(0))) digest.add(key, value);
     return digest.finish();
   }
@@ -111,7 +116,7 @@ export class Replica {
     for (const [entry, position] of this.#log) this.#apply(entry, position);
   }
 
-  #apply(entry: Buffer, position: LogPosition): Applied {
+  #apply(entry: Buffer, position: LogPosition): ApplyResult {
     // The clock of the message store is in no row. Before the switch the rate limiter reads it, as in 0.2.0, so the test
     // sets it alike on all replicas. After the switch nothing may depend on it, so restarted replicas get a wrong one.
     if ((position.version ?? 0) <= RULES_V3) this.#state.messages.pass(position.time);
@@ -121,23 +126,23 @@ export class Replica {
 
   #load(): State {
     const [group, store] = [this.#group, this.#store];
-    const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([prefixOf(table), key]));
+    const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));
     const messages = new Messages(reader(MESSAGES_TABLE));
     const values = new Values(reader(VALUES_TABLE));
-    const tables = new Tables(undefined, (table) => new GroupRows(store, group, prefixOf(table)));
+    const tables = new Tables(undefined, (table) => new GroupRows(store, group, keyPrefixOf(table)));
     const machine =
       group === COORDINATION_GROUP
-        ? coordinationMachine(tables, this.#limits, this.#counts).machine
-        : shardMachine(group, tables, this.#limits, messages, values, this.#counts);
+        ? createCoordinationMachine(tables, this.#limits, this.#counts).machine
+        : createShardMachine(group, tables, this.#limits, messages, values, this.#counts);
     for (let after: Buffer | undefined = Buffer.alloc(0); after !== undefined; ) {
       const rows = store.rowsAfter(group, after);
       after = undefined;
       for (const { key, value } of rows) {
-        after = machine.feed(key, value);
+        after = machine.loadRow(key, value);
         if (after !== undefined) break;
       }
     }
-    machine.restored(this.#checkpointTime);
+    machine.onRestored(this.#checkpointTime);
     return { machine, tables, messages, values };
   }
 }

@@ -1,6 +1,6 @@
 import type { GroupRowSource } from '../../node/groups/group-rows.js';
 import type { GroupId } from '../../node/raft/types.js';
-import { makeIndex } from '../../node/services/table.js';
+import { createIndex } from '../../node/services/table.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
 import type { StoredRow } from '../../node/world/state-store.js';
 
@@ -8,7 +8,7 @@ export type Row = readonly [key: Buffer, value: Buffer];
 
 /** The state store of one group, in memory. Like the real store, it returns copies and shows only committed rows. */
 export class RowStore implements GroupRowSource {
-  readonly #rows = makeIndex<Buffer, Buffer>(Buffer.compare);
+  readonly #rows = createIndex<Buffer, Buffer>(Buffer.compare);
 
   constructor(rows: Iterable<Row> = []) {
     for (const [key, value] of rows) this.#rows.put(key, Buffer.from(value));

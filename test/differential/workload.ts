@@ -1,5 +1,5 @@
 /** Draws the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
-import { decodeEntry, type Housekeeping } from '../../node/services/entry.js';
+import { decodeEntry, type InternalEntry } from '../../node/services/entry.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
@@ -64,7 +64,7 @@ export class Workload {
     const { sessions } = this.clients;
     if (sessions.length < mix.sessions) this.clients.open();
     if (sessions.length === 0) return;
-    const kinds = Object.keys(this.#housekeeper.entries) as Housekeeping['kind'][];
+    const kinds = Object.keys(this.#housekeeper.entries) as InternalEntry['kind'][];
     if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
     else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
     else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
@@ -99,7 +99,8 @@ export class Workload {
         throw new Error(
           `${declared.name} waits, but does not declare \`lasting: ['wait']\`: revocation is not tested for it`,
         );
-      if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.lent)) this.#contended.push(request);
+      if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.isReserved))
+        this.#contended.push(request);
       if (outcome?.form === 'pending' || this.#latest.get(declared) !== before) {
         if (related !== undefined) this.#predecessors.set(declared, related.declared);
         return request;
@@ -111,7 +112,7 @@ export class Workload {
     return undefined;
   }
 
-  housekeep(kind: Housekeeping['kind']): void {
+  housekeep(kind: InternalEntry['kind']): void {
     const entry = this.#housekeeper.entries[kind]();
     const decoded = decodeEntry(entry);
     this.clients.propose(entry, () => show(decoded));

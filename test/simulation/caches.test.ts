@@ -112,7 +112,7 @@ describe('coherent cache', () => {
     const { host } = cluster.node('n3').cache;
     const { id } = host.session;
     cluster.pause('n3');
-    await cluster.until(() => !cluster.node('n1').groups.sessions.alive(id), 5000);
+    await cluster.until(() => !cluster.node('n1').groups.sessions.isOpen(id), 5000);
     cluster.resume('n3');
     await cluster.until(() => host.session.id > id && host.session.state === 'open', SOON_MS);
   });
@@ -129,7 +129,7 @@ describe('coherent cache', () => {
     await cluster.until(() => cluster.machine(backupNode).node?.cache.host.hasLease() === true, SOON_MS);
     await cluster.pass(1000);
     expect(
-      cluster.node('n1').groups.sessions.alive(id),
+      cluster.node('n1').groups.sessions.isOpen(id),
       'the session is not closed as a previous session of the restarted node',
     ).to.equal(true);
   });
@@ -246,7 +246,7 @@ describe('coherent cache', () => {
   it('coalesces many writes of one key into a few Raft log entries', async () => {
     await set('city', 'first', 'n1');
     const group = client.groups.find(
-      (id) => id !== 'c' && (cluster.replica('n1', id)?.machine.holdings()['cache_keys']?.held ?? 0) > 0,
+      (id) => id !== 'c' && (cluster.replica('n1', id)?.machine.resourceUsage()['cache_keys']?.held ?? 0) > 0,
     );
     const entries = () => cluster.replica('n1', group ?? '')?.applied ?? 0;
     const before = entries();
@@ -531,7 +531,7 @@ describe('coherent cache', () => {
     await cluster.until(() => cluster.leaders('c').includes('n2'), SOON_MS);
     for (const other of ['n1', 'n3']) cluster.disk(other).faults.slow({ operation: 'sync', ms: 500 });
     await cluster.result(client.command('session.close', [id]));
-    expect(cluster.node('n2').groups.sessions.alive(id)).to.equal(true);
+    expect(cluster.node('n2').groups.sessions.isOpen(id)).to.equal(true);
   });
 
   describe('durability of acknowledged writes across restarts', () => {
@@ -686,7 +686,7 @@ describe('coherent cache', () => {
 
     it("does not acknowledge a write if the backup replica's session has expired without the owner's knowledge", async () => {
       const { id } = cluster.node(backup).cache.host.session;
-      const isOpen = (node: string) => cluster.node(node).groups.sessions.alive(id);
+      const isOpen = (node: string) => cluster.node(node).groups.sessions.isOpen(id);
       const last = () => cluster.replica('n1', 'c')?.raft.log.last ?? 0;
       await cluster.pass(1500);
       cut(backup, other);

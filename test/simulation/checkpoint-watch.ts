@@ -4,7 +4,7 @@
  */
 
 import type { GroupMachine } from '../../node/services/group-machine.js';
-import { coordinationMachine, type MachineLimits, shardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
 import { decodeHead } from '../../node/storage/checkpoint-head.js';
 import { StorageError } from '../../node/storage/errors.js';
 import type { Head } from '../../node/world/state-store.js';
@@ -57,12 +57,12 @@ export class CheckpointWatch {
     shadow.rows -= rows.length;
     const machine = newMachine(group, this.#limits);
     try {
-      for (const row of rows) machine.feed(row.key, checkedValue(head.space, row, id));
+      for (const row of rows) machine.loadRow(row.key, checkedValue(head.space, row, id));
     } catch (error) {
       if (error instanceof StorageError) return;
       throw error;
     }
-    machine.restored(head.time);
+    machine.onRestored(head.time);
     this.compared++;
     if (machine.fingerprint() !== shadow.machine.fingerprint())
       throw new BrokenPromise(`${id} ${group}: the checkpoint's rows do not match the state at entry ${head.index}`);
@@ -78,6 +78,6 @@ export class CheckpointWatch {
 
 function newMachine(group: string, limits: MachineLimits): GroupMachine {
   return group === COORDINATION_GROUP
-    ? coordinationMachine(undefined, limits).machine
-    : shardMachine(group, undefined, limits);
+    ? createCoordinationMachine(undefined, limits).machine
+    : createShardMachine(group, undefined, limits);
 }

@@ -129,7 +129,7 @@ describe('an exception during apply', () => {
     await run(outcome);
     await faults.untilStopped('c');
     await run(faults.client.lock('deploy').acquire());
-    expect(faults.cluster.node('n1').groups.sessions.alive(id)).to.equal(true);
+    expect(faults.cluster.node('n1').groups.sessions.isOpen(id)).to.equal(true);
     expect(await agreed(faults.cluster, 'c')).to.equal(true);
   });
 });

@@ -2,7 +2,7 @@
  * Compares dates with the true date at which each entry was made. Dates never go back. Nothing that is due at a date comes early; and it comes late only where
  * an entry says that nobody knew how long the cluster was stopped.
  */
-import type { Entry } from '../../node/services/entry.js';
+import type { DecodedEntry } from '../../node/services/entry.js';
 import { BrokenPromise } from './promise.js';
 
 /** Nothing may come earlier than due by more than this, ms. */
@@ -18,13 +18,13 @@ export class DateWatch {
   #isKnown = true;
 
   /** An entry has been applied at that date. `made`: the true date at which its leader made it; undefined if that was not seen. @throws BrokenPromise */
-  applied(entry: Entry | undefined, date: number, made: number | undefined): void {
+  applied(entry: DecodedEntry | undefined, date: number, made: number | undefined): void {
     if (date < this.#date) throw new BrokenPromise(`wall-clock time decreased from ${this.#date} to ${date}`);
     this.#date = date;
     if (entry?.kind === 'date') {
       // With a spread, the clocks disagree, and dates may be late by as much.
       const isKnown = entry.wall !== 0 && (entry.spread ?? 0) === 0;
-      if (!this.#isKnown || !isKnown || entry.set) this.#least = Number.POSITIVE_INFINITY;
+      if (!this.#isKnown || !isKnown || entry.isClockReset) this.#least = Number.POSITIVE_INFINITY;
       this.#isKnown = isKnown;
     }
     if (made === undefined) return;

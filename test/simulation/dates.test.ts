@@ -20,7 +20,7 @@ describe('replicated wall-clock time', () => {
   const date = async () => {
     await cluster.result(client.queue().enqueue('x'));
     const machine = cluster.replica(await led(cluster), 's0')?.machine;
-    return machine?.dates.at(machine.time) ?? 0;
+    return machine?.timeline.dateAt(machine.time) ?? 0;
   };
   const stop = () => {
     for (const id of cluster.ids) cluster.kill(id);

@@ -1,6 +1,6 @@
 /** Checks the committed log of a group entry by entry: no command may be executed with a token that is older than one seen before it. */
 import { decodeEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
 import { parseFence } from '../../protocol/fence.js';
 import { BrokenPromise } from './promise.js';
 
@@ -22,7 +22,7 @@ export class FenceWatch {
   readonly #done = new Set<string>();
 
   /** An entry has been applied. @throws BrokenPromise */
-  applied(entry: Buffer, { session, lane, outcome }: Applied): void {
+  applied(entry: Buffer, { session, lane, outcome }: ApplyResult): void {
     const decoded = decodeEntry(entry);
     if (decoded === undefined || !('envelope' in decoded) || outcome === undefined) return;
     const fence = parseFence(decoded.envelope.fence);

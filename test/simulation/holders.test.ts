@@ -188,7 +188,7 @@ describe('a client whose permission was revoked', () => {
     await cluster.result(client.queue('own').enqueue(1));
     const forbidden = client.command('queue.ack', [[[1, 1]], []], { queue: 'jobs' });
     expect((await failure(cluster, forbidden)).code).to.equal('FORBIDDEN');
-    const outcome = cluster.replica('n2', 's0')?.machine.outcome(client.session.id, 2);
+    const outcome = cluster.replica('n2', 's0')?.machine.cachedResponse(client.session.id, 2);
     expect(outcome).to.include({ code: 'VOID' });
   });
 

@@ -86,7 +86,7 @@ async function observeCases(change: (stage: Stage) => Promise<unknown>, isRemova
   await change(stage);
   await cluster.pass(900);
   const seen = new Map<string, unknown>();
-  const isOpen = ({ session }: Cluster) => cluster.node('n1').groups.sessions.alive(session.id);
+  const isOpen = ({ session }: Cluster) => cluster.node('n1').groups.sessions.isOpen(session.id);
   seen.set(
     'open sessions',
     [waiter, listener, holder].filter(isOpen).map(({ clientId }) => clientId),

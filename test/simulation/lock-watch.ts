@@ -2,12 +2,12 @@
  * Checks the committed log of `c` entry by entry: which owners hold and wait for which locks, and what must be true of that under any rules. It reads the rows
  * of the tables, and does not ask how they came about.
  */
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import { openNews } from '../../node/services/locks/news.js';
 import type { Hold, Item, Lock, Owner, Request } from '../../node/services/locks/rows.js';
 import { LockState } from '../../node/services/locks/state.js';
 import type { LogPosition, Outcome } from '../../node/services/machine.js';
-import type { Sessions } from '../../node/services/sessions.js';
+import type { SessionService } from '../../node/services/sessions.js';
 import type { Table } from '../../node/services/table.js';
 import type { Tables } from '../../node/services/tables.js';
 import { BrokenPromise } from './promise.js';
@@ -45,7 +45,7 @@ interface Standing {
 /** Watches a machine of `c` while it applies entries. */
 export class LockWatch {
   readonly #machine: GroupMachine;
-  readonly #sessions: Sessions;
+  readonly #sessions: SessionService;
   readonly #state: LockState;
   /** The news for sessions about their holds. */
   readonly #news: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
@@ -57,7 +57,7 @@ export class LockWatch {
   /** Lock -> cluster time until which it must not be granted, because its holder has died. */
   readonly #delays = new Map<string, number>();
 
-  constructor(tables: Tables, machine: GroupMachine, sessions: Sessions) {
+  constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#state = new LockState(tables);
@@ -65,7 +65,7 @@ export class LockWatch {
   }
 
   /** An entry has been applied. @throws BrokenPromise */
-  applied(at: LogPosition, { session, lane, outcome, settled, ended }: Applied): void {
+  applied(at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
     const owners = [...requests, ...locks.flatMap(({ holds }) => holds)].map(({ owner }) => owner);
@@ -98,7 +98,7 @@ export class LockWatch {
     for (const hold of holds) {
       const { owner, mode, end } = hold;
       const what = `${name} is held by ${nameOf(owner)}`;
-      if (!this.#sessions.alive(owner.session)) throw new BrokenPromise(`${what}, whose session has ended`);
+      if (!this.#sessions.isOpen(owner.session)) throw new BrokenPromise(`${what}, whose session has ended`);
       if (end > 0 && end <= time) throw new BrokenPromise(`${what} ${time - end} ms past its time limit`);
       const other = holds.find((one) => one !== hold && !goTogether(one.mode, mode));
       if (other !== undefined) throw new BrokenPromise(`Exclusion: ${what} and by ${nameOf(other.owner)}`);
@@ -161,8 +161,8 @@ export class LockWatch {
   #checkWaiting(request: Request, all: readonly Request[], { time }: LogPosition): void {
     const { session, lane, owner, items, deadline } = request;
     const what = `${nameOf(owner)} waits for ${items.map(({ lock }) => lock.name)}`;
-    if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, but its session has ended`);
-    if (this.#machine.outcome(session, lane)?.form !== 'pending')
+    if (!this.#sessions.isOpen(session)) throw new BrokenPromise(`${what}, but its session has ended`);
+    if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
       throw new BrokenPromise(`${what}, but its command ${lane} has already completed`);
     if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms past its deadline`);
     if (items.every((item) => item.covered || this.#isFree(item, all)))
@@ -197,7 +197,7 @@ export class LockWatch {
         if (end === 0 || end > time || held.get(name)?.get(owner)?.hold === hold) continue;
         const { session, number } = owner;
         const rows = [...this.#news.scan([session, 0], [session + 1, 0])].map(([, row]) => row);
-        if (this.#sessions.alive(session) && !rows.some((row) => row.owner === number && row.lock === name))
+        if (this.#sessions.isOpen(session) && !rows.some((row) => row.owner === number && row.lock === name))
           throw new BrokenPromise(`the hold of ${nameOf(owner)} on ${name} expired without an event`);
       }
     }

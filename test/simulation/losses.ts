@@ -3,7 +3,7 @@ import { Values } from '../../node/services/cache/entries.js';
 import { ENTRY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { numberKey, stringKey } from '../../node/services/keys.js';
-import { ServiceCounts, shardMachine } from '../../node/services/machines.js';
+import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
 import { counterOf } from '../../node/services/message-ids.js';
 import { Messages } from '../../node/services/messages/messages.js';
 import { numberRow } from '../../node/services/stored-table.js';
@@ -32,7 +32,7 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
   const tables = new Tables();
   const values = new Values();
   const counts = new ServiceCounts();
-  const machine = shardMachine(group, tables, {}, new Messages(), values, counts);
+  const machine = createShardMachine(group, tables, {}, new Messages(), values, counts);
   const rows = tables.open('cache.keys', stringKey, ENTRY_ROW);
   const lines = tables.open('cache.lines', stringKey, LINE_ROW);
   const counters = tables.open('cache.versions', numberKey, numberRow);

@@ -1,6 +1,6 @@
 /** Faults of checkpoints, of snapshots on their way, and of the data on a disk. */
 import { toProposal } from '../../node/replicas/replica.js';
-import { tickEntry } from '../../node/services/entry.js';
+import { encodeTickEntry } from '../../node/services/entry.js';
 import { HEADER_BYTES } from '../../node/storage/segment.js';
 import type { SimulatedCluster } from './cluster.js';
 import { between, block, type Mischief, node, nothing, type Stage } from './stage.js';
@@ -255,7 +255,7 @@ function writeOn({ cluster, swarm }: Stage, id: string, group: string): void {
   if (!replica?.raft.isLeader) return;
   const { log, commit } = replica.raft;
   const room = (swarm.budgets.log_budget * UNHEARD_SHARE) / ENTRY_BYTES - (log.last - commit);
-  for (let i = 0; i < Math.min(UNHEARD_ENTRIES, room); i++) replica.propose(toProposal(tickEntry()), null);
+  for (let i = 0; i < Math.min(UNHEARD_ENTRIES, room); i++) replica.propose(toProposal(encodeTickEntry()), null);
 }
 
 /** Calls `act` as soon as a condition holds, or `never` when it has not held for long. */

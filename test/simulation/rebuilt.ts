@@ -3,7 +3,7 @@
  * meanwhile. Now and then, another machine is built from all rows that were written so far. It applies the entries since the last cut, and further ones until
  * the next such machine replaces it. At both ends it has to have the same state.
  */
-import type { Cut } from '../../node/services/cut.js';
+import type { CheckpointView } from '../../node/services/cut.js';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import { BrokenPromise } from './promise.js';
@@ -21,7 +21,7 @@ export class Rebuilt {
   readonly #make: () => GroupMachine;
   /** The rows that were written so far. Keys are in hex. */
   readonly #store = new Map<string, Buffer>();
-  #cut: { readonly rows: Cut; readonly time: number } | undefined;
+  #cut: { readonly rows: CheckpointView; readonly time: number } | undefined;
   /** Entries since the cut. */
   #since: { readonly entry: Buffer; readonly at: LogPosition }[] = [];
   #rebuilt: GroupMachine | undefined;
@@ -41,18 +41,18 @@ export class Rebuilt {
     this.#since.push({ entry, at });
     if (this.#cut !== undefined && this.#tell(this.#cut)) this.#cut = undefined;
     if (this.#cut !== undefined) return;
-    this.#cut = { rows: this.#machine.cut(), time: at.time };
+    this.#cut = { rows: this.#machine.beginCheckpoint(), time: at.time };
     this.#since = [];
   }
 
   /** True when the whole cut was written. */
-  #tell({ rows, time }: { readonly rows: Cut; readonly time: number }): boolean {
+  #tell({ rows, time }: { readonly rows: CheckpointView; readonly time: number }): boolean {
     const slice = rows.next(SLICE_BYTES);
     if (slice !== null) {
       this.#keep(slice);
       return false;
     }
-    rows.flushed();
+    rows.onFlushed();
     if (this.#applied < this.#compareAt) return true;
     this.#compareAt = 2 * this.#applied;
     const print = this.#machine.fingerprint();
@@ -69,8 +69,8 @@ export class Rebuilt {
   #beBorn(time: number): GroupMachine {
     const reborn = this.#make();
     for (const key of [...this.#store.keys()].sort())
-      reborn.feed(Buffer.from(key, 'hex'), this.#store.get(key) as Buffer);
-    reborn.restored(time);
+      reborn.loadRow(Buffer.from(key, 'hex'), this.#store.get(key) as Buffer);
+    reborn.onRestored(time);
     for (const { entry, at } of this.#since) reborn.applyEntry(entry, at);
     return reborn;
   }

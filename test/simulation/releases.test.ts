@@ -76,7 +76,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     client = await cluster.result(cluster.client('worker'));
   });
 
-  const isDated = () => cluster.replica('n1', 's0')?.machine.dates.dated;
+  const isDated = () => cluster.replica('n1', 's0')?.machine.timeline.hasTimestamp;
   const jobs = (id = 'n1') => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
   const wait = (delay_ms: number) => cluster.result(client.queue('jobs').produce('job', { delay_ms }));
   const update = async () => {

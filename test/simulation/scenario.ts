@@ -5,7 +5,7 @@
  */
 import { FILE_SETTINGS, fileLimitsFor } from '../../node/files/settings.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { decodeEntry, tickEntry } from '../../node/services/entry.js';
+import { decodeEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -338,7 +338,7 @@ class Story {
       const leader = await led(cluster, group);
       const voters = cluster.replica(leader, group)?.raft.configuration.voters ?? [];
       const isKnown = 2 * voters.filter((id) => cluster.machine(id).wrong_ms === 0).length > voters.length;
-      cluster.replica(leader, group)?.propose(toProposal(tickEntry()), null);
+      cluster.replica(leader, group)?.propose(toProposal(encodeTickEntry()), null);
       await cluster.until(
         () => cluster.judge.entries(group, last).length > 1,
         HEALED_MS_MAX,
@@ -346,7 +346,7 @@ class Story {
       );
       for (const { entry } of cluster.judge.entries(group, last)) {
         const told = decodeEntry(entry);
-        if (isKnown && told?.kind === 'date' && (told.wall === 0 || told.set))
+        if (isKnown && told?.kind === 'date' && (told.wall === 0 || told.isClockReset))
           throw new BrokenPromise(`${group} did not determine the length of the overnight outage`);
       }
     }

@@ -1,9 +1,9 @@
 /** Checks the committed log of `c` entry by entry: how many permits of each semaphore are taken, and which commands wait for some. */
 import { decodeEntry } from '../../node/services/entry.js';
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import { openPermitLines, openPermits, openSemaphores } from '../../node/services/semaphores/semaphores.js';
-import type { Sessions } from '../../node/services/sessions.js';
+import type { SessionService } from '../../node/services/sessions.js';
 import type { Table } from '../../node/services/table.js';
 import type { Tables } from '../../node/services/tables.js';
 import { readArgument } from '../../node/services/values.js';
@@ -22,14 +22,14 @@ const ACQUIRE = OPERATIONS['sem.acquire'].number;
 /** Watches a machine of `c` while it applies entries. */
 export class SemaphoreWatch {
   readonly #machine: GroupMachine;
-  readonly #sessions: Sessions;
+  readonly #sessions: SessionService;
   readonly #rows: Table<string, Row>;
   readonly #permits: Table<BySession, number>;
   readonly #lines: ReturnType<typeof openPermitLines>;
   /** Commands that have ended: a repeat is answered from the record, even if others are waiting by then. */
   readonly #ended = new Set<string>();
 
-  constructor(tables: Tables, machine: GroupMachine, sessions: Sessions) {
+  constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#rows = openSemaphores(tables);
@@ -38,10 +38,10 @@ export class SemaphoreWatch {
   }
 
   /** An entry has been applied. @throws BrokenPromise */
-  applied(entry: Buffer, { time }: LogPosition, applied: Applied): void {
+  applied(entry: Buffer, { time }: LogPosition, applied: ApplyResult): void {
     const out = new Map<string, number>();
     for (const [[session, , name], permits] of this.#permits.scan()) {
-      if (!this.#sessions.alive(session))
+      if (!this.#sessions.isOpen(session))
         throw new BrokenPromise(`${permits} permits of ${name} are held by session ${session}, which has ended`);
       out.set(name, (out.get(name) ?? 0) + permits);
     }
@@ -59,11 +59,11 @@ export class SemaphoreWatch {
 
   #checkLine(name: string, { limit, held }: Row, time: number): void {
     const first = this.#lines.first(name);
-    for (const wait of this.#lines.in(name)) {
+    for (const wait of this.#lines.waitersFor(name)) {
       const { session, lane, permits, deadline } = wait;
       const what = `session ${session} waits for ${permits} permits of ${name}`;
-      if (!this.#sessions.alive(session)) throw new BrokenPromise(`${what}, but the session has ended`);
-      if (this.#machine.outcome(session, lane)?.form !== 'pending')
+      if (!this.#sessions.isOpen(session)) throw new BrokenPromise(`${what}, but the session has ended`);
+      if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
         throw new BrokenPromise(`${what}, but its command ${lane} has already completed`);
       if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms past its deadline`);
       if (wait === first && permits <= limit - held) throw new BrokenPromise(`${what} although they are free`);
@@ -71,7 +71,7 @@ export class SemaphoreWatch {
   }
 
   // Nobody may get permits at once while others are waiting.
-  #checkGrant(entry: Buffer, { session, lane, outcome, settled }: Applied, out: ReadonlyMap<string, number>): void {
+  #checkGrant(entry: Buffer, { session, lane, outcome, settled }: ApplyResult, out: ReadonlyMap<string, number>): void {
     const key = `${session}/${lane}`;
     for (const one of settled) this.#ended.add(`${one.session}/${one.lane}`);
     // A repeat may arrive just when the first copy has got its permits.

@@ -54,8 +54,8 @@ describe('client sessions', () => {
   it('expires a session that is idle for its TTL, and removes its lanes from the shards', async () => {
     const session = await outlived();
     for (const id of cluster.ids) {
-      expect(cluster.node(id).groups.sessions.alive(session), id).to.equal(false);
-      expect(shard(id)?.horizon, id).to.be.above(session);
+      expect(cluster.node(id).groups.sessions.isOpen(session), id).to.equal(false);
+      expect(shard(id)?.sweptIndex, id).to.be.above(session);
     }
   });
 
@@ -85,10 +85,10 @@ describe('client sessions', () => {
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const unreached = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
     for (const raft of unreached) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
-    await cluster.until(() => cluster.ids.every((node) => !cluster.node(node).groups.sessions.alive(id)), 3 * TTL_MS);
+    await cluster.until(() => cluster.ids.every((node) => !cluster.node(node).groups.sessions.isOpen(id)), 3 * TTL_MS);
     for (const node of cluster.ids) cluster.kill(node);
     cluster.start(...cluster.ids);
-    await cluster.until(() => cluster.ids.every((node) => (shard(node)?.horizon ?? 0) > id), SOON_MS);
+    await cluster.until(() => cluster.ids.every((node) => (shard(node)?.sweptIndex ?? 0) > id), SOON_MS);
     expect(lanes('n1')).to.deep.equal([]);
   });
 
@@ -146,7 +146,7 @@ describe('client sessions', () => {
     cluster.processOf('a').compute();
     await cluster.pass(3 * TTL_MS);
     cluster.processOf('a').pause();
-    await cluster.until(() => !cluster.node('n1').groups.sessions.alive(id), 3 * TTL_MS);
+    await cluster.until(() => !cluster.node('n1').groups.sessions.isOpen(id), 3 * TTL_MS);
     cluster.processOf('a').resume();
     await cluster.pass(0);
     expect(lock.signal.aborted).to.equal(true);
@@ -163,7 +163,7 @@ describe('client sessions', () => {
       await cluster.result(client.queue().enqueue(round));
     }
     expect(client.session).to.deep.equal({ id, state: 'open' });
-    expect(cluster.node('n1').groups.sessions.alive(id)).to.equal(true);
+    expect(cluster.node('n1').groups.sessions.isOpen(id)).to.equal(true);
   });
 
   it('suspends but keeps a session while the whole cluster is paused for longer than the TTL', async () => {

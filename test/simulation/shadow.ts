@@ -1,11 +1,11 @@
 /** A replica that is built anew from all committed entries: it has to end in the same state as the others, and no promise may be broken on the way. */
 import { decodeEntry } from '../../node/services/entry.js';
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition, Outcome } from '../../node/services/machine.js';
-import { coordinationMachine, type MachineLimits, shardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
 import { openQueueLines } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
-import type { Waiters } from '../../node/services/waiters.js';
+import type { WaitQueues } from '../../node/services/waiters.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/groups.js';
@@ -26,7 +26,7 @@ export interface CommittedEntry {
   readonly made: number | undefined;
 }
 
-type Look = (entry: Buffer, at: LogPosition, applied: Applied) => void;
+type Look = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void;
 
 /** Entries of lower kinds belong to the core. */
 const FIRST_APPLICATION_KIND = 16;
@@ -52,7 +52,7 @@ export function replay(
   let look: Look;
   let end = () => {};
   if (group === COORDINATION_GROUP) {
-    const coordination = coordinationMachine(tables, limits);
+    const coordination = createCoordinationMachine(tables, limits);
     const { sessions } = coordination;
     machine = coordination.machine;
     const locks = new LockWatch(tables, machine, sessions);
@@ -64,15 +64,15 @@ export function replay(
       semaphores.applied(entry, at, applied);
     };
   } else {
-    machine = shardMachine(group, tables, limits);
+    machine = createShardMachine(group, tables, limits);
     const messages = new MessageWatch(tables, machine, (queue) => routeQueue(queue, shards).group === group);
     look = messages.applied;
     end = () => messages.end();
   }
   const rebuilt = new Rebuilt(machine, () => {
     return group === COORDINATION_GROUP
-      ? coordinationMachine(undefined, limits).machine
-      : shardMachine(group, undefined, limits);
+      ? createCoordinationMachine(undefined, limits).machine
+      : createShardMachine(group, undefined, limits);
   });
   for (const { entry, at, made } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
@@ -80,7 +80,7 @@ export function replay(
     try {
       look(entry, at, applied);
       fences.applied(entry, applied);
-      dates.applied(decodeEntry(entry), machine.dates.at(at.time), made);
+      dates.applied(decodeEntry(entry), machine.timeline.dateAt(at.time), made);
       rebuilt.applied(entry, at);
       const { session, outcome, ended, settled } = applied;
       for (const served of [{ session, outcome }, ...settled])
@@ -109,7 +109,7 @@ interface Holder {
 class MessageWatch {
   readonly #machine: GroupMachine;
   readonly #isHere: (queue: string) => boolean;
-  readonly #waiters: Waiters;
+  readonly #waiters: WaitQueues;
   /** Ids of messages, by queue. */
   readonly #enqueued = new Map<string, Set<number>>();
   /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
@@ -124,7 +124,11 @@ class MessageWatch {
     this.#waiters = openQueueLines(tables);
   }
 
-  readonly applied = (entry: Buffer, _at: LogPosition, { session, lane, outcome, settled, ended }: Applied): void => {
+  readonly applied = (
+    entry: Buffer,
+    _at: LogPosition,
+    { session, lane, outcome, settled, ended }: ApplyResult,
+  ): void => {
     const command = commandIn(entry);
     const { operation, name } = command;
     const isVoid = operation === VOID && outcome?.form === 'refusal' && outcome.code === 'VOID';

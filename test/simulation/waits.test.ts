@@ -98,7 +98,7 @@ describe('a blocking dequeue', () => {
   it('has its response cached until the client confirms it, and no longer', async () => {
     const { call } = await pending();
     const { id } = consumer.session;
-    const outcome = (node: string) => cluster.replica(node, 's0')?.machine.outcome(id, 1)?.form;
+    const outcome = (node: string) => cluster.replica(node, 's0')?.machine.cachedResponse(id, 1)?.form;
     cluster.network.block('n1', 'consumer');
     await enqueue('once');
     await cluster.pass(3000);

@@ -92,7 +92,7 @@ export class WorkerWork implements Work {
     for (const queue of ALL_QUEUES) {
       if (this.#datedSince.has(queue)) continue;
       const { group } = routeQueue(queue, this.#cluster.groups.length - 1);
-      if (groups.replica(group)?.machine.dates.dated === true) this.#datedSince.set(queue, this.#moment());
+      if (groups.replica(group)?.machine.timeline.hasTimestamp === true) this.#datedSince.set(queue, this.#moment());
     }
   }
 

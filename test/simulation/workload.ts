@@ -253,7 +253,7 @@ export class Workload {
         awake &&
         state === 'open' &&
         id <= coordination.applied &&
-        !sessions.alive(id) &&
+        !sessions.isOpen(id) &&
         !this.#work.isDismissed?.(name)
       )
         throw new BrokenPromise(`session ${id} ended while ${name} still held a valid lease`);

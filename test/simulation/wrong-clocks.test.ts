@@ -28,7 +28,7 @@ describe('a cluster with one wrong wall clock', () => {
   const probe = async () => {
     await cluster.result(client.queue().enqueue('x'));
     const machine = cluster.replica(await led(cluster), 's0')?.machine;
-    const lag = cluster.date - (machine?.dates.at(machine.time) ?? 0);
+    const lag = cluster.date - (machine?.timeline.dateAt(machine.time) ?? 0);
     expect(Math.max(...lags) - lag, `early at probe ${lags.length}`).to.be.at.most(EARLY_MS_MAX);
     lags.push(lag);
   };

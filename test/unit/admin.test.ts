@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
 import { AdminHandler } from '../../node/requests/admin.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
@@ -129,7 +129,7 @@ describe('admin requests', () => {
       session = world.open('n1');
       for (let lane = 1; lane <= 5; lane++) {
         const body = encode('x'.repeat(100 * lane));
-        const entry = firstCommandEntry(session, envelopeOf('s0', session, lane, 'queue.enqueue', [body]));
+        const entry = encodeFirstCommandEntry(session, envelopeOf('s0', session, lane, 'queue.enqueue', [body]));
         world.replica('n1', 's0').propose(toProposal(entry), null);
         world.turn();
       }

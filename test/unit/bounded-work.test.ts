@@ -5,8 +5,8 @@ import fc from 'fast-check';
 import { CronPlanner } from '../../node/leader/planner.js';
 import { WorkBudget } from '../../node/requests/work-budget.js';
 import { decodeEntry } from '../../node/services/entry.js';
-import { fitsGlob } from '../../node/services/glob.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { matchesGlob } from '../../node/services/glob.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { Replica } from './replica.js';
@@ -50,7 +50,7 @@ describe('the cron search', () => {
 
 describe('the cron planner', () => {
   it('yields when its time slice is used up, and plans schedules round-robin even if earlier ones are due again', () => {
-    const replica = new Replica(shardMachine('s0'));
+    const replica = new Replica(createShardMachine('s0'));
     for (const [i, name] of ['a', 'b', 'c'].entries())
       replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
     const proposals: Buffer[] = [];
@@ -91,10 +91,10 @@ describe('glob matching', () => {
   it('agrees with a regular expression, including for segments of more than 32 characters', () => {
     const run = 'a'.repeat(20);
     const isSame = (name: string, pattern: string) =>
-      fitsGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);
+      matchesGlob(name, pattern) === new RegExp(`^${pattern.replaceAll('?', '.').replace(/\*+/g, '.*')}$`).test(name);
     fc.assert(fc.property(textOf('a', 'b', run), textOf('a', 'b', '?', '*', '*', run), isSame), { numRuns: 3000 });
-    expect(fitsGlob(`b${run}b${run}${run}cb`, `*${run}?${run}${run}c*`)).to.equal(true);
-    expect(fitsGlob(`b${run}b${run}${run}bc`, `*${run}?${run}${run}c*`)).to.equal(false);
+    expect(matchesGlob(`b${run}b${run}${run}cb`, `*${run}?${run}${run}c*`)).to.equal(true);
+    expect(matchesGlob(`b${run}b${run}${run}bc`, `*${run}?${run}${run}c*`)).to.equal(false);
   });
 });
 

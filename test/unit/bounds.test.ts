@@ -1,9 +1,9 @@
 /** The bounds that operations declare, and the validator that enforces them before proposal. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { prefixOf } from '../../node/services/cut.js';
+import { keyPrefixOf } from '../../node/services/cut.js';
 import { stringKey } from '../../node/services/keys.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { FAILURES_MAX } from '../../node/services/messages/states.js';
 import { Users } from '../../node/services/users/users.js';
 import { compileFastValidator } from '../../protocol/accepts.js';
@@ -134,13 +134,13 @@ describe('declared argument bounds', () => {
 
 describe('a committed user.set with a TTL beyond its bound', () => {
   it('writes a readable row that equals the row written by release 0.2.0', () => {
-    const replica = new Replica(coordinationMachine().machine);
+    const replica = new Replica(createCoordinationMachine().machine);
     replica.time = 1000;
     const session = replica.ask(0, 0, 'session.open', ['test', 10_000]) as number;
     replica.ask(session, 1, 'user.set', ['ann', [], 0, null, U53_MAX]);
-    const restored = coordinationMachine();
-    restored.machine.feed(
-      Buffer.concat([prefixOf('users'), stringKey.encode('ann')]),
+    const restored = createCoordinationMachine();
+    restored.machine.loadRow(
+      Buffer.concat([keyPrefixOf('users'), stringKey.encode('ann')]),
       encode([[], [], U53_MAX + 1000]),
     );
     expect(restored.users.find('ann')?.ends).to.equal(U53_MAX);

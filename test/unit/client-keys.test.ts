@@ -1,7 +1,7 @@
 /** Keys by what they begin with: from all shards, in one order, as the caches have them. */
 import { expect } from 'chai';
-import { tickEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { listKeys } from '../../protocol/client/cache/keys.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
@@ -14,7 +14,9 @@ const SHARDS = 3;
 
 describe('client listing of keys by prefix', () => {
   function store() {
-    const shards = new Map(Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new Replica(shardMachine(`s${i}`))]));
+    const shards = new Map(
+      Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new Replica(createShardMachine(`s${i}`))]),
+    );
     const lanes = new Map<string, number>();
     /** Runs a command in the shard of that key. */
     const run = <N extends 'line.write' | 'line.take'>(
@@ -71,9 +73,9 @@ describe('client listing of keys by prefix', () => {
   });
 
   it('excludes an expired key that no log entry has removed yet', () => {
-    const shard = new Replica(shardMachine('s0'));
+    const shard = new Replica(createShardMachine('s0'));
     shard.run(1, 1, 'line.write', [encode(1), 50, null], { name: 'a' });
-    shard.machine.applyEntry(tickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
+    shard.machine.applyEntry(encodeTickEntry(), { index: 1000, term: 1, time: 0, version: 4 });
     const listedAt = (time: number) =>
       answer(shard.machine.read(CACHE_SERVICE.operations['line.keys'].number, encode(['', '', 10]), '', time));
     expect([listedAt(49), listedAt(50)]).to.deep.equal([[['a', true]], [['a', false]]]);

@@ -1,8 +1,17 @@
 /** The map of the cluster: founded once, alike on all replicas, and sound whatever is proposed in whatever order. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { foundEntry, goneEntry, placeEntry, settledEntry } from '../../node/services/entry.js';
-import { type Coordination, coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import {
+  encodeBootstrapEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+} from '../../node/services/entry.js';
+import {
+  type CoordinationMachine,
+  createCoordinationMachine,
+  createShardMachine,
+} from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { mapEntries, mapSteps } from './map-entries.js';
@@ -73,21 +82,21 @@ describe('cluster map', () => {
   });
 
   it('is not stored by shards, whose state machines ignore cluster map entries', () => {
-    const s0 = new Replica(shardMachine('s0'));
+    const s0 = new Replica(createShardMachine('s0'));
     const entries = [
-      foundEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
-      placeEntry([]),
-      settledEntry([]),
-      goneEntry([]),
+      encodeBootstrapEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
+      encodePlaceEntry([]),
+      encodeSettledEntry([]),
+      encodeRemovalEntry([]),
     ];
     for (const entry of entries) s0.apply(entry);
-    expect(s0.machine.ignored).to.equal(entries.length);
+    expect(s0.machine.ignoredEntries).to.equal(entries.length);
   });
 
   it('keeps its invariants under random entries: replicas on members only, rising epochs, fixed incarnations, at least one member', () => {
     fc.assert(
       fc.property(mapSteps, (steps) => {
-        const { machine, cluster } = coordinationMachine();
+        const { machine, cluster } = createCoordinationMachine();
         const incarnations = new Map<string, string>();
         let before = looks(cluster);
         mapEntries(steps).forEach((entry, i) => {
@@ -124,10 +133,10 @@ describe('cluster map', () => {
   it('is identical on all replicas, even if one is restored from stored rows at a random point', () => {
     fc.assert(
       fc.property(mapSteps, fc.nat(120), (steps, restart) => {
-        const plain = coordinationMachine();
-        const stirred = coordinationMachine(new Tables(restless));
+        const plain = createCoordinationMachine();
+        const stirred = createCoordinationMachine(new Tables(restless));
         const tables = new Tables();
-        let restarted = coordinationMachine(tables);
+        let restarted = createCoordinationMachine(tables);
         mapEntries(steps).forEach((entry, i) => {
           if (i === restart) restarted = reborn(tables);
           const at = { index: i + 1, term: 1, time: 0 };
@@ -136,7 +145,7 @@ describe('cluster map', () => {
         });
         for (const { machine, cluster } of [stirred, restarted]) {
           expect(machine.fingerprint()).to.equal(plain.machine.fingerprint());
-          expect(machine.holdings()).to.deep.equal(plain.machine.holdings());
+          expect(machine.resourceUsage()).to.deep.equal(plain.machine.resourceUsage());
           expect(looks(cluster)).to.deep.equal(looks(plain.cluster));
         }
       }),
@@ -146,13 +155,13 @@ describe('cluster map', () => {
 });
 
 /** A machine that begins with the rows of another. */
-function reborn(tables: Tables): Coordination {
-  const coordination = coordinationMachine();
+function reborn(tables: Tables): CoordinationMachine {
+  const coordination = createCoordinationMachine();
   feedRows(rowsOf(tables), coordination.machine);
-  coordination.machine.restored(0);
+  coordination.machine.onRestored(0);
   return coordination;
 }
 
-function looks(cluster: Coordination['cluster']) {
+function looks(cluster: CoordinationMachine['cluster']) {
   return { members: [...cluster.members()], placements: [...cluster.placements()] };
 }

@@ -1,6 +1,6 @@
 /** Members of the cluster: they come and go, and a name stays with its data for ever. */
 import { expect } from 'chai';
-import { goneEntry } from '../../node/services/entry.js';
+import { encodeRemovalEntry } from '../../node/services/entry.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -105,7 +105,7 @@ describe('cluster membership', () => {
 
   it('ignores a removal that was proposed before the node rejoined', () => {
     c.join('n4');
-    const late = goneEntry([['n4', c.map.member('n4')?.since ?? 0]]);
+    const late = encodeRemovalEntry([['n4', c.map.member('n4')?.since ?? 0]]);
     expect(c.enter(late).states(), 'it never left').to.include('n4 member');
     c.leave('n4');
     c.join('n4');

@@ -1,6 +1,6 @@
 /** Where shards shall be: proposals change it only as long as they rest on what is so. */
 import { expect } from 'chai';
-import { settledEntry } from '../../node/services/entry.js';
+import { encodeSettledEntry } from '../../node/services/entry.js';
 import { MapGroup } from './map-words.js';
 
 describe('shard placement', () => {
@@ -88,7 +88,7 @@ describe('shard placement', () => {
   it('marks several shards as settled in one log entry', () => {
     c.place(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
     c.enter(
-      settledEntry([
+      encodeSettledEntry([
         ['s0', 2],
         ['s9', 1],
         ['s1', 2],

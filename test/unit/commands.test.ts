@@ -145,7 +145,7 @@ describe('command submission', () => {
   it('rejects a command of an expired session with an indefinite SESSION_EXPIRED error', () => {
     const session = world.open('n2');
     world.pass(30_000);
-    expect(world.node('n1').sessions.alive(session)).to.equal(false);
+    expect(world.node('n1').sessions.isOpen(session)).to.equal(false);
     expect(client.failure(enqueue(session, 1))).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 
@@ -193,7 +193,7 @@ describe('command submission', () => {
       const late = enqueue(session, 1, { deadline_ms: 50 });
       world.onTurn = () => {};
       world.unreached.delete('n1/c');
-      world.until(() => world.node('n1').sessions.alive(session));
+      world.until(() => world.node('n1').sessions.isOpen(session));
       world.pass(100);
       world.onTurn = () => commands.retry();
       world.turn();
@@ -306,7 +306,7 @@ describe('command submission', () => {
     world.stalled.delete('n1/c');
     world.until(() => commands.parkedCount === 0);
     const { sessions } = world.node('n1');
-    expect([said(closed), sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([true, true, true]);
+    expect([said(closed), sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true, true]);
     expect(said(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(false);
   });
 

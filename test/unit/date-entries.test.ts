@@ -1,7 +1,7 @@
 /** When a leader tells its group what time it is: so often that dates are right, and no more. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { commandEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { envelopeOf } from './replica.js';
 
@@ -28,12 +28,12 @@ describe('timestamp entries proposed by a leader', () => {
   /** Proposes something; gives the entries that came of it. */
   const propose = (id = 'n1') => {
     const { last } = s0(id).raft.log;
-    s0(id).propose(toProposal(commandEntry(envelopeOf('s0', 1, 1, 'lane.void', []))), null);
+    s0(id).propose(toProposal(encodeCommandEntry(envelopeOf('s0', 1, 1, 'lane.void', []))), null);
     world.turn();
     return s0(id).raft.log.last - last;
   };
   /** What is a date now, of what is written down. */
-  const date = (id = 'n1') => s0(id).machine.dates.at(s0(id).machine.time);
+  const date = (id = 'n1') => s0(id).machine.timeline.dateAt(s0(id).machine.time);
 
   it('logs the time before the first batch, and again once the clocks are 100 ms off', () => {
     expect([propose(), propose()]).to.deep.equal([2, 1]);
@@ -121,9 +121,9 @@ describe('timestamp entries proposed by a leader', () => {
   it("logs no timestamp entries until every member's release supports them", () => {
     world.understood = 2;
     expect(propose()).to.equal(1);
-    expect(s0().machine.dates.dated).to.equal(false);
+    expect(s0().machine.timeline.hasTimestamp).to.equal(false);
     world.understood = 3;
-    expect([propose(), s0().machine.dates.dated]).to.deep.equal([2, true]);
+    expect([propose(), s0().machine.timeline.hasTimestamp]).to.deep.equal([2, true]);
     world.understood = 2;
     set = 1000;
     expect(propose(), 'timestamp entries continue once they have started').to.equal(2);
@@ -135,6 +135,6 @@ describe('timestamp entries proposed by a leader', () => {
     world.pass(50);
     world.wall = () => EPOCH;
     world.pass(20);
-    expect(s0().machine.dates.dated).to.equal(true);
+    expect(s0().machine.timeline.hasTimestamp).to.equal(true);
   });
 });

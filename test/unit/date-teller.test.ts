@@ -44,8 +44,8 @@ describe('timestamp proposer', () => {
   it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
     const told = look(NOON, 5000);
     expect([RULES_V3, RULES_V4].map((version) => decodeEntry(teller.encodeEntry(told, version)))).to.deep.equal([
-      { kind: 'date', wall: 0, set: false },
-      { kind: 'date', wall: NOON, set: false, spread: 5000 },
+      { kind: 'date', wall: 0, isClockReset: false },
+      { kind: 'date', wall: NOON, isClockReset: false, spread: 5000 },
     ]);
   });
 });

@@ -4,8 +4,8 @@ import type { TableHashes } from '../../node/services/digest.js';
 import { StateDigest } from '../../node/services/digest.js';
 import { numberKey } from '../../node/services/keys.js';
 import { Lanes } from '../../node/services/lanes.js';
-import { refusal } from '../../node/services/machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { rejection } from '../../node/services/machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
 import { encode } from '../../protocol/codec.js';
@@ -18,13 +18,13 @@ class Store {
   readonly rows = new Map<string, Buffer>();
 
   checkpoint(): void {
-    const cut = this.tables.cut();
+    const cut = this.tables.beginCheckpoint();
     for (let packed = cut.next(1 << 20); packed !== null; packed = cut.next(1 << 20))
       eachPackedRow(packed, (key, value) => {
         if (value === null) this.rows.delete(key.toString('hex'));
         else this.rows.set(key.toString('hex'), Buffer.from(value));
       });
-    cut.flushed();
+    cut.onFlushed();
   }
 
   digest(): TableHashes {
@@ -39,7 +39,7 @@ describe('state digest', () => {
   /** Enqueues the values and takes the first two. */
   function storeOf(values: readonly number[], { checkpoints = false, visibility_ms = 1000 } = {}): Store {
     const store = new Store();
-    const shard = new Replica(shardMachine('s0', store.tables));
+    const shard = new Replica(createShardMachine('s0', store.tables));
     for (const [i, value] of values.entries()) {
       shard.run(1, i + 1, 'queue.enqueue', [valueBytes(value)]);
       if (checkpoints) store.checkpoint();
@@ -65,10 +65,10 @@ describe('state digest', () => {
     const digestWith = (code: ErrorCode, message: string) => {
       const store = new Store();
       const lanes = new Lanes(store.tables);
-      const lane = lanes.start(1);
-      lanes.record(lane, refusal(code, message));
-      lanes.record(lane, { form: 'pending' });
-      lanes.settle(1, 2, refusal(code, message));
+      const lane = lanes.create(1);
+      lanes.cacheResponse(lane, rejection(code, message));
+      lanes.cacheResponse(lane, { form: 'pending' });
+      lanes.settle(1, 2, rejection(code, message));
       return store.digest();
     };
     expect(digestWith('INVALID', 'in other words')).to.deep.equal(digestWith('INVALID', 'wrong'));

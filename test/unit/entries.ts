@@ -1,14 +1,14 @@
 /** Entries as a fuzzer makes them: well formed, with a mistake, or not entries at all. */
 import fc from 'fast-check';
 import {
-  commandEntry,
-  dateEntry,
   ENTRY_KINDS,
-  expireEntry,
-  fencesEntry,
-  firstCommandEntry,
-  sweepEntry,
-  tickEntry,
+  encodeCommandEntry,
+  encodeExpireEntry,
+  encodeFencesEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
 } from '../../node/services/entry.js';
 import type { OPERATIONS } from '../../protocol/operations.js';
 import { anyValue, envelopeOf, valueBytes } from './replica.js';
@@ -68,29 +68,29 @@ const command = (group: 'c' | 's0') =>
     );
 /** The entry that opens a session. */
 export const openEntry = (client: string, ttl_ms: number): Buffer =>
-  commandEntry(envelopeOf('c', 0, 0, 'session.open', [client, ttl_ms]));
+  encodeCommandEntry(envelopeOf('c', 0, 0, 'session.open', [client, ttl_ms]));
 const open = fc
   .tuple(fc.string({ maxLength: 5 }), fc.constantFrom(0, 1000, 10_000))
   .map(([client, ttl_ms]) => openEntry(client, ttl_ms));
 /** What clocks may say. */
 export const anyDate = fc
   .tuple(fc.constantFrom(0, 1, 1_700_000_000_000, 1_700_000_005_000, 1_800_000_000_000), fc.boolean())
-  .map(([wall, set]) => dateEntry(wall, set));
+  .map(([wall, set]) => encodeTimestampEntry(wall, set));
 const entry = (group: 'c' | 's0') =>
   fc.oneof(
-    { weight: 6, arbitrary: command(group).map(commandEntry) },
+    { weight: 6, arbitrary: command(group).map(encodeCommandEntry) },
     {
       weight: 6,
-      arbitrary: fc.tuple(fc.nat(30), command(group)).map(([alive, bytes]) => firstCommandEntry(alive, bytes)),
+      arbitrary: fc.tuple(fc.nat(30), command(group)).map(([alive, bytes]) => encodeFirstCommandEntry(alive, bytes)),
     },
     { weight: 3, arbitrary: open },
     {
       weight: 1,
-      arbitrary: fc.tuple(fc.nat(20), fc.array(session)).map(([horizon, ids]) => sweepEntry(horizon, ids)),
+      arbitrary: fc.tuple(fc.nat(20), fc.array(session)).map(([horizon, ids]) => encodeSweepEntry(horizon, ids)),
     },
-    { weight: 1, arbitrary: fc.array(session).map(expireEntry) },
-    { weight: 1, arbitrary: fc.constant(tickEntry()) },
-    { weight: 1, arbitrary: fc.nat(9).map(fencesEntry) },
+    { weight: 1, arbitrary: fc.array(session).map(encodeExpireEntry) },
+    { weight: 1, arbitrary: fc.constant(encodeTickEntry()) },
+    { weight: 1, arbitrary: fc.nat(9).map(encodeFencesEntry) },
     { weight: 1, arbitrary: anyDate },
   );
 /** Entries as they should be, with a byte wrong, cut short, or not entries at all. */

@@ -1,8 +1,8 @@
 /** Exactly once, the whole of it: clients repeat, reorder, void and confirm as they like, and an account of all messages stays right. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { Applied } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { answer, Replica, valueBytes } from './replica.js';
 
 /** An answer that came; `null`, of an empty queue, is one as well. */
@@ -71,7 +71,7 @@ class Account {
   readonly #taken = new Set<number>();
 
   /** Books an entry: first what time or the command settled, then the command's own answer. */
-  book({ session, lane, outcome, settled }: Applied): void {
+  book({ session, lane, outcome, settled }: ApplyResult): void {
     for (const one of settled) this.#note(one.session, one.lane, answer(one.outcome));
     if (outcome !== undefined) this.#note(session, lane, answer(outcome));
   }
@@ -134,7 +134,7 @@ describe('clients that randomly retry, reorder, cancel and confirm commands', ()
   it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, script, (list, kinds) => {
-        const s0 = new Replica(shardMachine('s0'));
+        const s0 = new Replica(createShardMachine('s0'));
         const account = new Account();
         for (const step of list) {
           if (step.do === 'pass') {

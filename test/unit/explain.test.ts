@@ -2,18 +2,18 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {
-  commandEntry,
-  dateEntry,
   decodeEntry,
-  expireEntry,
-  fencesEntry,
-  firstCommandEntry,
-  foundEntry,
-  goneEntry,
-  placeEntry,
-  settledEntry,
-  sweepEntry,
-  tickEntry,
+  encodeBootstrapEntry,
+  encodeCommandEntry,
+  encodeExpireEntry,
+  encodeFencesEntry,
+  encodeFirstCommandEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
 } from '../../node/services/entry.js';
 import { explainEntry } from '../../node/services/explain.js';
 import { encode } from '../../protocol/codec.js';
@@ -32,34 +32,38 @@ describe('log entry descriptions', () => {
     return [kind, session, command];
   };
   const enqueued = (value: unknown): string =>
-    inWords(commandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [encode(value)])))[2];
+    inWords(encodeCommandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [encode(value)])))[2];
 
   it('describes basic queue, session and lane commands', () => {
-    expect(inWords(commandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [valueBytes(5)])))).to.deep.equal([
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [valueBytes(5)])))).to.deep.equal([
       'command',
       A,
       'enqueue(5)',
     ]);
-    expect(inWords(firstCommandEntry(9, envelopeOf('s0', A, 1, 'queue.dequeue', [0])))).to.deep.equal([
+    expect(inWords(encodeFirstCommandEntry(9, envelopeOf('s0', A, 1, 'queue.dequeue', [0])))).to.deep.equal([
       'command',
       A,
       'dequeue',
     ]);
-    expect(inWords(commandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [1500])))[2]).to.equal('dequeue --wait 1500ms');
-    expect(inWords(commandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [120_000])))[2]).to.equal('dequeue --wait 2m');
-    expect(inWords(commandEntry(envelopeOf('c', 0, 0, 'session.open', ['cli-1', 10_000])))).to.deep.equal([
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [1500])))[2]).to.equal(
+      'dequeue --wait 1500ms',
+    );
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [120_000])))[2]).to.equal(
+      'dequeue --wait 2m',
+    );
+    expect(inWords(encodeCommandEntry(envelopeOf('c', 0, 0, 'session.open', ['cli-1', 10_000])))).to.deep.equal([
       'command',
       0,
       'open session cli-1 10s',
     ]);
-    expect(inWords(commandEntry(envelopeOf('c', A, 1, 'session.close', [B])))[2]).to.equal('close session 12');
-    expect(inWords(commandEntry(envelopeOf('s0', A, 3, 'lane.void', [])))[2]).to.equal('void command 3');
-    expect(inWords(commandEntry(envelopeOf('s0', A, 3, 'lane.confirm', [[1, 2]])))[2]).to.equal('confirm 1 2');
+    expect(inWords(encodeCommandEntry(envelopeOf('c', A, 1, 'session.close', [B])))[2]).to.equal('close session 12');
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 3, 'lane.void', [])))[2]).to.equal('void command 3');
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 3, 'lane.confirm', [[1, 2]])))[2]).to.equal('confirm 1 2');
   });
 
   it('describes work queue commands in CLI syntax', () => {
     const said = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs') =>
-      inWords(commandEntry(envelopeOf('s0', A, 1, operation, argument, { name })))[2];
+      inWords(encodeCommandEntry(envelopeOf('s0', A, 1, operation, argument, { name })))[2];
     const job = valueBytes({ id: 7 });
     expect(said('queue.produce', [[[job, 0, 4, '', 0]], 0])).to.equal('jobs: produce {"id":7}');
     expect(said('queue.produce', [[[job, 5000, 9, 'a', 60_000]], 0], '')).to.equal(
@@ -77,7 +81,7 @@ describe('log entry descriptions', () => {
 
   it('describes cache commands in the format that their operations declare', () => {
     const said = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, fence = '') =>
-      inWords(commandEntry(envelopeOf('s0', A, 2, operation, argument, { name: 'city', fence })))[2];
+      inWords(encodeCommandEntry(envelopeOf('s0', A, 2, operation, argument, { name: 'city', fence })))[2];
     expect(said('line.take', [TAKE_MODE.X, 0])).to.equal('take city X');
     expect(said('line.give', [['city', 5, HOLD_STATE.S, 0, null]])).to.equal('give city, keep S');
     expect(said('line.write', [encode('Balikpapan'), 0, null], 'build:5')).to.equal(
@@ -91,7 +95,7 @@ describe('log entry descriptions', () => {
 
   it('prefixes a command with its queue name, unless the queue is the default queue', () => {
     const said = (name: string) =>
-      inWords(commandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [0], { name, fence: 'deploy:5' })))[2];
+      inWords(encodeCommandEntry(envelopeOf('s0', A, 2, 'queue.dequeue', [0], { name, fence: 'deploy:5' })))[2];
     expect(['', 'default', 'jobs', 'a\u001b[2J'].map(said)).to.deep.equal([
       'dequeue --fence deploy:5',
       'dequeue --fence deploy:5',
@@ -102,14 +106,14 @@ describe('log entry descriptions', () => {
 
   it("shows a command's fencing token", () => {
     const fenced = (name: 'queue.dequeue' | 'queue.size', argument: [number] | [], fence: string) =>
-      inWords(commandEntry(envelopeOf('s0', A, 2, name, argument as [], { fence })))[2];
+      inWords(encodeCommandEntry(envelopeOf('s0', A, 2, name, argument as [], { fence })))[2];
     expect(fenced('queue.size', [], 'deploy:5')).to.equal('queue.size --fence deploy:5');
     expect(fenced('queue.dequeue', [1000], 'a\u001b[2J:5')).to.equal('dequeue --wait 1s --fence a\ufffd[2J:5');
   });
 
   it('describes lock and semaphore commands in CLI syntax, with their owner', () => {
     const said = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
-      inWords(commandEntry(envelopeOf('c', A, 1, name, argument)))[2];
+      inWords(encodeCommandEntry(envelopeOf('c', A, 1, name, argument)))[2];
     expect(said('lock.acquire', [3, [['red', 3]], 30_000, 0, 0, 0, ''])).to.equal(
       'acquire red --mode x --wait 30s (owner 3)',
     );
@@ -150,7 +154,7 @@ describe('log entry descriptions', () => {
 
   it('describes member joins and leaves', () => {
     const said = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
-      inWords(commandEntry(envelopeOf('c', A, 1, name, argument)))[2];
+      inWords(encodeCommandEntry(envelopeOf('c', A, 1, name, argument)))[2];
     expect(said('member.join', ['n4', '127.0.0.1:7104', 'a4'])).to.equal('join n4 at 127.0.0.1:7104');
     expect(said('member.leave', ['n4'])).to.equal('leave n4');
     expect(said('member.leave', [4] as never)).to.equal('member.leave (malformed)');
@@ -158,13 +162,15 @@ describe('log entry descriptions', () => {
   });
 
   it('describes the entries that a leader proposes without a client, such as sweeps and ticks', () => {
-    expect(inWords(sweepEntry(50, [A, B]))).to.deep.equal(['sweep', 0, 'sweep 2 sessions ended by 50']);
-    expect(inWords(expireEntry([A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
-    expect(inWords(tickEntry())).to.deep.equal(['tick', 0, 'tick']);
-    expect(inWords(fencesEntry(50))).to.deep.equal(['fences', 0, 'fencing tokens below 50 are no longer held']);
-    const dates = [1_700_000_000_000, 0, Number.MAX_SAFE_INTEGER].map((wall) => inWords(dateEntry(wall, false))[2]);
+    expect(inWords(encodeSweepEntry(50, [A, B]))).to.deep.equal(['sweep', 0, 'sweep 2 sessions ended by 50']);
+    expect(inWords(encodeExpireEntry([A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
+    expect(inWords(encodeTickEntry())).to.deep.equal(['tick', 0, 'tick']);
+    expect(inWords(encodeFencesEntry(50))).to.deep.equal(['fences', 0, 'fencing tokens below 50 are no longer held']);
+    const dates = [1_700_000_000_000, 0, Number.MAX_SAFE_INTEGER].map(
+      (wall) => inWords(encodeTimestampEntry(wall, false))[2],
+    );
     expect(dates).to.deep.equal(['date 2023-11-14T22:13:20.000Z', 'date unknown', 'date 9007199254740991']);
-    expect(inWords(foundEntry('test#1', 32, 3, [newcomer('n1'), newcomer('n2')]))).to.deep.equal([
+    expect(inWords(encodeBootstrapEntry('test#1', 32, 3, [newcomer('n1'), newcomer('n2')]))).to.deep.equal([
       'found',
       0,
       'bootstrap 32 shards on n1 n2',
@@ -173,9 +179,9 @@ describe('log entry descriptions', () => {
       ['s3', 1, ['n1', 'n4'], 'n4'],
       ['s4', 1, ['n1'], ''],
     ] as const;
-    expect(inWords(placeEntry(moves))).to.deep.equal(['place', 0, 'place s3 on n1 n4 led by n4, s4 on n1']);
-    expect(inWords(settledEntry([['s3', 2]]))).to.deep.equal(['settled', 0, 'settled s3']);
-    expect(inWords(goneEntry([['n3', 7]]))).to.deep.equal(['gone', 0, 'removed n3']);
+    expect(inWords(encodePlaceEntry(moves))).to.deep.equal(['place', 0, 'place s3 on n1 n4 led by n4, s4 on n1']);
+    expect(inWords(encodeSettledEntry([['s3', 2]]))).to.deep.equal(['settled', 0, 'settled s3']);
+    expect(inWords(encodeRemovalEntry([['n3', 7]]))).to.deep.equal(['gone', 0, 'removed n3']);
     expect(inWords(Buffer.from([200]))).to.deep.equal(['unknown', 0, 'unknown entry of kind 200']);
   });
 
@@ -184,7 +190,7 @@ describe('log entry descriptions', () => {
     expect(enqueued({ a: [1, Buffer.from([0, 255])] })).to.equal('enqueue({"a":[1,"hex:00ff"]})');
     expect([...enqueued('x'.repeat(500))].length).to.equal(80);
     expect(enqueued('x'.repeat(5000))).to.equal('enqueue(5003 bytes)');
-    expect(inWords(commandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [Buffer.from([0xc1])])))[2]).to.equal(
+    expect(inWords(encodeCommandEntry(envelopeOf('s0', A, 1, 'queue.enqueue', [Buffer.from([0xc1])])))[2]).to.equal(
       'enqueue(hex:c1)',
     );
   });
@@ -195,25 +201,28 @@ describe('log entry descriptions', () => {
 
   it('decodes each kind of entry to the fields that were encoded', () => {
     const envelope = envelopeOf('s0', A, 1, 'queue.dequeue', [0]);
-    expect(decodeEntry(firstCommandEntry(2 ** 47, envelope))).to.deep.include({ kind: 'firstCommand', alive: 2 ** 47 });
-    expect(decodeEntry(fencesEntry(2 ** 40))).to.deep.equal({ kind: 'fences', floor: 2 ** 40 });
-    expect(decodeEntry(sweepEntry(7, [1, 2]))).to.deep.equal({ kind: 'sweep', horizon: 7, sessions: [1, 2] });
-    expect(decodeEntry(expireEntry([1, 2]))).to.deep.equal({ kind: 'expire', sessions: [1, 2] });
+    expect(decodeEntry(encodeFirstCommandEntry(2 ** 47, envelope))).to.deep.include({
+      kind: 'firstCommand',
+      openAtIndex: 2 ** 47,
+    });
+    expect(decodeEntry(encodeFencesEntry(2 ** 40))).to.deep.equal({ kind: 'fences', floor: 2 ** 40 });
+    expect(decodeEntry(encodeSweepEntry(7, [1, 2]))).to.deep.equal({ kind: 'sweep', horizon: 7, sessions: [1, 2] });
+    expect(decodeEntry(encodeExpireEntry([1, 2]))).to.deep.equal({ kind: 'expire', sessions: [1, 2] });
     const members = [newcomer('n1')];
-    expect(decodeEntry(foundEntry('test#1', 4, 3, members))).to.deep.equal({
+    expect(decodeEntry(encodeBootstrapEntry('test#1', 4, 3, members))).to.deep.equal({
       kind: 'found',
       cluster: 'test#1',
       shards: 4,
       copies: 3,
       members,
     });
-    expect(decodeEntry(placeEntry([['s1', 2, ['n1'], '']]))).to.deep.equal({
+    expect(decodeEntry(encodePlaceEntry([['s1', 2, ['n1'], '']]))).to.deep.equal({
       kind: 'place',
       moves: [['s1', 2, ['n1'], '']],
     });
-    expect(decodeEntry(settledEntry([['s1', 2]]))).to.deep.equal({ kind: 'settled', shards: [['s1', 2]] });
-    expect(decodeEntry(goneEntry([['n1', 2]]))).to.deep.equal({ kind: 'gone', members: [['n1', 2]] });
-    expect(decodeEntry(tickEntry())).to.deep.equal({ kind: 'tick' });
+    expect(decodeEntry(encodeSettledEntry([['s1', 2]]))).to.deep.equal({ kind: 'settled', shards: [['s1', 2]] });
+    expect(decodeEntry(encodeRemovalEntry([['n1', 2]]))).to.deep.equal({ kind: 'gone', members: [['n1', 2]] });
+    expect(decodeEntry(encodeTickEntry())).to.deep.equal({ kind: 'tick' });
   });
 
   it('returns short, printable text for arbitrary bytes', () => {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../node/leader/fence-floor.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { commandEntry, firstCommandEntry } from '../../node/services/entry.js';
-import { FORGOTTEN_MAX } from '../../node/services/fences.js';
+import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/services/entry.js';
+import { PRUNED_TOKENS_MAX } from '../../node/services/fences.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
 
@@ -43,7 +43,7 @@ describe('low-water mark of fencing tokens', () => {
       lane++;
       const fence = `lock-${from + i}:${tokenOf(from + i)}`;
       const envelope = envelopeOf('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
-      shard().propose(toProposal(firstCommandEntry(session, envelope)), null);
+      shard().propose(toProposal(encodeFirstCommandEntry(session, envelope)), null);
     }
     world.turn();
   }
@@ -53,7 +53,7 @@ describe('low-water mark of fencing tokens', () => {
     lane++;
     const client = new Listener();
     const envelope = envelopeOf('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
-    shard().propose(toProposal(firstCommandEntry(session, envelope)), world.waiter(client, 1, session));
+    shard().propose(toProposal(encodeFirstCommandEntry(session, envelope)), world.waiter(client, 1, session));
     world.turn();
     world.until(() => client.answers.length > 0);
     return client.said[1];
@@ -114,8 +114,8 @@ describe('low-water mark of fencing tokens', () => {
 
   it('discards a large number of tokens over several log entries', () => {
     begin(['n1']);
-    use(FORGOTTEN_MAX + FENCE_PRUNE_THRESHOLD + 10);
-    lowest['n1'] = FIRST + FORGOTTEN_MAX + FENCE_PRUNE_THRESHOLD + 10;
+    use(PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10);
+    lowest['n1'] = FIRST + PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10;
     world.until(() => marks() <= FENCE_PRUNE_THRESHOLD + 10);
     expect(marks()).to.equal(FENCE_PRUNE_THRESHOLD + 10);
     world.until(() => marks() === 0);
@@ -128,7 +128,7 @@ describe('low-water mark of fencing tokens', () => {
     const lock = (number: number, name: 'lock.acquire' | 'lock.release', argument: unknown) => {
       const client = new Listener();
       const envelope = envelopeOf('c', session, number, name, argument as never);
-      c.propose(toProposal(commandEntry(envelope)), world.waiter(client, 1, session));
+      c.propose(toProposal(encodeCommandEntry(envelope)), world.waiter(client, 1, session));
       world.turn();
       return client.said[1];
     };
@@ -172,7 +172,7 @@ describe('count of commands rejected with FENCED', () => {
       lane++;
       const envelope = envelopeOf('s0', session, lane, name, argument as [], { fence });
       const waiter = world.waiter(new Listener(), lane, session);
-      world.replica('n1', 's0').propose(toProposal(firstCommandEntry(session, envelope)), waiter);
+      world.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), waiter);
       world.turn();
     };
     run('queue.dequeue', [1000], 'deploy:5');

@@ -1,8 +1,12 @@
 /** Fences and the locks they come from: whoever holds a lock is never refused for its token, and nobody gets one whose token is old. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { expireEntry, fencesEntry } from '../../node/services/entry.js';
-import { type Coordination, coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import { encodeExpireEntry, encodeFencesEntry } from '../../node/services/entry.js';
+import {
+  type CoordinationMachine,
+  createCoordinationMachine,
+  createShardMachine,
+} from '../../node/services/machines.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { openEntry } from './entries.js';
@@ -19,7 +23,7 @@ interface AcquireOptions {
 
 /** Group `c` with a few sessions, each with the number of its last command. */
 class Keeper {
-  readonly group: Coordination = coordinationMachine();
+  readonly group: CoordinationMachine = createCoordinationMachine();
   readonly c = new Replica(this.group.machine);
   /** Those that are open. */
   readonly sessions: number[];
@@ -51,7 +55,7 @@ class Keeper {
 
   /** The end of a session, and another one in its place. */
   replace(session: number): void {
-    this.c.apply(expireEntry([session]));
+    this.c.apply(encodeExpireEntry([session]));
     this.sessions[this.sessions.indexOf(session)] = this.#open();
   }
 
@@ -164,7 +168,7 @@ describe('token low-water mark computed by the lock service', () => {
     fc.assert(
       fc.property(deeds, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
         const keeper = new Keeper(SESSIONS);
-        const s0 = new Replica(shardMachine('s0'));
+        const s0 = new Replica(createShardMachine('s0'));
         const floors: number[] = [];
         let lane = 0;
         list.forEach(({ do: what, who, lock: which, mode }, i) => {
@@ -178,7 +182,7 @@ describe('token low-water mark computed by the lock service', () => {
           else keeper.replace(session);
           floors.push(keeper.group.locks.floor(keeper.c.index));
           // The shard hears of one of the last floors, not always of the newest.
-          s0.apply(fencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
+          s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
           for (const [, name, token] of keeper.held()) {
             lane++;
             const outcome = s0.ask(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });

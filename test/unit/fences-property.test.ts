@@ -1,8 +1,8 @@
 /** What fences are for: whoever reads fenced before writing fenced never overwrites a later holder, whatever is late, lost or repeated. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { fencesEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeFencesEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { decode } from '../../protocol/codec.js';
 import { Replica, valueBytes } from './replica.js';
 
@@ -34,7 +34,7 @@ interface End {
 
 /** Lets it happen to a real group; `fenced`: what the holders' commands carry. */
 function play(list: readonly Deed[], fenced: { readonly reads: boolean; readonly writes: boolean }): End {
-  const s0 = new Replica(shardMachine('s0'));
+  const s0 = new Replica(createShardMachine('s0'));
   const lanes = new Map<number, number>();
   const last = new Map<number, () => void>();
   /** What each holder has read and not written on; undefined: it is to read. */
@@ -89,7 +89,7 @@ function play(list: readonly Deed[], fenced: { readonly reads: boolean; readonly
     else if (what === 'lurk') lurk(holder);
     else {
       floor = Math.max(floor, tokenOf(holder));
-      s0.apply(fencesEntry(floor));
+      s0.apply(encodeFencesEntry(floor));
     }
   }
   const values: number[] = [];

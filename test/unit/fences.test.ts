@@ -1,10 +1,15 @@
 /** Fencing tokens in a group: what is older than what was seen is refused, reads included, and nobody slips through while waiting. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { ENTRY_KINDS, fencesEntry, firstCommandEntry, sweepEntry } from '../../node/services/entry.js';
-import { Fences, FORGOTTEN_MAX } from '../../node/services/fences.js';
+import {
+  ENTRY_KINDS,
+  encodeFencesEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+} from '../../node/services/entry.js';
+import { FencingTokens, PRUNED_TOKENS_MAX } from '../../node/services/fences.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
-import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { formatFence, parseFence } from '../../protocol/fence.js';
@@ -53,7 +58,7 @@ describe('fenced commands in a Raft group', () => {
   let lanes: Map<number, number>;
 
   beforeEach(() => {
-    s0 = new Replica(shardMachine('s0'));
+    s0 = new Replica(createShardMachine('s0'));
     lanes = new Map();
   });
 
@@ -138,8 +143,8 @@ describe('fenced commands in a Raft group', () => {
     enqueue('deploy:5');
     expect(s0.ask(B, 7, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
     const dead = envelopeOf('s0', 13, 1, 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:9' });
-    s0.apply(sweepEntry(50, []));
-    expect(answer(s0.apply(firstCommandEntry(49, dead)).outcome)).to.equal('RETRY');
+    s0.apply(encodeSweepEntry(50, []));
+    expect(answer(s0.apply(encodeFirstCommandEntry(49, dead)).outcome)).to.equal('RETRY');
     expect(enqueue('deploy:5')).to.equal(2);
   });
 
@@ -151,7 +156,7 @@ describe('fenced commands in a Raft group', () => {
   });
 
   it('rejects session.open with a stale or malformed fence', () => {
-    const c = new Replica(coordinationMachine().machine);
+    const c = new Replica(createCoordinationMachine().machine);
     const open = (fence: string) => c.ask(0, 0, 'session.open', ['cli-1', 10_000], { fence });
     expect(open('deploy')).to.equal('INVALID');
     expect(open('deploy:9')).to.equal(2);
@@ -160,16 +165,16 @@ describe('fenced commands in a Raft group', () => {
 
   it('restores seen tokens, the low-water mark and fenced waiters from stored rows', () => {
     const tables = new Tables();
-    s0 = new Replica(shardMachine('s0', tables));
+    s0 = new Replica(createShardMachine('s0', tables));
     enqueue('deploy:9');
-    s0.apply(fencesEntry(4));
+    s0.apply(encodeFencesEntry(4));
     dequeue('deploy:9');
     expect(answer(dequeue('build:6', 1000).outcome)).to.equal('PENDING');
     const { index } = s0;
-    s0 = new Replica(shardMachine('s0'));
+    s0 = new Replica(createShardMachine('s0'));
     s0.index = index;
     feedRows(rowsOf(tables), s0.machine);
-    s0.machine.restored(0);
+    s0.machine.onRestored(0);
     expect(enqueue('deploy:8')).to.equal('FENCED');
     expect(enqueue('third:3'), 'below the low-water mark').to.equal('FENCED');
     const { settled } = s0.run(B, next(B), 'queue.size', [], { fence: 'build:7' });
@@ -224,14 +229,14 @@ describe('fenced commands in a Raft group', () => {
       expect(s0.ask(A, given, 'queue.dequeue', [1000], { fence: 'deploy:5' })).to.equal('PENDING');
       expect(s0.ask(A, given, 'lane.void', [])).to.equal('VOID');
       dequeue('deploy:5', 1000, 13);
-      s0.apply(sweepEntry(50, [13]));
+      s0.apply(encodeSweepEntry(50, [13]));
       expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
       expect(s0.ask(A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
     });
 
     it("drops a waiter's fence once the waiter has an outcome", () => {
       // Whatever the way out: what is left of two groups that saw the same tokens is the same.
-      const plain = new Replica(shardMachine('s0'));
+      const plain = new Replica(createShardMachine('s0'));
       for (const one of [s0, plain]) {
         const fence = one === s0 ? 'deploy:5' : '';
         one.run(A, 1, 'queue.size', [], { fence: 'deploy:5' });
@@ -242,7 +247,7 @@ describe('fenced commands in a Raft group', () => {
         one.run(A, 4, 'queue.dequeue', [10], { fence });
         one.wait(10);
         one.run(13, 1, 'queue.dequeue', [1000], { fence });
-        one.apply(sweepEntry(50, [13]));
+        one.apply(encodeSweepEntry(50, [13]));
       }
       expect(s0.machine.fingerprint()).to.equal(plain.machine.fingerprint());
     });
@@ -251,7 +256,7 @@ describe('fenced commands in a Raft group', () => {
   describe('token low-water mark', () => {
     it('rejects every token below the mark, and accepts tokens at or above it', () => {
       enqueue('deploy:5');
-      s0.apply(fencesEntry(8));
+      s0.apply(encodeFencesEntry(8));
       for (const fence of ['deploy:5', 'deploy:7', 'other:7', 'new:1'])
         expect(enqueue(fence), fence).to.equal('FENCED');
       expect(enqueue('deploy:8')).to.equal(2);
@@ -260,7 +265,7 @@ describe('fenced commands in a Raft group', () => {
 
     it("reports the mark in the FENCED error if the lock's own token was discarded", () => {
       enqueue('deploy:5');
-      s0.apply(fencesEntry(8));
+      s0.apply(encodeFencesEntry(8));
       const { outcome } = s0.run(A, next(A), 'queue.enqueue', [valueBytes('x')], { fence: 'deploy:7' });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
       expect(outcome).to.deep.include({
@@ -271,47 +276,49 @@ describe('fenced commands in a Raft group', () => {
     it('discards the seen tokens below the mark, and keeps the others', () => {
       for (const fence of ['a:5', 'b:6', 'c:7', 'd:8']) enqueue(fence);
       expect(s0.machine.fences).to.include({ size: 4, lowest: 5 });
-      s0.apply(fencesEntry(7));
+      s0.apply(encodeFencesEntry(7));
       expect(s0.machine.fences).to.include({ size: 2, lowest: 7 });
       expect(enqueue('d:7'), 'lock d still has its token 8').to.equal('FENCED');
       expect(enqueue('c:7')).to.equal(5);
     });
 
     it('ignores an entry that would lower the mark', () => {
-      s0.apply(fencesEntry(8));
-      s0.apply(fencesEntry(3));
+      s0.apply(encodeFencesEntry(8));
+      s0.apply(encodeFencesEntry(3));
       expect(enqueue('deploy:7')).to.equal('FENCED');
-      expect(s0.machine.ignored).to.equal(0);
+      expect(s0.machine.ignoredEntries).to.equal(0);
     });
 
     it('keeps waiters below the mark until a newer token of their lock arrives', () => {
       dequeue('deploy:5', 1000);
-      expect(s0.apply(fencesEntry(8)).settled).to.deep.equal([]);
+      expect(s0.apply(encodeFencesEntry(8)).settled).to.deep.equal([]);
       expect(s0.run(B, next(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.have.length(1);
     });
 
     it('discards a limited number of tokens per log entry', () => {
-      const fences = new Fences(new Tables());
-      for (let i = 1; i <= FORGOTTEN_MAX + 5; i++) fences.see({ lock: `lock-${i}`, token: i }, 0);
-      fences.raise(FORGOTTEN_MAX * 2);
+      const fences = new FencingTokens(new Tables());
+      for (let i = 1; i <= PRUNED_TOKENS_MAX + 5; i++) fences.checkAndRecord({ lock: `lock-${i}`, token: i }, 0);
+      fences.raiseFloor(PRUNED_TOKENS_MAX * 2);
       expect(fences.size).to.equal(5);
-      expect(fences.see({ lock: `lock-${FORGOTTEN_MAX + 3}`, token: FORGOTTEN_MAX + 3 }, 0)).to.deep.include({
+      expect(
+        fences.checkAndRecord({ lock: `lock-${PRUNED_TOKENS_MAX + 3}`, token: PRUNED_TOKENS_MAX + 3 }, 0),
+      ).to.deep.include({
         code: 'FENCED',
       });
-      fences.raise(FORGOTTEN_MAX * 2);
+      fences.raiseFloor(PRUNED_TOKENS_MAX * 2);
       expect(fences.size).to.equal(0);
     });
 
     it('ignores a malformed low-water mark entry', () => {
       for (const rest of [[], [0x90], [0x91, 0xa1, 0x35], [0x92, 5, 5], [0x91, 0xff]])
         s0.apply(Buffer.from([ENTRY_KINDS.fences, ...rest]));
-      expect(s0.machine.ignored).to.equal(5);
+      expect(s0.machine.ignoredEntries).to.equal(5);
     });
   });
 
   describe('limit on tracked locks', () => {
     beforeEach(() => {
-      s0 = new Replica(shardMachine('s0', new Tables(), { fence_marks_max: 3 }));
+      s0 = new Replica(createShardMachine('s0', new Tables(), { fence_marks_max: 3 }));
       for (const fence of ['a:5', 'b:6', 'c:7']) enqueue(fence);
     });
 
@@ -322,11 +329,11 @@ describe('fenced commands in a Raft group', () => {
       expect(enqueue('a:9')).to.equal(4);
       expect(enqueue('b:5')).to.equal('FENCED');
       expect(enqueue('')).to.equal(5);
-      expect(s0.machine.holdings().fence_marks).to.deep.equal({ held: 3, limit: 3 });
+      expect(s0.machine.resourceUsage().fence_marks).to.deep.equal({ held: 3, limit: 3 });
     });
 
     it('accepts another lock once the low-water mark has passed a tracked token', () => {
-      s0.apply(fencesEntry(6));
+      s0.apply(encodeFencesEntry(6));
       expect(enqueue('d:8')).to.equal(4);
       expect(enqueue('e:9')).to.equal('LOCK_LIMIT');
     });
@@ -337,7 +344,7 @@ describe('fenced commands in a Raft group', () => {
     let floor: number;
     const own = (marks_max: number) => {
       const tables = new Tables();
-      const fences = new Fences(tables, marks_max, () => floor);
+      const fences = new FencingTokens(tables, marks_max, () => floor);
       s0 = new Replica(new GroupMachine('s0', tables, [new Queues(tables)], undefined, undefined, fences));
     };
 
@@ -364,21 +371,21 @@ describe('fenced commands in a Raft group', () => {
 
     it('queries the low-water mark with the log index of the command being checked', () => {
       const asked: number[] = [];
-      const fences = new Fences(new Tables(), 3, (index) => {
+      const fences = new FencingTokens(new Tables(), 3, (index) => {
         asked.push(index);
         return index;
       });
-      expect(fences.see({ lock: 'deploy', token: 41 }, 41)).to.equal(undefined);
-      expect(fences.see({ lock: 'deploy', token: 41 }, 42)).to.deep.include({ code: 'FENCED' });
+      expect(fences.checkAndRecord({ lock: 'deploy', token: 41 }, 41)).to.equal(undefined);
+      expect(fences.checkAndRecord({ lock: 'deploy', token: 41 }, 42)).to.deep.include({ code: 'FENCED' });
       expect(asked).to.deep.equal([41, 42]);
     });
   });
 
   it('ignores low-water mark entries in the coordination group', () => {
-    const c = new Replica(coordinationMachine().machine);
+    const c = new Replica(createCoordinationMachine().machine);
     c.apply(openEntry('cli-1', 10_000));
-    c.apply(fencesEntry(1000));
-    expect(c.machine.ignored).to.equal(1);
+    c.apply(encodeFencesEntry(1000));
+    expect(c.machine.ignoredEntries).to.equal(1);
     expect(c.machine.fences.floor(0)).to.equal(0);
   });
 });

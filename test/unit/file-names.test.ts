@@ -1,9 +1,9 @@
 /** Names and versions of files, as `c` keeps them. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { commandEntry, dateEntry, foundEntry } from '../../node/services/entry.js';
+import { encodeBootstrapEntry, encodeCommandEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { FILE_LIMITS } from '../../node/services/files/files.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { fileMajority } from '../../protocol/replication.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
@@ -86,7 +86,7 @@ describe('file metadata', () => {
   it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR } });
     const { group } = c.map;
-    const clocks = (wall: number) => c.map.enter(dateEntry(wall, false));
+    const clocks = (wall: number) => c.map.enter(encodeTimestampEntry(wall, false));
     c.put('old', 'stored by a release without timestamps');
     group.wait(HOUR);
     clocks(1000 * HOUR);
@@ -164,7 +164,7 @@ describe('file metadata', () => {
   it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
     const gone: number[] = [];
     const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR } };
-    const { machine } = coordinationMachine(new Tables(), limits, undefined, ({ number }) => gone.push(number));
+    const { machine } = createCoordinationMachine(new Tables(), limits, undefined, ({ number }) => gone.push(number));
     const c = new Replica(machine);
     c.run(0, 0, 'session.open', ['cli', 10_000]);
     for (const lane of [1, 2, 3]) c.run(1, lane, 'file.put', ['x', hashOfText('x'), 1, null, null, 0, [], null]);
@@ -204,25 +204,28 @@ describe('file metadata', () => {
         fc.array(fc.tuple(change, fc.nat(4)), { maxLength: 60, size: 'max' }),
         fc.nat(60),
         (changes, restart) => {
-          const plain = coordinationMachine(new Tables(), limits);
-          const stirred = coordinationMachine(new Tables(restless), limits);
+          const plain = createCoordinationMachine(new Tables(), limits);
+          const stirred = createCoordinationMachine(new Tables(restless), limits);
           let tables = new Tables();
-          let restarted = coordinationMachine(tables, limits);
+          let restarted = createCoordinationMachine(tables, limits);
           let time = 0;
           const entries = changes.map(([[name, argument], ms], i) => {
-            if (name === 'date') return [dateEntry(1e12 + Number(argument), false), ms] as const;
+            if (name === 'date') return [encodeTimestampEntry(1e12 + Number(argument), false), ms] as const;
             const envelope = envelopeOf('c', 1, i + 1, name as 'file.put', argument as never, { confirmed: i });
-            return [commandEntry(envelope), ms] as const;
+            return [encodeCommandEntry(envelope), ms] as const;
           });
-          const beginning = [openEntry('cli', 10_000), foundEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer))];
+          const beginning = [
+            openEntry('cli', 10_000),
+            encodeBootstrapEntry('test#1', 4, 3, FIRST_MEMBERS.map(newcomer)),
+          ];
           const all = [...beginning.map((entry) => [entry, 0] as const), ...entries];
           for (const [i, [entry, ms]] of all.entries()) {
             if (i === restart) {
               const rows = rowsOf(tables);
               tables = new Tables();
-              restarted = coordinationMachine(tables, limits);
+              restarted = createCoordinationMachine(tables, limits);
               feedRows(rows, tables);
-              restarted.machine.restored(time);
+              restarted.machine.onRestored(time);
             }
             time += ms;
             const at = { index: i + 1, term: 1, time };

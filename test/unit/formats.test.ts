@@ -1,9 +1,9 @@
 /** Versions of what is stored: older ones are read, newer ones are refused, and who uses nothing new can go back. */
 import { expect } from 'chai';
 import { decodeEntryBatch, ENTRIES_VERSION, encodeEntryBatch, forEachEntry } from '../../node/raft/run.js';
-import { firstCommandEntry, tickEntry } from '../../node/services/entry.js';
+import { encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
 import { stringKey } from '../../node/services/keys.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { ROWS_VERSION } from '../../node/services/part.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
@@ -68,9 +68,9 @@ describe('log entry format version', () => {
   });
 
   it("switches a Raft group's rules permanently at the first entry of a newer version", () => {
-    const machine = shardMachine('s0');
+    const machine = createShardMachine('s0');
     const rulesAfter = (version: number, index: number) => {
-      machine.applyEntry(tickEntry(), { index, term: 1, time: 0, version });
+      machine.applyEntry(encodeTickEntry(), { index, term: 1, time: 0, version });
       return [machine.rules.version, machine.rowsVersion];
     };
     expect([3, 4, 1].map((version, i) => rulesAfter(version, i + 1))).to.deep.equal([
@@ -81,9 +81,9 @@ describe('log entry format version', () => {
   });
 
   it('rejects an operation with UNKNOWN_COMMAND on every replica if its entry has an older version than the operation', () => {
-    const entry = firstCommandEntry(0, envelopeOf('s0', 1, 1, 'queue.enqueue', [valueBytes('x')]));
+    const entry = encodeFirstCommandEntry(0, envelopeOf('s0', 1, 1, 'queue.enqueue', [valueBytes('x')]));
     const outcomeAt = (version: number) =>
-      answer(shardMachine('s0').applyEntry(entry, { index: 1, term: 1, time: 0, version }).outcome);
+      answer(createShardMachine('s0').applyEntry(entry, { index: 1, term: 1, time: 0, version }).outcome);
     expect(outcomeAt(0)).to.equal('UNKNOWN_COMMAND');
     expect(outcomeAt(1)).to.equal(1);
   });

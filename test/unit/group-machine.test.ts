@@ -1,17 +1,17 @@
 /** The state machine of a group: commands run once whatever is sent again, dead sessions stay dead, replicas stay alike. */
 import { expect } from 'chai';
 import {
-  commandEntry,
   ENTRY_KINDS,
-  expireEntry,
-  firstCommandEntry,
-  sweepEntry,
-  tickEntry,
+  encodeCommandEntry,
+  encodeExpireEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
 } from '../../node/services/entry.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { PENDING, type Service } from '../../node/services/machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { answer, envelopeOf, Replica, valueBytes } from './replica.js';
@@ -20,7 +20,7 @@ import { feedRows, rowsOf } from './strict-tables.js';
 const A = 11;
 const B = 12;
 
-const shard = () => new Replica(shardMachine('s0'));
+const shard = () => new Replica(createShardMachine('s0'));
 
 describe('Raft group state machine', () => {
   it('executes a command once, even if the log contains it several times', () => {
@@ -65,7 +65,7 @@ describe('Raft group state machine', () => {
   it('rejects sequence number 0', () => {
     const s0 = shard();
     expect(s0.ask(A, 0, 'queue.enqueue', [valueBytes('x')])).to.equal('INVALID');
-    expect(s0.machine.outcome(A, 0)).to.equal(undefined);
+    expect(s0.machine.cachedResponse(A, 0)).to.equal(undefined);
   });
 
   it('cancels a command that has not arrived on lane.void, and returns the response of one that has run', () => {
@@ -80,7 +80,7 @@ describe('Raft group state machine', () => {
 
   it('runs lane.confirm and lane.void even if the session exceeds its byte limit', () => {
     const tables = new Tables();
-    const s0 = new Replica(shardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
+    const s0 = new Replica(createShardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
     expect(s0.ask(A, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
     s0.run(B, 1, 'queue.enqueue', [valueBytes('x'.repeat(200))]);
     expect(s0.ask(A, 2, 'queue.dequeue', [0])).to.equal('WINDOW_FULL');
@@ -90,7 +90,9 @@ describe('Raft group state machine', () => {
   });
 
   it('rejects a waiting dequeue with WAIT_LIMIT if its session exceeds its byte limit, and keeps the message', () => {
-    const s0 = new Replica(shardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
+    const s0 = new Replica(
+      createShardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }),
+    );
     s0.run(A, 1, 'queue.dequeue', [1000]);
     s0.run(A, 2, 'queue.dequeue', [1000]);
     s0.run(B, 1, 'queue.enqueue', [valueBytes('x'.repeat(200))]);
@@ -127,10 +129,10 @@ describe('Raft group state machine', () => {
         notices: [],
       });
     }
-    expect(s0.machine.ignored).to.equal(4);
-    s0.apply(tickEntry());
+    expect(s0.machine.ignoredEntries).to.equal(4);
+    s0.apply(encodeTickEntry());
     s0.run(A, 1, 'queue.dequeue', [10]);
-    expect(s0.machine.ignored).to.equal(4);
+    expect(s0.machine.ignoredEntries).to.equal(4);
     s0.time += 10;
     expect(s0.apply(Buffer.from([255])).settled).to.have.length(1);
   });
@@ -150,7 +152,7 @@ describe('Raft group state machine', () => {
           return PENDING;
         },
       },
-      holdings: () => ({}),
+      resourceUsage: () => ({}),
     };
     const s0 = new Replica(new GroupMachine('s0', new Tables(), [stray], undefined));
     expect(s0.run(A, 1, 'queue.dequeue', [0])).to.deep.include({ outcome: PENDING, settled: [] });
@@ -158,24 +160,24 @@ describe('Raft group state machine', () => {
 
   it('restores lanes, waiters and message IDs from stored rows', () => {
     const tables = new Tables();
-    const before = new Replica(shardMachine('s0', tables));
+    const before = new Replica(createShardMachine('s0', tables));
     before.run(A, 1, 'queue.enqueue', [valueBytes('x')]);
     before.run(A, 2, 'queue.dequeue', [0]);
     before.run(A, 3, 'queue.dequeue', [1000]);
-    before.apply(sweepEntry(5, []));
+    before.apply(encodeSweepEntry(5, []));
     const afterTables = new Tables();
-    const after = new Replica(shardMachine('s0', afterTables));
+    const after = new Replica(createShardMachine('s0', afterTables));
     after.index = before.index;
     feedRows(rowsOf(tables), after.machine);
-    after.machine.restored(before.time);
+    after.machine.onRestored(before.time);
     expect(after.machine.fingerprint()).to.equal(before.machine.fingerprint());
-    expect(after.machine.horizon).to.equal(5);
+    expect(after.machine.sweptIndex).to.equal(5);
     expect(after.ask(A, 2, 'queue.dequeue', [0])).to.deep.equal([1, valueBytes('x')]);
     expect(after.run(B, 1, 'queue.enqueue', [valueBytes('y')]).settled).to.have.length(1);
     expect(after.ask(B, 2, 'queue.enqueue', [valueBytes('z')])).to.equal(3);
-    const later = new Replica(shardMachine('s0'));
+    const later = new Replica(createShardMachine('s0'));
     feedRows(rowsOf(afterTables), later.machine);
-    later.machine.restored(after.time);
+    later.machine.onRestored(after.time);
     expect(later.ask(B, 3, 'queue.enqueue', [valueBytes('z')])).to.equal(4);
   });
 });
@@ -185,39 +187,42 @@ describe('session lanes in a shard', () => {
 
   it('treats a session without a lane as expired, unless the entry states that the session was alive', () => {
     const s0 = shard();
-    expect(answer(s0.apply(commandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
-    expect(answer(s0.apply(firstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
-    expect(answer(s0.apply(commandEntry(enqueue(2))).outcome)).to.equal(2);
+    expect(answer(s0.apply(encodeCommandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
+    expect(answer(s0.apply(encodeFirstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
+    expect(answer(s0.apply(encodeCommandEntry(enqueue(2))).outcome)).to.equal(2);
   });
 
   it('creates a lane only for sequence number 1', () => {
     const s0 = shard();
-    expect(answer(s0.apply(firstCommandEntry(20, enqueue(2))).outcome)).to.equal('LANE_GAP');
+    expect(answer(s0.apply(encodeFirstCommandEntry(20, enqueue(2))).outcome)).to.equal('LANE_GAP');
     expect(s0.machine.hasLane(A)).to.equal(false);
   });
 
   it('responds with RETRY if the session was last seen alive before the latest sweep', () => {
     const s0 = shard();
-    s0.apply(sweepEntry(50, []));
-    expect(answer(s0.apply(firstCommandEntry(49, enqueue(1))).outcome)).to.equal('RETRY');
+    s0.apply(encodeSweepEntry(50, []));
+    expect(answer(s0.apply(encodeFirstCommandEntry(49, enqueue(1))).outcome)).to.equal('RETRY');
     expect(s0.machine.hasLane(A)).to.equal(false);
-    expect(answer(s0.apply(firstCommandEntry(50, enqueue(1))).outcome)).to.equal(1);
+    expect(answer(s0.apply(encodeFirstCommandEntry(50, enqueue(1))).outcome)).to.equal(1);
   });
 
   it('skips the sweep horizon check for a session that already has a lane', () => {
     const s0 = shard();
-    s0.apply(firstCommandEntry(20, enqueue(1)));
-    s0.apply(sweepEntry(50, []));
-    expect(answer(s0.apply(firstCommandEntry(20, enqueue(2))).outcome)).to.equal(2);
-    expect(answer(s0.apply(commandEntry(enqueue(3))).outcome)).to.equal(3);
+    s0.apply(encodeFirstCommandEntry(20, enqueue(1)));
+    s0.apply(encodeSweepEntry(50, []));
+    expect(answer(s0.apply(encodeFirstCommandEntry(20, enqueue(2))).outcome)).to.equal(2);
+    expect(answer(s0.apply(encodeCommandEntry(enqueue(3))).outcome)).to.equal(3);
   });
 
   it('never recreates a swept lane from late duplicates of its commands', () => {
     const s0 = shard();
-    const late = [1, 2, 3].flatMap((lane) => [commandEntry(enqueue(lane)), firstCommandEntry(20, enqueue(lane))]);
-    s0.apply(firstCommandEntry(20, enqueue(1)));
-    s0.apply(commandEntry(enqueue(2)));
-    expect(s0.apply(sweepEntry(50, [A])).ended).to.deep.equal([A]);
+    const late = [1, 2, 3].flatMap((lane) => [
+      encodeCommandEntry(enqueue(lane)),
+      encodeFirstCommandEntry(20, enqueue(lane)),
+    ]);
+    s0.apply(encodeFirstCommandEntry(20, enqueue(1)));
+    s0.apply(encodeCommandEntry(enqueue(2)));
+    expect(s0.apply(encodeSweepEntry(50, [A])).ended).to.deep.equal([A]);
     for (const entry of late) expect(answer(s0.apply(entry).outcome)).to.be.oneOf(['SESSION_EXPIRED', 'RETRY']);
     expect(s0.look('queue.size', [])).to.equal(2);
     expect([...s0.machine.sessions()]).to.deep.equal([]);
@@ -227,7 +232,7 @@ describe('session lanes in a shard', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [1000]);
     s0.run(B, 1, 'queue.dequeue', [1000]);
-    s0.apply(sweepEntry(50, [A]));
+    s0.apply(encodeSweepEntry(50, [A]));
     const { settled } = s0.run(B, 2, 'queue.enqueue', [valueBytes('x')]);
     expect(settled.map(({ session, lane }) => [session, lane])).to.deep.equal([[B, 1]]);
     expect(s0.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
@@ -237,26 +242,26 @@ describe('session lanes in a shard', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [0]);
     s0.run(50, 1, 'queue.dequeue', [0]);
-    expect(s0.apply(sweepEntry(50, [A, A, B, 50])).ended).to.deep.equal([A]);
+    expect(s0.apply(encodeSweepEntry(50, [A, A, B, 50])).ended).to.deep.equal([A]);
     expect([...s0.machine.sessions()]).to.deep.equal([50]);
-    expect(s0.apply(sweepEntry(49, [])).ended).to.deep.equal([]);
-    expect(s0.machine.horizon, 'the sweep horizon never decreases').to.equal(50);
+    expect(s0.apply(encodeSweepEntry(49, [])).ended).to.deep.equal([]);
+    expect(s0.machine.sweptIndex, 'the sweep horizon never decreases').to.equal(50);
   });
 
   it('rejects new sessions with RETRY while it is at its lane limit', () => {
-    const s0 = new Replica(shardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, lanes_max: 1 } }));
+    const s0 = new Replica(createShardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, lanes_max: 1 } }));
     s0.run(A, 1, 'queue.dequeue', [0]);
     expect(s0.ask(B, 1, 'queue.dequeue', [0])).to.equal('RETRY');
     expect(s0.ask(A, 2, 'queue.dequeue', [0])).to.equal(null);
-    s0.apply(sweepEntry(50, [A]));
+    s0.apply(encodeSweepEntry(50, [A]));
     expect(s0.ask(B, 1, 'queue.dequeue', [0])).to.equal(null);
   });
 
   it('ignores session expiry entries, which apply only to the coordination group', () => {
     const s0 = shard();
     s0.run(A, 1, 'queue.dequeue', [0]);
-    expect(s0.apply(expireEntry([A])).ended).to.deep.equal([]);
-    expect(s0.machine.ignored).to.equal(1);
+    expect(s0.apply(encodeExpireEntry([A])).ended).to.deep.equal([]);
+    expect(s0.machine.ignoredEntries).to.equal(1);
     expect(s0.machine.hasLane(A)).to.equal(true);
   });
 });

@@ -7,7 +7,7 @@ import type { EntryBatch } from '../../node/raft/run.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../node/raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../../node/replicas/replica.js';
 import { ReadHandler } from '../../node/requests/reads.js';
-import { commandEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
 import type { Recovered } from '../../node/storage/log.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -216,7 +216,7 @@ export class GroupsWorld {
   }
 
   #open(id: string, ttl_ms: number, client: Client, correlation: number, name = 'test'): void {
-    const entry = commandEntry(envelopeOf('c', 0, 0, 'session.open', [name, ttl_ms]));
+    const entry = encodeCommandEntry(envelopeOf('c', 0, 0, 'session.open', [name, ttl_ms]));
     this.replica(id, 'c').propose(toProposal(entry), this.waiter(client, correlation, 0));
   }
 

@@ -1,8 +1,8 @@
 /** Limits on the responses and the work that job events cause in one entry, before and after the rules switch. */
 import { expect } from 'chai';
-import { tickEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
@@ -20,17 +20,22 @@ function keeping(limits = {}): Shard {
 }
 
 function switchRules({ replica }: Shard): void {
-  replica.machine.applyEntry(tickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+  replica.machine.applyEntry(encodeTickEntry(), {
+    index: ++replica.index,
+    term: 1,
+    time: replica.time,
+    version: RULES_V4,
+  });
 }
 
 /** Completes `count` jobs without a result in one entry. */
-function complete({ ask, run }: Shard, count: number): Applied {
+function complete({ ask, run }: Shard, count: number): ApplyResult {
   ask(P, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
   const taken = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
   return run(ANN, 'queue.ack', [taken.map(([id, , delivery]) => [id, delivery] as const), []]);
 }
 
-function finish({ ask, run }: Shard, bytes: number): Applied {
+function finish({ ask, run }: Shard, bytes: number): ApplyResult {
   const id = ask(P, 'queue.enqueue', [encode(0)]) as number;
   ask(ANN, 'queue.consume', [1, 0, 0, false]);
   return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
@@ -47,16 +52,16 @@ function addListeners({ ask }: Shard, count: number): void {
 }
 
 /** How many listeners the given entry answered, and each tick that is due after it. */
-function rounds(replica: Replica, first: Applied): number[] {
+function rounds(replica: Replica, first: ApplyResult): number[] {
   const counts = [first.settled.length];
   while (replica.machine.deadline() <= replica.time) counts.push(replica.wait(0).settled.length);
   return counts;
 }
 
 function rebuilt({ tables, replica }: Shard): Replica {
-  const copy = new Replica(shardMachine('s0'));
+  const copy = new Replica(createShardMachine('s0'));
   feedRows(rowsOf(tables), copy.machine);
-  copy.machine.restored(replica.time);
+  copy.machine.onRestored(replica.time);
   return Object.assign(copy, { time: replica.time, index: replica.index });
 }
 

@@ -1,7 +1,7 @@
 /** What becomes of jobs: kept by queues that are told to, and told to those who listen, each event once. */
 import { expect } from 'chai';
-import type { Applied } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { TimerHeap } from '../../protocol/alarms.js';
@@ -97,9 +97,9 @@ describe('job events and results', () => {
     ask(ANN, 'queue.finish', [1, 1, encode('done')]);
     expect(ask(EAR, 'queue.listen', [1, 10, 5000])).to.equal('PENDING');
     const copies = new Tables();
-    const copy = new Replica(shardMachine('s0', copies));
+    const copy = new Replica(createShardMachine('s0', copies));
     feedRows(rowsOf(tables), copies);
-    copy.machine.restored(replica.time);
+    copy.machine.onRestored(replica.time);
     Object.assign(copy, { time: replica.time, index: replica.index });
     expect(copy.look('queue.recall', [1], 'jobs')).to.deep.equal(replica.look('queue.recall', [1], 'jobs'));
     expect([copy.machine.deadline(), copy.machine.fingerprint()]).to.deep.equal([
@@ -129,7 +129,7 @@ describe('job events and results', () => {
       const world = new FakeWorld(5);
       let lane = 0;
       let lost = 0;
-      const settle = ({ settled }: Applied) => {
+      const settle = ({ settled }: ApplyResult) => {
         for (const { lane: of, outcome } of settled) {
           waiting.get(of)?.resolve(answer(outcome));
           waiting.delete(of);

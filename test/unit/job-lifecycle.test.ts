@@ -1,7 +1,7 @@
 /** Removal, purge, expiry and redrive of jobs in the state machine: events, message groups, deduplication and counts. */
 import { expect } from 'chai';
-import { tickEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeTickEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
@@ -19,7 +19,12 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
   const jobs = shard(limits);
   const { ask, replica } = jobs;
   const switchRules = () =>
-    replica.machine.applyEntry(tickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+    replica.machine.applyEntry(encodeTickEntry(), {
+      index: ++replica.index,
+      term: 1,
+      time: replica.time,
+      version: RULES_V4,
+    });
   if (isSwitched) switchRules();
   ask(P, 'queue.keep', [HOUR_MS]);
   const page = (name = 'jobs') => ask(EAR, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
@@ -43,9 +48,9 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       }
     },
     restore() {
-      const copy = new Replica(shardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
+      const copy = new Replica(createShardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
       feedRows(rowsOf(jobs.tables), copy.machine);
-      copy.machine.restored(replica.time);
+      copy.machine.onRestored(replica.time);
       return Object.assign(copy, { time: replica.time, index: replica.index });
     },
   };

@@ -3,8 +3,8 @@ import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { LANE_LIMITS, type Lane, type LaneLimits, Lanes, VOIDED } from '../../node/services/lanes.js';
-import { type Outcome, PENDING, refusal, result } from '../../node/services/machine.js';
-import { Replies } from '../../node/services/replies.js';
+import { type Outcome, PENDING, rejection, result } from '../../node/services/machine.js';
+import { ResponseCache } from '../../node/services/replies.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -20,7 +20,7 @@ const SESSION = 7;
 function oneLane(limits: Partial<LaneLimits> = {}) {
   const tables = new Tables();
   const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits });
-  const laneOf = (session: number): Lane => lanes.find(session) ?? lanes.start(session);
+  const laneOf = (session: number): Lane => lanes.find(session) ?? lanes.create(session);
   return {
     tables,
     lanes,
@@ -29,7 +29,7 @@ function oneLane(limits: Partial<LaneLimits> = {}) {
       const lane = laneOf(session);
       const known = lanes.admit(lane, n, confirmed, frees);
       if (known !== undefined) return answer(known);
-      lanes.record(lane, outcome);
+      lanes.cacheResponse(lane, outcome);
       return answer(outcome);
     },
     confirm: (...numbers: number[]) => lanes.confirm(laneOf(SESSION), numbers),
@@ -57,7 +57,7 @@ describe('lanes (command sequencing and deduplication)', () => {
 
   it('includes the expected sequence number in LANE_GAP', () => {
     const { lanes } = oneLane();
-    expect(lanes.admit(lanes.start(SESSION), 5, 0, false)).to.deep.include({
+    expect(lanes.admit(lanes.create(SESSION), 5, 0, false)).to.deep.include({
       code: 'LANE_GAP',
       details: { expected: 1 },
     });
@@ -66,17 +66,19 @@ describe('lanes (command sequencing and deduplication)', () => {
   it('returns the cached response for a duplicate sequence number, even if the payload differs', () => {
     const { send, lanes } = oneLane();
     send(1, value([1, { two: Buffer.from('three') }]));
-    send(2, refusal('QUEUE_FULL', 'no more of that', { queue: 'default' }));
+    send(2, rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }));
     expect(send(1, value('another'))).to.deep.equal([1, { two: Buffer.from('three') }]);
-    expect(lanes.outcome(SESSION, 2)).to.deep.equal(refusal('QUEUE_FULL', 'no more of that', { queue: 'default' }));
+    expect(lanes.cachedResponse(SESSION, 2)).to.deep.equal(
+      rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }),
+    );
   });
 
   it('returns an outcome only for a sequence number that has run', () => {
     const { send, lanes } = oneLane();
-    expect(lanes.outcome(SESSION, 1)).to.equal(undefined);
+    expect(lanes.cachedResponse(SESSION, 1)).to.equal(undefined);
     send(1, value('first'));
-    expect(answer(lanes.outcome(SESSION, 1))).to.equal('first');
-    expect(lanes.outcome(SESSION, 2)).to.equal(undefined);
+    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('first');
+    expect(lanes.cachedResponse(SESSION, 2)).to.equal(undefined);
   });
 
   it('drops confirmed responses, and rejects their duplicates with an indefinite error', () => {
@@ -125,13 +127,13 @@ describe('lanes (command sequencing and deduplication)', () => {
     const { send, lanes, confirm } = oneLane({ session_bytes_max: 1000 });
     send(1, PENDING);
     send(2, value('second'), { confirmed: 1 });
-    expect(lanes.hasRoom(SESSION)).to.equal(true);
+    expect(lanes.hasCapacity(SESSION)).to.equal(true);
     lanes.settle(SESSION, 1, value(Buffer.alloc(2000)));
-    expect(lanes.hasRoom(SESSION)).to.equal(false);
+    expect(lanes.hasCapacity(SESSION)).to.equal(false);
     expect(send(3, value('third'))).to.equal('WINDOW_FULL');
     expect(send(3, value('third'), { frees: true })).to.equal('third');
     confirm(1);
-    expect(lanes.hasRoom(SESSION)).to.equal(true);
+    expect(lanes.hasCapacity(SESSION)).to.equal(true);
     expect(send(4, value('fourth'))).to.equal('fourth');
   });
 
@@ -169,7 +171,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     send(1, PENDING);
     expect(lanes.settle(SESSION, 1, value('one'))).to.equal(true);
     expect(lanes.settle(SESSION, 1, value('two'))).to.equal(false);
-    expect(answer(lanes.outcome(SESSION, 1))).to.equal('one');
+    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('one');
     expect(lanes.settle(SESSION, 2, value('never sent'))).to.equal(false);
     expect(lanes.settle(SESSION + 1, 1, value('of another'))).to.equal(false);
   });
@@ -179,20 +181,20 @@ describe('lanes (command sequencing and deduplication)', () => {
     send(1, PENDING);
     confirm(1, 1, 2, 99);
     lanes.settle(SESSION, 1, value('at last'));
-    expect(answer(lanes.outcome(SESSION, 1))).to.equal('at last');
+    expect(answer(lanes.cachedResponse(SESSION, 1))).to.equal('at last');
   });
 
   it('limits the number of pending commands per session', () => {
     const { send, lanes, confirm } = oneLane();
     for (let n = 1; n <= LIMITS.window_max; n++) {
-      expect(lanes.mayWait(SESSION)).to.equal(true);
+      expect(lanes.canWait(SESSION)).to.equal(true);
       send(n, PENDING, { confirmed: n - 1 });
     }
-    expect(lanes.mayWait(SESSION)).to.equal(false);
+    expect(lanes.canWait(SESSION)).to.equal(false);
     lanes.settle(SESSION, 5, value(null));
-    expect(lanes.mayWait(SESSION), 'an unconfirmed outcome still counts').to.equal(false);
+    expect(lanes.canWait(SESSION), 'an unconfirmed outcome still counts').to.equal(false);
     confirm(5);
-    expect(lanes.mayWait(SESSION)).to.equal(true);
+    expect(lanes.canWait(SESSION)).to.equal(true);
   });
 
   it('removes all state of a dropped session', () => {
@@ -207,7 +209,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(lanes.drop(SESSION)).to.equal(true);
     expect(lanes.drop(SESSION)).to.equal(false);
     expect(lanes.find(SESSION)).to.equal(undefined);
-    expect(answer(lanes.outcome(SESSION + 1, 1))).to.equal('of another');
+    expect(answer(lanes.cachedResponse(SESSION + 1, 1))).to.equal('of another');
     lanes.drop(SESSION + 1);
     expect(tables.fingerprint()).to.equal(empty);
   });
@@ -215,9 +217,9 @@ describe('lanes (command sequencing and deduplication)', () => {
   it('reports `full` at the maximum number of lanes', () => {
     const { send, lanes } = oneLane({ lanes_max: 2 });
     send(1, value(1), { session: 1 });
-    expect(lanes.full).to.equal(false);
+    expect(lanes.isFull).to.equal(false);
     send(1, value(1), { session: 2 });
-    expect(lanes.full).to.equal(true);
+    expect(lanes.isFull).to.equal(true);
   });
 
   it('computes the same byte usage after a restore from rows', () => {
@@ -228,24 +230,24 @@ describe('lanes (command sequencing and deduplication)', () => {
     const copy = new Tables();
     const again = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 });
     feedRows(rowsOf(tables), copy);
-    again.restored();
-    expect(again.hasRoom(SESSION)).to.equal(false);
+    again.onRestored();
+    expect(again.hasCapacity(SESSION)).to.equal(false);
     again.confirm(again.find(SESSION) as Lane, [1]);
-    expect(again.hasRoom(SESSION)).to.equal(true);
+    expect(again.hasCapacity(SESSION)).to.equal(true);
   });
 });
 
 describe('accounted size of cached errors', () => {
   /** One message for each string format of MessagePack that a refusal can have. */
   const MESSAGES = ['', 'short', 'é'.repeat(100), 'x'.repeat(400)];
-  const sizeOf = (lanes: Lanes) => lanes.holdings().lane_bytes?.held;
+  const sizeOf = (lanes: Lanes) => lanes.resourceUsage().lane_bytes?.held;
 
   function withError(message: string, rules: () => number, limits: Partial<LaneLimits> = {}) {
     const tables = new Tables();
     const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits }, rules);
-    const lane = lanes.start(SESSION);
-    lanes.record(lane, value('first'));
-    lanes.record(lane, refusal('INVALID', message, { name: 'a' }));
+    const lane = lanes.create(SESSION);
+    lanes.cacheResponse(lane, value('first'));
+    lanes.cacheResponse(lane, rejection('INVALID', message, { name: 'a' }));
     return { tables, lanes, lane };
   }
 
@@ -255,7 +257,8 @@ describe('accounted size of cached errors', () => {
     const size = sizes[0] ?? 0;
     for (const message of MESSAGES)
       for (const limit of ['session_bytes_max', 'lane_bytes_max']) {
-        const hasRoom = (max: number) => withError(message, () => RULES_V4, { [limit]: max }).lanes.hasRoom(SESSION);
+        const hasRoom = (max: number) =>
+          withError(message, () => RULES_V4, { [limit]: max }).lanes.hasCapacity(SESSION);
         expect([hasRoom(size), hasRoom(size + 1)], limit).to.deep.equal([false, true]);
       }
   });
@@ -263,7 +266,7 @@ describe('accounted size of cached errors', () => {
   it('includes the error message under the rules of 0.2.0', () => {
     let rules = RULES_V3;
     const { lanes, lane } = withError('x'.repeat(400), () => rules);
-    expect(sizeOf(lanes)).to.equal(lane.replies.bytes);
+    expect(sizeOf(lanes)).to.equal(lane.responses.bytes);
     rules = RULES_V4;
     expect(sizeOf(lanes)).to.equal(sizeOf(withError('', () => RULES_V4).lanes));
   });
@@ -274,7 +277,7 @@ describe('accounted size of cached errors', () => {
       const copy = new Tables();
       const restored = new Lanes(copy, LANE_LIMITS, () => RULES_V4);
       feedRows(rowsOf(tables), copy);
-      restored.restored();
+      restored.onRestored();
       expect(sizeOf(restored)).to.equal(sizeOf(lanes));
       lanes.admit(lane, 3, 2, false);
       restored.drop(SESSION);
@@ -304,7 +307,7 @@ describe('ring buffer of cached responses', () => {
   it('matches a plain list of records under random appends, drops and serialization round trips', () => {
     fc.assert(
       fc.property(first, steps, (base, list) => {
-        let replies = new Replies();
+        let replies = new ResponseCache();
         replies.last = base;
         replies.confirmed = base;
         const records: { kind: number; bytes: Buffer }[] = [];
@@ -315,10 +318,10 @@ describe('ring buffer of cached responses', () => {
             records.push(record);
             replies.append(record.kind, record.bytes);
           } else if ('restart' in step) {
-            replies = Replies.unpack(decode(encode(replies.pack())));
+            replies = ResponseCache.unpack(decode(encode(replies.pack())));
           } else {
             forgotten = Math.min(records.length, forgotten + step.forget);
-            replies.forget(base + forgotten);
+            replies.dropUpTo(base + forgotten);
           }
         }
         expect(replies.last).to.equal(base + records.length);
@@ -337,7 +340,7 @@ describe('ring buffer of cached responses', () => {
 
   it('rejects malformed packed data', () => {
     const bytes = Buffer.from([1, 2, 3]);
-    expect(Replies.unpack([7, 5, [1, 2], bytes]).size).to.equal(2);
+    expect(ResponseCache.unpack([7, 5, [1, 2], bytes]).size).to.equal(2);
     for (const wrong of [
       null,
       [7, 5, [1, 2]],
@@ -346,35 +349,35 @@ describe('ring buffer of cached responses', () => {
       [7, 5, [0, 3], bytes],
       [5, 7, [], bytes],
     ])
-      expect(() => Replies.unpack(wrong)).to.throw(FieldError);
+      expect(() => ResponseCache.unpack(wrong)).to.throw(FieldError);
   });
 
   it('clamps `forget` to the range of stored records', () => {
-    const replies = new Replies();
+    const replies = new ResponseCache();
     replies.append(1, Buffer.from('one'));
     replies.append(1, Buffer.from('two'));
-    replies.forget(1);
-    replies.forget(0);
+    replies.dropUpTo(1);
+    replies.dropUpTo(0);
     expect(replies.has(2)).to.equal(true);
-    replies.forget(1000);
+    replies.dropUpTo(1000);
     expect(replies.confirmed).to.equal(2);
     replies.append(1, Buffer.from('three'));
     expect(replies.bytesOf(3).toString()).to.equal('three');
   });
 
   it('returns bytes that later records do not overwrite', () => {
-    const replies = new Replies();
+    const replies = new ResponseCache();
     replies.append(0, Buffer.from('first'));
     const bytes = replies.bytesOf(1);
-    replies.forget(1);
+    replies.dropUpTo(1);
     for (let i = 0; i < 100; i++) replies.append(0, Buffer.from('later'));
     expect(bytes.toString()).to.equal('first');
   });
 
   it('shrinks its buffer after records are dropped', () => {
-    const replies = new Replies();
+    const replies = new ResponseCache();
     for (let i = 0; i < 1024; i++) replies.append(0, Buffer.alloc(1000));
-    replies.forget(1024);
+    replies.dropUpTo(1024);
     expect(serialize(replies).length).to.be.below(2000);
   });
 });

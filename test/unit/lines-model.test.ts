@@ -1,9 +1,9 @@
 /** The shard's side of the cache against the plainest one there can be, whatever is done to both; and replicas that come to the same state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { dateEntry, sweepEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { TAKE_MODE } from '../../protocol/services/cache.js';
@@ -156,7 +156,7 @@ class Pair {
         const ended = one.sessions.map((of) => this.idOf(of));
         // Those without a lane here are swept only if somebody waits for their end.
         const known = new Set(real.machine.sessions());
-        const applied = real.apply(sweepEntry(1_000_000 + real.index, ended));
+        const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
         model.sweep(ended.filter((id) => known.has(id)));
         for (const of of one.sessions) this.#ids.set(of, this.#next++);
         this.#same(applied, undefined);
@@ -171,7 +171,7 @@ class Pair {
         break;
       }
       case 'date':
-        this.#same(real.apply(dateEntry(this.#wall + real.time, false)), undefined);
+        this.#same(real.apply(encodeTimestampEntry(this.#wall + real.time, false)), undefined);
         break;
       case 'wait':
         this.#same(real.wait(0), undefined);
@@ -205,7 +205,7 @@ class Pair {
     return lane;
   }
 
-  #same(applied: Applied, expected: unknown): void {
+  #same(applied: ApplyResult, expected: unknown): void {
     const { real, model } = this;
     expect(plain(answer(applied.outcome))).to.deep.equal(expected);
     expect(applied.settled.map(({ session: of, lane, outcome }) => [of, lane, plain(answer(outcome))])).to.deep.equal(
@@ -230,7 +230,7 @@ describe('shard cache service under random operations', () => {
   it('returns the same results as the reference model', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
-        const pair = new Pair(new Replica(shardMachine('s0')));
+        const pair = new Pair(new Replica(createShardMachine('s0')));
         for (const one of steps) pair.do(one);
       }),
       { numRuns: 150 },
@@ -240,8 +240,8 @@ describe('shard cache service under random operations', () => {
   it('reaches the same state on all replicas, including one restored from rows', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
-        const log: [Buffer, number, Applied][] = [];
-        const first = new Replica(shardMachine('s0'));
+        const log: [Buffer, number, ApplyResult][] = [];
+        const first = new Replica(createShardMachine('s0'));
         const apply = first.apply.bind(first);
         first.apply = (entry) => {
           const applied = apply(entry);
@@ -250,16 +250,16 @@ describe('shard cache service under random operations', () => {
         };
         const pair = new Pair(first);
         for (const one of steps) pair.do(one);
-        const stirred = shardMachine('s0', new Tables(restless));
+        const stirred = createShardMachine('s0', new Tables(restless));
         let tables = new Tables();
-        let restarted = shardMachine('s0', tables);
+        let restarted = createShardMachine('s0', tables);
         log.forEach(([entry, time, applied], i) => {
           if (i === restart) {
             const rows = rowsOf(tables);
             tables = new Tables();
-            restarted = shardMachine('s0', tables);
+            restarted = createShardMachine('s0', tables);
             feedRows(rows, tables);
-            restarted.restored(log[i - 1]?.[1] ?? 0);
+            restarted.onRestored(log[i - 1]?.[1] ?? 0);
           }
           const at = { index: i + 1, term: 1, time };
           expect(stirred.applyEntry(entry, at)).to.deep.equal(applied);
@@ -268,7 +268,7 @@ describe('shard cache service under random operations', () => {
         for (const other of [stirred, restarted]) {
           expect(other.fingerprint()).to.equal(first.machine.fingerprint());
           expect(other.deadline()).to.equal(first.machine.deadline());
-          expect(other.holdings()).to.deep.equal(first.machine.holdings());
+          expect(other.resourceUsage()).to.deep.equal(first.machine.resourceUsage());
         }
       }),
       { numRuns: 40 },

@@ -1,6 +1,6 @@
 /** What a backup writes down of an owner that it does not hear, and what that one may still say. */
 import { expect } from 'chai';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { Replica } from './replica.js';
@@ -12,7 +12,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
 
   /** A shard in which OWNER has the line of `city` alone, and names BACKUP; and what it flushes, by its grant. */
   function owned() {
-    const shard = new Replica(shardMachine('s0'));
+    const shard = new Replica(createShardMachine('s0'));
     const [grant] = shard.ask(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];
     const flush = (lane: number, text: string, version: number, keep: number = HOLD_STATE.E) =>
       shard.ask(OWNER, lane, 'line.give', [['city', grant, keep, BACKUP, record(text, version)]]);

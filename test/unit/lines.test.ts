@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { Values } from '../../node/services/cache/entries.js';
 import { LINE_LIMITS } from '../../node/services/cache/lines.js';
-import { sweepEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeSweepEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
@@ -21,7 +21,7 @@ describe('cache lines in a shard', () => {
   let lanes: Map<number, number>;
 
   beforeEach(() => {
-    shard = new Replica(shardMachine('s0'));
+    shard = new Replica(createShardMachine('s0'));
     lanes = new Map();
   });
 
@@ -43,7 +43,7 @@ describe('cache lines in a shard', () => {
     const body = what === null ? null : encode(what);
     return shard.run(CLIENT, number, 'line.write', [body, expire_ms, condition], { name, confirmed: number - 1 });
   };
-  const sweep = (...sessions: number[]) => shard.apply(sweepEntry(1000, sessions));
+  const sweep = (...sessions: number[]) => shard.apply(encodeSweepEntry(1000, sessions));
   const find = (key = 'city') => shard.look('line.find', [], key) as unknown[] | null;
   const value = (key = 'city'): unknown => {
     const [bytes] = shard.ask(CLIENT, lane(CLIENT), 'line.read', [], { name: key }) as [Buffer | null];
@@ -90,7 +90,7 @@ describe('cache lines in a shard', () => {
   it('predicts the recalls of a request before the request is committed', () => {
     const coming = (session: number, mode: keyof typeof TAKE_MODE) => {
       const operation = CACHE_SERVICE.operations['line.take'].number;
-      return shard.machine.foresee({ operation, session, name: 'city', body: encode([TAKE_MODE[mode], 0]) });
+      return shard.machine.predictNotices({ operation, session, name: 'city', body: encode([TAKE_MODE[mode], 0]) });
     };
     expect(coming(N1, 'X')).to.deep.equal([]);
     take(N1, 'X');
@@ -175,22 +175,22 @@ describe('cache lines in a shard', () => {
 
   it('restores a value whose expiry time exceeds the largest safe integer', () => {
     const tables = new Tables();
-    shard = new Replica(shardMachine('s0', tables));
+    shard = new Replica(createShardMachine('s0', tables));
     shard.wait(10);
     write('a', null, Number.MAX_SAFE_INTEGER);
     const [grant] = answer(take(N1, 'X').outcome) as [number];
     give(N1, grant, 'I', [encode('b'), 2, Number.MAX_SAFE_INTEGER, []]);
     const rows = rowsOf(tables);
     const copy = new Tables();
-    shard = new Replica(shardMachine('s0', copy));
+    shard = new Replica(createShardMachine('s0', copy));
     feedRows(rows, copy);
-    shard.machine.restored(10);
+    shard.machine.onRestored(10);
     expect(value()).to.equal('b');
   });
 
   it('returns the value without a grant at the sharer limit, and rejects new keys at the key limit', () => {
     const small = { ...LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
-    shard = new Replica(shardMachine('s0', new Tables(), { lines: small }));
+    shard = new Replica(createShardMachine('s0', new Tables(), { lines: small }));
     write('a');
     take(N1, 'S');
     expect(answer(take(N2, 'S').outcome)).to.deep.equal([0, HOLD_STATE.S, recordOf('a', 1), 0]);
@@ -200,7 +200,7 @@ describe('cache lines in a shard', () => {
   });
 
   it('lets a sharer upgrade to write access even at the limit of holds', () => {
-    shard = new Replica(shardMachine('s0', new Tables(), { lines: { ...LINE_LIMITS, cache_holds_max: 1 } }));
+    shard = new Replica(createShardMachine('s0', new Tables(), { lines: { ...LINE_LIMITS, cache_holds_max: 1 } }));
     take(N1, 'S');
     expect(answer(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
     expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
@@ -232,7 +232,7 @@ describe('cache lines in a shard', () => {
 
   it('compacts the value store by moving old values that lie among many overwritten values', () => {
     const values = new Values();
-    shard = new Replica(shardMachine('s0', new Tables(), {}, undefined, values));
+    shard = new Replica(createShardMachine('s0', new Tables(), {}, undefined, values));
     for (let i = 0; i < 6000; i++) write(i, null, 0, i % 100 === 0 ? `kept ${i}` : 'hot');
     const first = values.find('')?.first()?.id ?? 0;
     expect(first).to.be.above(6000 - 4200);

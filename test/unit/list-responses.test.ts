@@ -1,7 +1,7 @@
 /** Every list response fits the codec and a frame, also with the longest names and values. */
 import { expect } from 'chai';
-import { dateEntry } from '../../node/services/entry.js';
-import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import { encodeTimestampEntry } from '../../node/services/entry.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../node/services/paging.js';
 import { listMembers, listUsers } from '../../protocol/client/listings.js';
 import { fetchStacks } from '../../protocol/client/queues/upkeep.js';
@@ -64,7 +64,7 @@ class Group extends Replica {
   #session = 1;
 
   static coordination(): Group {
-    const group = new Group(coordinationMachine().machine);
+    const group = new Group(createCoordinationMachine().machine);
     group.#session = group.ask(0, 0, 'session.open', ['test', 10_000]) as number;
     return group;
   }
@@ -112,7 +112,7 @@ describe('size of list responses', () => {
     });
 
   it('lists all members even if they exceed one response', async () => {
-    const { machine, cluster } = coordinationMachine();
+    const { machine, cluster } = createCoordinationMachine();
     const members = Array.from({ length: 5000 }, (_, i) => {
       return { id: `n${1000 + i}`, address: 'a'.repeat(255), incarnation: 'i', state: 'removed', since: 1 };
     });
@@ -123,8 +123,8 @@ describe('size of list responses', () => {
   });
 
   it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {
-    const group = new Group(shardMachine('s0'));
-    group.apply(dateEntry(1, false));
+    const group = new Group(createShardMachine('s0'));
+    group.apply(encodeTimestampEntry(1, false));
     group.command('queue.set', [null, 1, null, null, null]);
     group.command('queue.produce', [new Array(1000).fill([BODY, 0, 4, '', 0]), 0]);
     const taken = group.command('queue.consume', [1000, 0, 0, false]);
@@ -138,7 +138,7 @@ describe('size of list responses', () => {
   });
 
   it('pages schedules with long names', async () => {
-    const group = new Group(shardMachine('s0'));
+    const group = new Group(createShardMachine('s0'));
     for (let i = 0; i < 600; i++) group.command('queue.schedule', [`${LONG}${i}`, BODY, 4, LONG, LONG, 0, false]);
     expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
   });

@@ -1,7 +1,7 @@
 /** What a shard lends: a message is its taker's once that has confirmed it, and comes back when it is given up or the session ends. */
 import { expect } from 'chai';
-import { sweepEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeSweepEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { answer, Replica } from './replica.js';
 
@@ -15,13 +15,13 @@ describe('unconfirmed delivery by `queue.take`', () => {
 
   beforeEach(() => {
     tables = new Tables();
-    s0 = new Replica(shardMachine('s0', tables));
+    s0 = new Replica(createShardMachine('s0', tables));
     for (const [i, text] of ['x', 'y'].entries()) s0.ask(A, i + 1, 'queue.enqueue', [body(text)]);
   });
 
   const take = (session: number, lane: number, wait_ms = 0) => s0.ask(session, lane, 'queue.take', [wait_ms]);
-  const sweep = (...sessions: number[]) => s0.apply(sweepEntry(100, sessions));
-  const held = () => s0.machine.holdings().queue_messages?.held;
+  const sweep = (...sessions: number[]) => s0.apply(encodeSweepEntry(100, sessions));
+  const held = () => s0.machine.resourceUsage().queue_messages?.held;
 
   it('returns the same message for a duplicate request, and excludes the message from the queue size', () => {
     for (let i = 0; i < 3; i++) expect(take(B, 1)).to.deep.equal(message(1, 'x'));
@@ -97,9 +97,9 @@ describe('unconfirmed delivery by `queue.take`', () => {
     take(C, 1, 1000);
     expect(tables.version, 'an earlier release must reject this state and name the version to run').to.equal(3);
     const copies = new Tables();
-    const again = new Replica(shardMachine('s0', copies));
-    for (const [key, value] of tables.rows()) copies.feed(key, value);
-    again.machine.restored(s0.time);
+    const again = new Replica(createShardMachine('s0', copies));
+    for (const [key, value] of tables.rows()) copies.loadRow(key, value);
+    again.machine.onRestored(s0.time);
     again.index = s0.index;
     expect(again.machine.fingerprint()).to.equal(s0.machine.fingerprint());
     for (const one of [s0, again]) {
@@ -109,7 +109,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
       ).to.equal('INVALID');
       expect(one.ask(B, 2, 'lane.void', [])).to.equal('VOID');
       expect(one.ask(C, 1, 'queue.take', [1000])).to.deep.equal(message(2, 'y'));
-      expect(one.machine.holdings().queue_messages?.held).to.equal(1);
+      expect(one.machine.resourceUsage().queue_messages?.held).to.equal(1);
     }
     expect(again.machine.fingerprint()).to.equal(s0.machine.fingerprint());
   });

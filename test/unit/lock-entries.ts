@@ -1,6 +1,6 @@
 /** Entries of group `c` as a fuzzer makes them that knows what locks and semaphores are for: most of them do something. */
 import fc from 'fast-check';
-import { commandEntry, expireEntry, tickEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
 import { envelopeOf } from './replica.js';
@@ -77,13 +77,13 @@ export function lockEntries(list: readonly [Step, number, number][]): [Buffer, n
   const lanes = new Map<number, number>();
   const opened = SESSIONS.map((): [Buffer, number] => [openEntry('cli', 10_000), 0]);
   const entries = list.map(([one, ms, back]): [Buffer, number] => {
-    if (one === null) return [tickEntry(), ms];
-    if ('ids' in one) return [expireEntry(one.ids), ms];
+    if (one === null) return [encodeTickEntry(), ms];
+    if ('ids' in one) return [encodeExpireEntry(one.ids), ms];
     const last = lanes.get(one.of) ?? 0;
     const lane = one.name === 'lane.void' && last > 0 ? Math.max(1, last - back) : last + 1;
     lanes.set(one.of, Math.max(last, lane));
     const options = { confirmed: Math.max(0, lane - 1 - 4 * back), fence: one.fence };
-    return [commandEntry(envelopeOf('c', one.of, lane, one.name, one.value as never, options)), ms];
+    return [encodeCommandEntry(envelopeOf('c', one.of, lane, one.name, one.value as never, options)), ms];
   });
   return [...opened, ...entries];
 }

@@ -1,9 +1,13 @@
 /** Words for tests of locks: group `c` with sessions that number their own commands, and what became of each. */
-import { commandEntry, expireEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
+import { encodeCommandEntry, encodeExpireEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
 import { LOCK_LIMITS, type LockLimits } from '../../node/services/locks/rows.js';
 import type { Outcome } from '../../node/services/machine.js';
-import { type Coordination, coordinationMachine, type MachineLimits } from '../../node/services/machines.js';
+import {
+  type CoordinationMachine,
+  createCoordinationMachine,
+  type MachineLimits,
+} from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import type { ErrorDetails } from '../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
@@ -25,7 +29,7 @@ export interface AcquireWords {
 /** Group `c`. */
 export class LockGroup {
   readonly tables: Tables;
-  readonly coordination: Coordination;
+  readonly coordination: CoordinationMachine;
   readonly c: Replica;
   /** 'session/lane' -> what a pending command came to. */
   readonly settled = new Map<string, Outcome>();
@@ -34,7 +38,7 @@ export class LockGroup {
 
   constructor(limits: Partial<LockLimits> = {}, more: MachineLimits = {}) {
     this.tables = new Tables();
-    this.coordination = coordinationMachine(this.tables, { locks: { ...LOCK_LIMITS, ...limits }, ...more });
+    this.coordination = createCoordinationMachine(this.tables, { locks: { ...LOCK_LIMITS, ...limits }, ...more });
     this.c = new Replica(this.coordination.machine);
   }
 
@@ -55,10 +59,10 @@ export class LockGroup {
 
   /** Ends sessions as a leader does whose patience is over. */
   expire(...parties: Party[]): void {
-    this.note(this.c.apply(expireEntry(parties.map(({ session }) => session))));
+    this.note(this.c.apply(encodeExpireEntry(parties.map(({ session }) => session))));
   }
 
-  note(applied: Applied): Applied {
+  note(applied: ApplyResult): ApplyResult {
     for (const { session, lane, outcome } of applied.settled) {
       this.settled.set(`${session}/${lane}`, outcome);
       this.order.push(`${session}/${lane}`);
@@ -80,7 +84,7 @@ export class LockGroup {
 
   /** Everything that locks keep has its limit told: what of that is kept now. */
   kept(): Record<string, number> {
-    const holdings = Object.entries(this.coordination.machine.holdings());
+    const holdings = Object.entries(this.coordination.machine.resourceUsage());
     const ours = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
     return Object.fromEntries(ours.flatMap(([name, { held }]) => (held > 0 ? [[name, held]] : [])));
   }
@@ -98,7 +102,7 @@ export class Asked {
   readonly key: string;
   readonly #group: LockGroup;
 
-  constructor(group: LockGroup, applied: Applied) {
+  constructor(group: LockGroup, applied: ApplyResult) {
     this.#group = group;
     this.outcome = applied.outcome;
     this.key = `${applied.session}/${applied.lane}`;
@@ -142,7 +146,7 @@ export class Party {
   run<N extends OperationName>(name: N, argument: ArgumentOf<N>): Asked {
     this.lane++;
     const envelope = envelopeOf('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
-    return new Asked(this.#group, this.#group.note(this.#group.c.apply(commandEntry(envelope))));
+    return new Asked(this.#group, this.#group.note(this.#group.c.apply(encodeCommandEntry(envelope))));
   }
 
   /** `acquire('a', 'b:s', {wait: 100})`: owner 1, exclusively and without waiting unless said otherwise. */
@@ -178,7 +182,7 @@ export class Party {
   giveUp({ key }: Asked): unknown {
     const lane = Number(key.split('/')[1]);
     const envelope = envelopeOf('c', this.session, lane, 'lane.void', []);
-    return answer(this.#group.note(this.#group.c.apply(commandEntry(envelope))).outcome);
+    return answer(this.#group.note(this.#group.c.apply(encodeCommandEntry(envelope))).outcome);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Replicas that keep locks and semaphores: the same entries bring all of them to the same state, however they came to where they were. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { lockEntries, steps } from './lock-entries.js';
 import { LockGroup } from './lock-words.js';
@@ -12,18 +12,18 @@ describe('replica determinism of locks and semaphores', () => {
   it('produces the same outcomes, state and deadline on every replica', () => {
     fc.assert(
       fc.property(steps, fc.nat(120), (list, restart) => {
-        const plain = coordinationMachine();
-        const stirred = coordinationMachine(new Tables(restless));
+        const plain = createCoordinationMachine();
+        const stirred = createCoordinationMachine(new Tables(restless));
         let tables = new Tables();
-        let restarted = coordinationMachine(tables);
+        let restarted = createCoordinationMachine(tables);
         let time = 0;
         lockEntries(list).forEach(([entry, ms], i) => {
           if (i === restart) {
             const rows = rowsOf(tables);
             tables = new Tables();
-            restarted = coordinationMachine(tables);
+            restarted = createCoordinationMachine(tables);
             feedRows(rows, tables);
-            restarted.machine.restored(time);
+            restarted.machine.onRestored(time);
           }
           time += ms;
           const at = { index: i + 1, term: 1, time };
@@ -35,7 +35,7 @@ describe('replica determinism of locks and semaphores', () => {
         for (const other of [stirred, restarted]) {
           expect(other.machine.fingerprint()).to.equal(plain.machine.fingerprint());
           expect(other.machine.deadline()).to.equal(plain.machine.deadline());
-          expect(other.machine.holdings()).to.deep.equal(plain.machine.holdings());
+          expect(other.machine.resourceUsage()).to.deep.equal(plain.machine.resourceUsage());
         }
       }),
       { numRuns: 250 },

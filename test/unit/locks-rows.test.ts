@@ -1,6 +1,6 @@
 /** What a cut tells of locks: each thing that happens to them changes these rows, and no others. */
 import { expect } from 'chai';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
 import { threeParties } from './lock-words.js';
@@ -10,14 +10,14 @@ import { unpacked } from './strict-tables.js';
 function cutting() {
   const parties = threeParties();
   const told = (): string[] => {
-    const cut = parties.group.tables.cut();
+    const cut = parties.group.tables.beginCheckpoint();
     const words: string[] = [];
     for (let slice = cut.next(1000); slice !== null; slice = cut.next(1000))
       for (const [key, value] of unpacked(slice)) {
         const name = Buffer.from(key, 'hex').toString('latin1').split('\0')[0] ?? '';
         if (name.startsWith('locks')) words.push(`${value === null ? '-' : '+'}${name}`);
       }
-    cut.flushed();
+    cut.onFlushed();
     return words;
   };
   told();
@@ -121,10 +121,10 @@ describe('stored rows of locks', () => {
     b.acquire('k', { wait: 100 });
     for (const missing of ['locks', 'locks.owners']) {
       const tables = new Tables();
-      const { machine } = coordinationMachine(tables);
+      const { machine } = createCoordinationMachine(tables);
       for (const [key, value] of group.tables.rows())
-        if (key.toString('latin1').split('\0')[0] !== missing) tables.feed(key, value);
-      expect(() => machine.restored(0), missing).to.throw(BadRow, 'that has no row');
+        if (key.toString('latin1').split('\0')[0] !== missing) tables.loadRow(key, value);
+      expect(() => machine.onRestored(0), missing).to.throw(BadRow, 'that has no row');
     }
   });
 });

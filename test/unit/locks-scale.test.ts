@@ -1,6 +1,6 @@
 /** Many locks, many waiters: what a command looks at does not grow with them. Steps are counted, not time. */
 import { expect } from 'chai';
-import { tickEntry } from '../../node/services/entry.js';
+import { encodeTickEntry } from '../../node/services/entry.js';
 import { LockGroup, type Party } from './lock-words.js';
 
 /** Sessions that share what one of them may not have pending alone. */
@@ -96,7 +96,7 @@ describe('lock service with thousands of waiters', () => {
 
   it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
     const group = new LockGroup();
-    group.c.machine.applyEntry(tickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
+    group.c.machine.applyEntry(encodeTickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
     const party = crowd(group, 10);
     const oldest = group.session();
     oldest.acquire('first');

@@ -1,7 +1,7 @@
 /** The group `c` of a fake cluster with the real state machine behind it: sessions, lanes, locks and semaphores as nodes apply them. */
-import { commandEntry, expireEntry, tickEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../node/services/entry.js';
 import type { Outcome as Applied } from '../../node/services/machine.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/envelope.js';
@@ -10,7 +10,7 @@ import { FakeGroup, type Outcome } from './fake-group.js';
 
 /** The group. Cluster time is that of the world. */
 export class MachineGroup extends FakeGroup {
-  readonly #machine = coordinationMachine().machine;
+  readonly #machine = createCoordinationMachine().machine;
   readonly #scheduler: Scheduler;
   #tickAt_ms = Number.POSITIVE_INFINITY;
 
@@ -20,14 +20,14 @@ export class MachineGroup extends FakeGroup {
   }
 
   override apply(command: Envelope): Outcome {
-    const outcome = this.#enter(commandEntry(encodeEnvelope(command)));
+    const outcome = this.#enter(encodeCommandEntry(encodeEnvelope(command)));
     if (command.session === 0 && outcome !== 'pending' && outcome.ok)
       this.sessions.set(decode(outcome.result) as number, 'client');
     return outcome;
   }
 
   override end(session: number): void {
-    this.#enter(expireEntry([session]));
+    this.#enter(encodeExpireEntry([session]));
   }
 
   /** Waits run out by ticks. */
@@ -59,7 +59,7 @@ export class MachineGroup extends FakeGroup {
     this.#scheduler.after(Math.max(1, Math.ceil(due_ms - this.#scheduler.now())), () => {
       if (this.#tickAt_ms !== due_ms) return;
       this.#tickAt_ms = Number.POSITIVE_INFINITY;
-      this.#enter(tickEntry());
+      this.#enter(encodeTickEntry());
     });
   }
 }

@@ -3,8 +3,14 @@
  * whom nobody knows.
  */
 import fc from 'fast-check';
-import { commandEntry, foundEntry, goneEntry, placeEntry, settledEntry } from '../../node/services/entry.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import {
+  encodeBootstrapEntry,
+  encodeCommandEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+} from '../../node/services/entry.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { openEntry } from './entries.js';
 import { newcomer } from './map-words.js';
@@ -30,7 +36,7 @@ export const mapSteps = fc.array(step, { maxLength: 120, size: 'max' });
 
 /** Their entries, without time between them. First comes a session, which sends the commands. */
 export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
-  const { machine, cluster } = coordinationMachine();
+  const { machine, cluster } = createCoordinationMachine();
   const entries: Buffer[] = [];
   let lane = 0;
   const enter = (entry: Buffer): void => {
@@ -39,12 +45,12 @@ export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<inf
   };
   const command = <N extends OperationName>(name: N, argument: ArgumentOf<N>): void => {
     lane++;
-    enter(commandEntry(envelopeOf('c', 1, lane, name, argument, { confirmed: lane - 1 })));
+    enter(encodeCommandEntry(envelopeOf('c', 1, lane, name, argument, { confirmed: lane - 1 })));
   };
   enter(openEntry('cli', 10_000));
   for (const one of steps) {
     if ('found' in one) {
-      enter(foundEntry('test#1', one.shards, 3, one.found.map(newcomer)));
+      enter(encodeBootstrapEntry('test#1', one.shards, 3, one.found.map(newcomer)));
     } else if ('join' in one) {
       const [name, address, incarnation] = newcomer(one.join);
       command('member.join', [name, one.moved ? 'elsewhere:1' : address, one.other ? 'other data' : incarnation]);
@@ -52,13 +58,13 @@ export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<inf
       command('member.leave', [one.leave]);
     } else if ('place' in one) {
       const epoch = (cluster.placement(one.place)?.epoch ?? 1) - one.late;
-      enter(placeEntry([[one.place, Math.max(0, epoch), one.replicas, one.led ? (one.replicas[0] ?? '') : '']]));
+      enter(encodePlaceEntry([[one.place, Math.max(0, epoch), one.replicas, one.led ? (one.replicas[0] ?? '') : '']]));
     } else if ('settle' in one) {
       const epoch = (cluster.placement(one.settle)?.epoch ?? 1) - one.late;
-      enter(settledEntry([[one.settle, Math.max(0, epoch)]]));
+      enter(encodeSettledEntry([[one.settle, Math.max(0, epoch)]]));
     } else {
       const since = (cluster.member(one.gone)?.since ?? 1) - one.late;
-      enter(goneEntry([[one.gone, Math.max(0, since)]]));
+      enter(encodeRemovalEntry([[one.gone, Math.max(0, since)]]));
     }
   }
   return entries;

@@ -1,17 +1,17 @@
 /** Words for tests of the map of the cluster: group `c`, founded with three nodes, and a client that speaks for whoever comes and goes. */
 import {
-  foundEntry,
-  goneEntry,
-  type Move,
-  type Newcomer,
-  placeEntry,
-  settledEntry,
+  encodeBootstrapEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+  type JoiningNode,
+  type ShardMove,
 } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { type Asked, LockGroup, type Party } from './lock-words.js';
 
 /** A node as it comes with the data that it has: 'n1' listens at port 7101. */
-export function newcomer(id: string): Newcomer {
+export function newcomer(id: string): JoiningNode {
   return [id, `127.0.0.1:${7100 + Number(id.slice(1))}`, `data-of-${id}`];
 }
 
@@ -38,7 +38,7 @@ export class MapGroup {
   }
 
   found(shards = 4, copies = 3, firstMembers = FIRST_MEMBERS): this {
-    return this.enter(foundEntry('test#1', shards, copies, firstMembers.map(newcomer)));
+    return this.enter(encodeBootstrapEntry('test#1', shards, copies, firstMembers.map(newcomer)));
   }
 
   join(id: string, address = newcomer(id)[1], incarnation = newcomer(id)[2]): Asked {
@@ -49,17 +49,17 @@ export class MapGroup {
     return this.client.run('member.leave', [id]);
   }
 
-  place(...moves: Move[]): this {
-    return this.enter(placeEntry(moves));
+  place(...moves: ShardMove[]): this {
+    return this.enter(encodePlaceEntry(moves));
   }
 
   settle(group: string, epoch: number): this {
-    return this.enter(settledEntry([[group, epoch]]));
+    return this.enter(encodeSettledEntry([[group, epoch]]));
   }
 
   /** Removes members as a leader does that sees them leaving now. */
   gone(...ids: string[]): this {
-    return this.enter(goneEntry(ids.map((id) => [id, this.map.member(id)?.since ?? 0])));
+    return this.enter(encodeRemovalEntry(ids.map((id) => [id, this.map.member(id)?.since ?? 0])));
   }
 
   enter(entry: Buffer): this {

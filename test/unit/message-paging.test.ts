@@ -43,7 +43,7 @@ describe('message store paging', () => {
       const { resident } = store;
       store.shrink(0);
       expect(store.resident, 'not yet in a checkpoint').to.equal(resident);
-      store.cut();
+      store.beginCheckpoint();
       while (!stateStore.take(store, 1 << 20));
       store.shrink(0);
       expect(store.resident, 'written but not flushed').to.equal(resident);
@@ -113,7 +113,7 @@ describe('message store paging', () => {
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
-      expect([loaded.size, loaded.of('jobs').bytes, loaded.dirty]).to.deep.equal([1000, 256_000, 0]);
+      expect([loaded.size, loaded.of('jobs').bytes, loaded.dirtyBytes]).to.deep.equal([1000, 256_000, 0]);
       expect([loaded.resident, stateStore.reads]).to.deep.equal([0, 0]);
       drain(loaded, 250, 256);
       expect(stateStore.reads, 'the first page').to.equal(1);

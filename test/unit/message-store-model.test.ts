@@ -136,15 +136,15 @@ class Pair {
         if (this.atCut !== undefined) break;
         this.atCut = copyOf(this.lists);
         this.#appended = false;
-        this.store.cut();
-        expect(this.store.dirty, 'nothing has changed since the checkpoint started').to.equal(0);
+        this.store.beginCheckpoint();
+        expect(this.store.dirtyBytes, 'nothing has changed since the checkpoint started').to.equal(0);
         break;
       case 'write':
         if (this.atCut !== undefined) this.#write(step.bytes, step.to_end, this.atCut);
         break;
       case 'shrink':
         this.store.shrink(step.bytes);
-        if (this.atCut === undefined && this.store.dirty === 0) {
+        if (this.atCut === undefined && this.store.dirtyBytes === 0) {
           const spare = this.#appended ? QUEUES.length * 65_536 : 0;
           expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
             step.bytes + spare,
@@ -160,7 +160,7 @@ class Pair {
         this.stateStore.restore(this.store);
         this.lists = copyOf(this.flushed);
         this.atCut = undefined;
-        expect(this.store.dirty, 'a restored store has nothing dirty').to.equal(0);
+        expect(this.store.dirtyBytes, 'a restored store has nothing dirty').to.equal(0);
         expect(this.store.resident, 'bodies stay in the state store until they are needed').to.equal(0);
         break;
     }

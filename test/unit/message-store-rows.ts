@@ -1,7 +1,7 @@
 /** Words for tests of the store of messages: a state store as it is on disk, and cuts that are told to it in slices. */
 import { Messages } from '../../node/services/messages/messages.js';
 import { BodiesRow, CHUNK_KEY, KIND } from '../../node/services/messages/rows.js';
-import type { Part, RowSink } from '../../node/services/part.js';
+import type { RowSink, RowStore } from '../../node/services/part.js';
 
 /** A row as one looks at it. */
 export type ShownRow = readonly [key: string, value: string];
@@ -23,7 +23,7 @@ export class StoredMessages {
   };
 
   /** Has a part tell rows of the cut under way until a slice of so many bytes is full: true when all are told. */
-  take(part: Part, bytes_max: number): boolean {
+  take(part: RowStore, bytes_max: number): boolean {
     let bytes = 0;
     const tell = (key: Buffer, value: Buffer | null) => {
       const hex = key.toString('hex');
@@ -64,13 +64,13 @@ export class StoredMessages {
   }
 
   /** What was told of the cut is in the state store. */
-  flush(part: Part): void {
+  flush(part: RowStore): void {
     for (const [key, value] of this.#slices) {
       if (value === null) this.rows.delete(key);
       else this.rows.set(key, value);
     }
     this.#slices = [];
-    part.flushed();
+    part.onFlushed();
   }
 
   /** What was told of the cut is lost, as in a power cut. */
@@ -79,8 +79,8 @@ export class StoredMessages {
   }
 
   /** Cuts, tells in slices of so many bytes, and flushes: the number of rows told. */
-  checkpoint(part: Part, bytes_max = 1 << 20): number {
-    part.cut();
+  checkpoint(part: RowStore, bytes_max = 1 << 20): number {
+    part.beginCheckpoint();
     while (!this.take(part, bytes_max));
     const { told } = this;
     this.flush(part);
@@ -88,7 +88,7 @@ export class StoredMessages {
   }
 
   /** Gives all rows to an empty part. */
-  restore(part: Part): void {
+  restore(part: RowStore): void {
     for (const key of [...this.rows.keys()].sort()) part.load(Buffer.from(key, 'hex'), this.rows.get(key) as Buffer);
   }
 
@@ -101,6 +101,6 @@ export class StoredMessages {
 }
 
 /** The rows of a part, as they come. */
-export function shownRows(part: Part): ShownRow[] {
+export function shownRows(part: RowStore): ShownRow[] {
   return [...part.rows()].map(([key, value]) => [key.toString('hex'), value.toString('latin1')]);
 }

@@ -91,7 +91,7 @@ describe('message store', () => {
       for (let id = 1; id <= count; id++) store.of('jobs').append(id, body);
       expect(heapUsed() - before, 'bytes of heap').to.be.at.most(8 * count);
       expect(store.indexed).to.be.at.most(24 * count);
-      store.cut();
+      store.beginCheckpoint();
       while (!store.write({ full: false, put() {}, room: (_, bytes) => Buffer.alloc(bytes), delete() {} }));
       stateStore.flush(store);
       store.shrink(0);
@@ -105,16 +105,16 @@ describe('message store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
       drain(store, 1000, 100);
-      expect(store.dirty).to.equal(0);
+      expect(store.dirtyBytes).to.equal(0);
       expect(stateStore.checkpoint(store)).to.equal(0);
     });
 
     it('writes each change since the last checkpoint exactly once', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
-      expect(store.dirty).to.be.within(100_000, 200_000);
+      expect(store.dirtyBytes).to.be.within(100_000, 200_000);
       expect(stateStore.checkpoint(store), 'pages of 256 messages').to.equal(4);
-      expect(store.dirty).to.equal(0);
+      expect(store.dirtyBytes).to.equal(0);
       expect(stateStore.checkpoint(store)).to.equal(0);
       fill(store, 1001, 1003, 100);
       drain(store, 5, 100);
@@ -194,7 +194,7 @@ describe('message store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 100, 1000);
       const then = shownRows(store);
-      store.cut();
+      store.beginCheckpoint();
       expect(stateStore.take(store, 20_000)).to.equal(false);
       drain(store, 100, 1000);
       fill(store, 101, 102, 10);
@@ -213,7 +213,7 @@ describe('message store', () => {
       };
       fill(store, 1, 3, 100);
       const then = shownRows(store);
-      store.cut();
+      store.beginCheckpoint();
       drain(store, 3, 100);
       for (let i = 0; i < 1000; i++) pass(`q${i}`);
       expect(store.find('jobs')).to.equal(undefined);
@@ -232,7 +232,7 @@ describe('message store', () => {
       stateStore.checkpoint(store);
       for (let id = 1; id <= 1000; id += 2) store.of('jobs').remove(id);
       const then = shownRows(store);
-      store.cut();
+      store.beginCheckpoint();
       expect(stateStore.take(store, 1)).to.equal(false);
       for (let id = 2; id <= 900; id += 2) store.of('jobs').remove(id);
       while (!stateStore.take(store, 20));
@@ -257,7 +257,7 @@ describe('message store', () => {
       fill(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
       for (let id = 100; id <= 20_000; id += 200) store.of('jobs').remove(id);
-      store.cut();
+      store.beginCheckpoint();
       let calls = 0;
       for (let all = false; !all; calls++) {
         const { told } = stateStore;
@@ -267,19 +267,19 @@ describe('message store', () => {
       expect(stateStore.told, 'all pages except the last').to.equal(Math.floor(20_000 / 256));
       expect(calls).to.be.greaterThan(20);
       stateStore.flush(store);
-      store.cut();
+      store.beginCheckpoint();
       expect(stateStore.take(store, 1), 'nothing changed, so there is nothing to write').to.equal(true);
     });
 
     it('allows only one checkpoint at a time', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10, 100);
-      store.cut();
-      expect(() => store.cut()).to.throw('before the previous one was flushed');
-      expect(() => store.flushed()).to.throw('before all its rows were read');
+      store.beginCheckpoint();
+      expect(() => store.beginCheckpoint()).to.throw('before the previous one was flushed');
+      expect(() => store.onFlushed()).to.throw('before all its rows were read');
       while (!stateStore.take(store, 100));
       stateStore.flush(store);
-      store.cut();
+      store.beginCheckpoint();
     });
   });
 });

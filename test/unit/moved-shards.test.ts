@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ShardMover } from '../../node/placement/group-mover.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { foundEntry, placeEntry, settledEntry } from '../../node/services/entry.js';
+import { encodeBootstrapEntry, encodePlaceEntry, encodeSettledEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { newcomer } from './map-words.js';
 
@@ -33,7 +33,7 @@ describe('moving the replicas of a shard', () => {
             const placement = world.node(leaderOf('c')).clusterMap.placement(group);
             return placement?.epoch === epoch && !placement.settled;
           });
-          if (news.length > 0) enter(settledEntry(news));
+          if (news.length > 0) enter(encodeSettledEntry(news));
         },
       });
     });
@@ -44,7 +44,7 @@ describe('moving the replicas of a shard', () => {
       }
     };
     world.until(() => ['c', 's0'].every((group) => leaderOf(group) !== ''));
-    enter(foundEntry('test#1', 1, 3, IDS.map(newcomer)));
+    enter(encodeBootstrapEntry('test#1', 1, 3, IDS.map(newcomer)));
     world.until(() => IDS.every((id) => world.node(id).clusterMap.facts !== undefined));
   });
 
@@ -52,7 +52,7 @@ describe('moving the replicas of a shard', () => {
   function moved(...replicas: string[]): void {
     const placement = () => world.node(leaderOf('c')).clusterMap.placement('s0');
     const { epoch = 0 } = placement() ?? {};
-    enter(placeEntry([['s0', epoch, replicas, '']]));
+    enter(encodePlaceEntry([['s0', epoch, replicas, '']]));
     world.until(() => placement()?.epoch === epoch + 1 && placement()?.settled === true);
   }
 
@@ -69,9 +69,9 @@ describe('moving the replicas of a shard', () => {
     const { epoch = 0 } = onMap() ?? {};
     const now = () => world.replica('n1', 's0').raft.view().configuration;
     for (const id of ['n2', 'n3', 'n4']) world.unreached.add(`${id}/s0`);
-    enter(placeEntry([['s0', epoch, ['n1', 'n2', 'n4'], '']]));
+    enter(encodePlaceEntry([['s0', epoch, ['n1', 'n2', 'n4'], '']]));
     world.until(() => now().learners.includes('n4'));
-    enter(placeEntry([['s0', epoch + 1, ['n1', 'n2', 'n3'], '']]));
+    enter(encodePlaceEntry([['s0', epoch + 1, ['n1', 'n2', 'n3'], '']]));
     world.until(() => onMap()?.epoch === epoch + 2);
     world.pass(50);
     expect(onMap()?.settled, 'n4 can still become a voter').to.equal(false);
@@ -85,7 +85,7 @@ describe('moving the replicas of a shard', () => {
     world.lead('n1', 's0');
     // It cannot get there before n2 hears no more.
     world.unreached.add('n1/s0');
-    enter(placeEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
+    enter(encodePlaceEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
     world.until(() => world.node('n2').clusterMap.placement('s0')?.epoch === 2);
     world.unreached.add('n2/c');
     world.unreached.delete('n1/s0');

@@ -1,8 +1,8 @@
 /** What becomes of the rows of a backup when a new cluster begins with them. */
 import { expect } from 'chai';
 import { Entries, Values } from '../../node/services/cache/entries.js';
-import { Fences } from '../../node/services/fences.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { FencingTokens } from '../../node/services/fences.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { MessageIds } from '../../node/services/message-ids.js';
 import { Tables } from '../../node/services/tables.js';
 import { changesFor, firstRows, LEAP, type NewCluster, newHead } from '../../node/startup/new-cluster.js';
@@ -21,7 +21,7 @@ const CLUSTER: NewCluster = {
 /** Rows as a new cluster has them, from the rows of `from`. */
 function begun(group: string, from: Tables, into: Tables): void {
   // The tables of the first rows must be open.
-  new Fences(into);
+  new FencingTokens(into);
   new MessageIds(into);
   const change = changesFor(CLUSTER, INDEX);
   const rows = new Map<string, readonly [Buffer, Buffer]>();
@@ -30,23 +30,23 @@ function begun(group: string, from: Tables, into: Tables): void {
     const row = change(key, value);
     if (row !== null) rows.set(row[0].toString('latin1'), row);
   }
-  for (const key of [...rows.keys()].sort()) into.feed(...(rows.get(key) as [Buffer, Buffer]));
+  for (const key of [...rows.keys()].sort()) into.loadRow(...(rows.get(key) as [Buffer, Buffer]));
 }
 
 describe('restoring a backup to a new cluster', () => {
   it('leaves one member that hosts all shards, and expires the old sessions', () => {
     const before = new Tables();
-    const { cluster: map, sessions } = coordinationMachine(before);
+    const { cluster: map, sessions } = createCoordinationMachine(before);
     const old = (id: string) => [id, `${id}:1`, `${id}-data`] as const;
     const found = { kind: 'found', cluster: 'shop#1', shards: 2, copies: 3, members: [old('n1'), old('n2')] } as const;
     const at = { index: 5, term: 1, time: 0, date: 0, dated: false, moved: false } as never;
-    map.housekeep(found, at);
+    map.applyInternalEntry(found, at);
     sessions.handlers['session.open'](['worker', 10_000], { session: 0 } as never, at, {} as never);
 
     const after = new Tables();
-    const { machine: next, cluster, sessions: left } = coordinationMachine(after);
+    const { machine: next, cluster, sessions: left } = createCoordinationMachine(after);
     begun('c', before, after);
-    next.restored(0);
+    next.onRestored(0);
     expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
     expect(cluster.facts).to.include({ cluster: 'shop#2', shards: 2, changed: INDEX });
     expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
@@ -82,14 +82,14 @@ describe('restoring a backup to a new cluster', () => {
   for (const floor of [0, 5])
     it(`rejects all fencing tokens of the old cluster in a shard whose token low-water mark was ${floor}`, () => {
       const before = new Tables();
-      const old = new Fences(before);
-      old.raise(floor);
-      old.see({ lock: 'seen', token: 7 }, 0);
+      const old = new FencingTokens(before);
+      old.raiseFloor(floor);
+      old.checkAndRecord({ lock: 'seen', token: 7 }, 0);
       const after = new Tables();
-      const fences = new Fences(after);
+      const fences = new FencingTokens(after);
       begun('s0', before, after);
-      fences.restored();
-      const accepts = (lock: string, token: number) => fences.see({ lock, token }, 0) === undefined;
+      fences.onRestored();
+      const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
       expect([accepts('seen', 7), accepts('unseen', INDEX - 1), accepts('seen', INDEX)]).to.deep.equal([
         false,
         false,
@@ -99,15 +99,15 @@ describe('restoring a backup to a new cluster', () => {
 
   it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
     const before = new Tables();
-    const old = new Replica(coordinationMachine(before).machine);
+    const old = new Replica(createCoordinationMachine(before).machine);
     const session = answer(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
     const granted = old.run(session, 1, 'lock.acquire', [1, [['held', 1]], 0, 0, 0, 0, '']);
     const [[, , token]] = answer(granted.outcome) as [[string, number, number]];
     const after = new Tables();
-    const { machine } = coordinationMachine(after);
+    const { machine } = createCoordinationMachine(after);
     begun('c', before, after);
-    machine.restored(0);
-    expect(machine.fences.see({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
+    machine.onRestored(0);
+    expect(machine.fences.checkAndRecord({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
     expect(new Replica(machine).look('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
   });
 

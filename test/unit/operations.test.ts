@@ -1,7 +1,7 @@
 /** What comes for an operation reaches its service only if it is what the declaration says. */
 import { expect } from 'chai';
 import type { Outcome } from '../../node/services/machine.js';
-import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { Replica } from './replica.js';
@@ -11,13 +11,13 @@ const A = 11;
 describe('operation validation', () => {
   /** The first command of a session, with a body that may be anything. */
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
-    new Replica(shardMachine('s0')).run(A, 1, operation, argument as never, { name }).outcome;
+    new Replica(createShardMachine('s0')).run(A, 1, operation, argument as never, { name }).outcome;
   const text = (outcome: Outcome | undefined): string =>
     outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 
   it('rejects a read sent as a command, and a command sent as a read', () => {
     expect(text(send('queue.size', []))).to.equal('INVALID: this operation is a read, but was sent as a command');
-    const { machine } = coordinationMachine();
+    const { machine } = createCoordinationMachine();
     const { number } = OPERATIONS['sem.set'];
     expect(text(machine.read(number, encode(['s', 1])))).to.equal(
       'INVALID: this operation is a command, but was sent as a read',

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { GroupRows } from '../../node/groups/group-rows.js';
-import { prefixOf } from '../../node/services/cut.js';
-import { dateEntry, planEntry, tickEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { keyPrefixOf } from '../../node/services/cut.js';
+import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Groups } from '../../node/services/queues/groups.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Queues } from '../../node/services/queues/queues.js';
@@ -41,23 +41,23 @@ class Disk extends RowStore {
   }
 
   newTables(): Tables {
-    return new Tables(undefined, (name) => new GroupRows(this, 's0', prefixOf(name)));
+    return new Tables(undefined, (name) => new GroupRows(this, 's0', keyPrefixOf(name)));
   }
 
   /** `meanwhile` runs while the checkpoint is being written. */
   checkpoint(tables: Tables, meanwhile = () => {}): void {
-    tables.countRows();
-    const cut = tables.cut();
+    tables.enableRowCounts();
+    const cut = tables.beginCheckpoint();
     meanwhile();
     const slices: Buffer[] = [];
     for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) slices.push(slice);
     this.commit(slices);
-    cut.flushed();
+    cut.onFlushed();
   }
 
   load(tables: Tables, after: Buffer = NO_KEY): void {
     for (const { key, value } of this.rowsAfter('s0', after)) {
-      const behind = tables.feed(key, value);
+      const behind = tables.loadRow(key, value);
       if (behind === undefined) continue;
       this.load(tables, behind);
       return;
@@ -74,8 +74,8 @@ class Shard {
 
   constructor(limits: Partial<QueueLimits> = {}) {
     this.#limits = { ...QUEUE_LIMITS, ...limits };
-    this.replica = new Replica(shardMachine('s0', this.tables, { queue: this.#limits }));
-    this.replica.apply(dateEntry(1_700_000_000_000, false));
+    this.replica = new Replica(createShardMachine('s0', this.tables, { queue: this.#limits }));
+    this.replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
     this.ask('queue.keep', [HOUR]);
   }
 
@@ -85,7 +85,7 @@ class Shard {
 
   switchRules(): this {
     const { replica } = this;
-    replica.machine.applyEntry(tickEntry(), { ...SWITCH, index: ++replica.index, time: replica.time });
+    replica.machine.applyEntry(encodeTickEntry(), { ...SWITCH, index: ++replica.index, time: replica.time });
     return this;
   }
 
@@ -125,7 +125,7 @@ class Shard {
         .service(Queues)
         ?.recentQueues()
         .find(({ name }) => name === 'jobs')?.progress,
-      [...replica.machine.unplanned()],
+      [...replica.machine.unplannedSchedules()],
       replica.machine.deadline(),
       replica.machine.fingerprint(),
     ];
@@ -137,9 +137,9 @@ class Shard {
     disk.checkpoint(this.tables);
     disk.bytesRead = 0;
     this.tables = disk.newTables();
-    const machine = shardMachine('s0', this.tables, { queue: this.#limits });
+    const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
     disk.load(this.tables);
-    machine.restored(replica.time);
+    machine.onRestored(replica.time);
     this.replica = Object.assign(new Replica(machine), { index: replica.index, time: replica.time });
     return disk.bytesRead;
   }
@@ -168,9 +168,9 @@ describe('queue data in the state store', () => {
     const shard = new Shard();
     shard.fill();
     expect(shard.restart()).to.be.above(450_000);
-    expect(shard.tables.dirty).to.equal(0);
+    expect(shard.tables.dirtyBytes).to.equal(0);
     const before = shard.switchRules().view();
-    expect(shard.tables.dirty).to.be.above(50_000);
+    expect(shard.tables.dirtyBytes).to.be.above(50_000);
     expect(shard.restart()).to.be.below(30_000);
     expect(shard.view()).to.deep.equal(before);
   });
@@ -178,10 +178,10 @@ describe('queue data in the state store', () => {
   it('counts job results and schedule bodies as dirty bytes by their size', () => {
     const shard = new Shard();
     shard.finish(60_000, 10);
-    expect(shard.tables.dirty).to.be.within(600_000, 620_000);
+    expect(shard.tables.dirtyBytes).to.be.within(600_000, 620_000);
     shard.schedule('large', 900_000);
     shard.schedule('large', 400_000);
-    expect(shard.tables.dirty).to.be.within(1_000_000, 1_020_000);
+    expect(shard.tables.dirtyBytes).to.be.within(1_000_000, 1_020_000);
   });
 
   it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
@@ -233,14 +233,14 @@ describe('queue data in the state store', () => {
   it('plans at most 16 MiB of schedule bodies per log entry under the v4 rules', () => {
     const shard = new Shard().switchRules();
     for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
-    const unplanned = () => [...shard.replica.machine.unplanned()];
+    const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
     const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
       queue,
       name,
       made,
       60_000,
     ]);
-    shard.replica.apply(planEntry(1, plans));
+    shard.replica.apply(encodePlanEntry(1, plans));
     expect(unplanned()).to.have.length(1);
   });
 

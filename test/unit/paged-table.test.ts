@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { compareStrings, stringKey } from '../../node/services/keys.js';
 import { ReadBudget } from '../../node/services/read-cache.js';
-import { RowsInMemory } from '../../node/services/rows-below.js';
+import { InMemoryRows } from '../../node/services/rows-below.js';
 import { numberRow } from '../../node/services/stored-table.js';
-import type { Index } from '../../node/services/table.js';
+import type { SortedIndex } from '../../node/services/table.js';
 import { Tables } from '../../node/services/tables.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
 
@@ -13,7 +13,7 @@ const NAME = 'many';
 
 /** A state store that counts how often it is read. */
 class Store {
-  readonly rows = new RowsInMemory();
+  readonly rows = new InMemoryRows();
   reads = 0;
   /** Rows that scans have read. */
   scanned = 0;
@@ -31,12 +31,12 @@ class Store {
         this.reads++;
         return this.rows.get(key);
       },
-      behind: (after: Buffer) => this.#behind(after),
+      scanAfter: (after: Buffer) => this.#behind(after),
     };
   }
 
   *#behind(after: Buffer) {
-    for (const row of this.rows.behind(after)) {
+    for (const row of this.rows.scanAfter(after)) {
       this.scanned++;
       yield row;
     }
@@ -47,12 +47,12 @@ class Store {
 class Subject {
   store = new Store();
   tables = new Tables(undefined, () => this.store.view);
-  table: Index<string, number> = this.tables.openPaged(NAME, stringKey, numberRow);
+  table: SortedIndex<string, number> = this.tables.openPaged(NAME, stringKey, numberRow);
 
   /** Tells all that has changed; `meanwhile` happens before it stands in the state store. Returns what was told: '+key' or '-key', '#' for the number of rows. */
   cut(meanwhile = () => {}): string[] {
     const told: string[] = [];
-    const cut = this.tables.cut();
+    const cut = this.tables.beginCheckpoint();
     meanwhile();
     const rows: [Buffer, Buffer | null][] = [];
     for (let slice = cut.next(20); slice !== null; slice = cut.next(20))
@@ -61,8 +61,8 @@ class Subject {
         told.push(own.length === 0 ? '#' : `${value === null ? '-' : '+'}${stringKey.decode(own)}`);
         rows.push([own, value && Buffer.from(value)]);
       });
-    for (const [key, value] of rows) this.store.rows.keep(key, value);
-    cut.flushed();
+    for (const [key, value] of rows) this.store.rows.retain(key, value);
+    cut.onFlushed();
     return told;
   }
 
@@ -76,12 +76,12 @@ class Subject {
     this.tables = new Tables(undefined, () => this.store.view);
     this.table = this.tables.openPaged(NAME, stringKey, numberRow);
     let fed = 0;
-    const all = [...this.store.rows.behind(Buffer.alloc(0))];
+    const all = [...this.store.rows.scanAfter(Buffer.alloc(0))];
     const count = this.store.rows.get(Buffer.alloc(0));
     if (count !== undefined) all.unshift([Buffer.alloc(0), count]);
     for (const [key, value] of all) {
       fed++;
-      if (this.tables.feed(Buffer.concat([Buffer.from(`${NAME}\0`), key]), value) !== undefined) break;
+      if (this.tables.loadRow(Buffer.concat([Buffer.from(`${NAME}\0`), key]), value) !== undefined) break;
     }
     return fed;
   }
@@ -102,7 +102,7 @@ describe('paged table (rows kept in the state store)', () => {
   it("keeps the previous release's format while the table is small", () => {
     const subject = new Subject();
     for (let i = 0; i < 100; i++) subject.table.put(`${i}`, i);
-    subject.tables.countRows();
+    subject.tables.enableRowCounts();
     expect(subject.cut()).to.have.length(100);
     expect(subject.restart()).to.equal(100);
   });
@@ -112,7 +112,7 @@ describe('paged table (rows kept in the state store)', () => {
     for (let i = 0; i < 5001; i++) subject.table.put(`${i}`, i);
     subject.cut();
     expect(subject.restart(), 'stored in the format of earlier releases').to.equal(5001);
-    subject.tables.countRows();
+    subject.tables.enableRowCounts();
     expect(subject.cut()).to.deep.equal(['#']);
     expect(subject.restart()).to.equal(1);
     expect(subject.table.size).to.equal(5001);

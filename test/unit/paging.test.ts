@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { allOrTooBig, PAGE_BYTES_MAX, Page, pageOf } from '../../node/services/paging.js';
+import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../node/services/paging.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 
@@ -9,9 +9,9 @@ function* repeat<T>(row: T): Iterable<T> {
 
 describe('pagination of list responses', () => {
   it('ends at the row limit, and reports whether more rows follow', () => {
-    expect(pageOf([1, 2, 3], 2)).to.deep.include({ rows: [1, 2], hasMore: true });
-    expect(pageOf([1, 2], 2)).to.deep.include({ rows: [1, 2], hasMore: false });
-    expect(pageOf([1], 0)).to.deep.include({ rows: [], hasMore: true });
+    expect(fillPage([1, 2, 3], 2)).to.deep.include({ rows: [1, 2], hasMore: true });
+    expect(fillPage([1, 2], 2)).to.deep.include({ rows: [1, 2], hasMore: false });
+    expect(fillPage([1], 0)).to.deep.include({ rows: [], hasMore: true });
   });
 
   for (const [kind, row] of Object.entries({
@@ -21,7 +21,7 @@ describe('pagination of list responses', () => {
     'large numbers and maps': [2 ** 40, -1, 0.5, { name: 'x'.repeat(300), none: null }],
   }))
     it(`keeps a page within the codec and frame limits for rows of ${kind}`, () => {
-      const { rows, hasMore } = pageOf(repeat(row), Number.POSITIVE_INFINITY);
+      const { rows, hasMore } = fillPage(repeat(row), Number.POSITIVE_INFINITY);
       const bytes = encode([1, 2, rows]);
       expect(hasMore).to.equal(true);
       expect(bytes.length).to.be.at.most(PAGE_BYTES_MAX + 16);
@@ -29,16 +29,16 @@ describe('pagination of list responses', () => {
     });
 
   it('accepts a first row above the byte limit, and no row after a rejected one', () => {
-    const page = new Page(10, 100);
+    const page = new ResponsePage(10, 100);
     expect([page.add(Buffer.alloc(200)), page.add(1)]).to.deep.equal([true, false]);
-    const other = new Page(10, 100);
+    const other = new ResponsePage(10, 100);
     expect([other.add(1), other.add(Buffer.alloc(200)), other.add(2)]).to.deep.equal([true, false, false]);
   });
 
   it('returns TOO_BIG instead of a short page that clients would mistake for the end of the list', () => {
     const row = Buffer.alloc(LIMITS.frame_bytes_max / 4);
-    expect(allOrTooBig(repeat(row), 3, '').form).to.equal('result');
-    expect(allOrTooBig([row], 4, '').form).to.equal('result');
-    expect(allOrTooBig(repeat(row), 4, '')).to.include({ code: 'TOO_BIG' });
+    expect(listAllOrReject(repeat(row), 3, '').form).to.equal('result');
+    expect(listAllOrReject([row], 4, '').form).to.equal('result');
+    expect(listAllOrReject(repeat(row), 4, '')).to.include({ code: 'TOO_BIG' });
   });
 });

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import type { Command, Effects, Position } from '../../node/services/machine.js';
 import { Messages } from '../../node/services/messages/messages.js';
-import { Operations } from '../../node/services/operations.js';
+import { OperationDispatcher } from '../../node/services/operations.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
@@ -156,7 +156,7 @@ describe('queues of a shard under random operations', () => {
     readonly messages = new Messages();
     readonly #tables = new Tables();
     readonly service = new Queues(this.#tables, this.messages, limits);
-    readonly #operations = new Operations([this.service]);
+    readonly #operations = new OperationDispatcher([this.service]);
 
     run<N extends 'queue.enqueue' | 'queue.dequeue'>(
       name: N,
@@ -167,14 +167,14 @@ describe('queues of a shard under random operations', () => {
     ): unknown {
       const { number: operation } = OPERATIONS[name];
       const command: Command = { session, lane: at.index, operation, name: queue, body: bodyOf(name, argument) };
-      return answer(this.#operations.run('command', command, at, effects, at.dated));
+      return answer(this.#operations.run('command', command, at, effects, at.hasTimestamp));
     }
 
     /** One that was put together from its rows. */
     restarted(): Shard {
       const other = new Shard();
-      for (const [key, value] of this.#tables.rows()) other.#tables.feed(key, value);
-      other.service.restored(0);
+      for (const [key, value] of this.#tables.rows()) other.#tables.loadRow(key, value);
+      other.service.onRestored(0);
       return other;
     }
   }
@@ -185,15 +185,15 @@ describe('queues of a shard under random operations', () => {
         let shard = new Shard();
         const models = new Models();
         const stuffed = new Set<number>();
-        const hasRoom = (of: number): boolean => !stuffed.has(of);
+        const hasCapacity = (of: number): boolean => !stuffed.has(of);
         let real: unknown[] = [];
         let expected: unknown[] = [];
         const effects: Effects = {
           settle: (_session, lane, outcome) => real.push([lane, answer(outcome)]),
-          end: () => expect.fail('a queue must not end a session'),
+          endSession: () => expect.fail('a queue must not end a session'),
           notify: () => expect.fail('a queue must not send a notification'),
-          mayWait: () => true,
-          hasRoom,
+          canWait: () => true,
+          hasCapacity,
         };
         const delivered: string[] = [];
         const accepted: string[] = [];
@@ -204,7 +204,7 @@ describe('queues of a shard under random operations', () => {
         let time = 0;
         list.forEach((step, i) => {
           const index = i + 1;
-          const at: Position = { index, term: 1, time, date: time, dated: false, moved: 0, rules: 3 };
+          const at: Position = { index, term: 1, time, date: time, hasTimestamp: false, lastJump: 0, rules: 3 };
           real = [];
           expected = [];
           switch (step.do) {
@@ -212,7 +212,9 @@ describe('queues of a shard under random operations', () => {
               const model = models.of(step.queue);
               const body = Buffer.from(`${step.queue || 'default'} ${index} `.padEnd(step.bytes, '.'));
               const came = shard.run('queue.enqueue', [body], { queue: step.queue, session: 1 }, at, effects);
-              expect(came).to.equal(model.enqueue(models, body, hasRoom, (lane, what) => expected.push([lane, what])));
+              expect(came).to.equal(
+                model.enqueue(models, body, hasCapacity, (lane, what) => expected.push([lane, what])),
+              );
               if (typeof came === 'number') accepted.push(String(body));
               break;
             }
@@ -226,10 +228,10 @@ describe('queues of a shard under random operations', () => {
             case 'abandon': {
               const one = models.all.flatMap(({ line }) => line)[step.which];
               if (one === undefined) {
-                shard.service.abandon([{ session: 1, lane: 100_000 + index }]);
+                shard.service.cancelWaits([{ session: 1, lane: 100_000 + index }]);
               } else {
                 models.leave(({ lane }) => lane === one.lane);
-                for (const _ of [1, 2]) shard.service.abandon([one]);
+                for (const _ of [1, 2]) shard.service.cancelWaits([one]);
               }
               break;
             }
@@ -240,7 +242,7 @@ describe('queues of a shard under random operations', () => {
               break;
             case 'end':
               models.leave((one) => one.session === step.session);
-              shard.service.sessionsEnded([step.session], at, effects);
+              shard.service.onSessionsEnded([step.session], at, effects);
               break;
             case 'restart':
               shard = shard.restarted();
@@ -257,7 +259,7 @@ describe('queues of a shard under random operations', () => {
           }
           expect(real).to.deep.equal(expected);
           for (const one of real) note((one as unknown[])[1]);
-          const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.holdings();
+          const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.resourceUsage();
           expect(queues?.held).to.equal(models.count);
           expect(queue_messages?.held).to.equal(models.sum(({ messages }) => messages.length));
           expect(queue_bytes?.held).to.equal(models.sum(({ bytes }) => bytes));

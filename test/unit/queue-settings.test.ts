@@ -1,8 +1,8 @@
 /** Queue settings in the state machine and in the library: atomic changes, stored rows and earlier releases. */
 import { expect } from 'chai';
-import { prefixOf } from '../../node/services/cut.js';
+import { keyPrefixOf } from '../../node/services/cut.js';
 import { stringKey } from '../../node/services/keys.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import type { QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
 import { RemoteQueueAdmin } from '../../protocol/client/queues/upkeep.js';
@@ -142,9 +142,9 @@ describe('queue.configure', () => {
 describe('a stored row of queue settings', () => {
   it('keeps settings by name after the five positional ones', () => {
     const tables = new Tables();
-    shardMachine('s0', tables);
+    createShardMachine('s0', tables);
     const row = [3, 5, 30_000, 300_000, false, Object.entries({ a_flag: true, later_ms: 7 })];
-    tables.feed(Buffer.concat([prefixOf('queues.settings'), stringKey.encode('jobs')]), encode(row));
+    tables.loadRow(Buffer.concat([keyPrefixOf('queues.settings'), stringKey.encode('jobs')]), encode(row));
     expect([...tables.rows()].map(([, value]) => decode(value))).to.deep.equal([row]);
   });
 });

@@ -1,9 +1,9 @@
 /** The queue: first in, first out; nothing lost, nothing doubled, with commands that wait, give up, run out of time or end. */
 import { expect } from 'chai';
-import { prefixOf } from '../../node/services/cut.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { keyPrefixOf } from '../../node/services/cut.js';
+import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { type Outcome, PENDING } from '../../node/services/machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
@@ -19,7 +19,7 @@ const B = 12;
 function shard(limits: Partial<QueueLimits> = {}) {
   const tables = new Tables();
   const messages = new Messages();
-  const replica = new Replica(shardMachine('s0', tables, { queue: { ...QUEUE_LIMITS, ...limits } }, messages));
+  const replica = new Replica(createShardMachine('s0', tables, { queue: { ...QUEUE_LIMITS, ...limits } }, messages));
   const lanes = new Map<number, number>();
   const next = (session: number): number => {
     const lane = (lanes.get(session) ?? 0) + 1;
@@ -78,7 +78,7 @@ describe('queue state machine', () => {
     const { replica } = shard();
     for (const [i, length] of [0, 1, 255, 5000, 5001].entries()) {
       const value = valueBytes('x'.repeat(length));
-      const entry = firstCommandEntry(0, envelopeOf('s0', A, i + 1, 'queue.enqueue', [value]));
+      const entry = encodeFirstCommandEntry(0, envelopeOf('s0', A, i + 1, 'queue.enqueue', [value]));
       expect(answer(replica.apply(entry).outcome)).to.equal(i + 1);
       entry.fill(0);
       expect(replica.ask(B, i + 1, 'queue.dequeue', [0])).to.deep.equal([i + 1, value]);
@@ -89,9 +89,9 @@ describe('queue state machine', () => {
     const { tables, enqueue, replica } = shard();
     enqueue(A, 'a');
     const copies = new Tables();
-    const again = new Replica(shardMachine('s0', copies));
-    for (const [key, value] of tables.rows()) copies.feed(key, value);
-    again.machine.restored(replica.time);
+    const again = new Replica(createShardMachine('s0', copies));
+    for (const [key, value] of tables.rows()) copies.loadRow(key, value);
+    again.machine.onRestored(replica.time);
     again.index = replica.index;
     expect(again.ask(B, 1, 'queue.enqueue', [valueBytes('b')])).to.equal(2);
     expect(again.ask(B, 2, 'queue.dequeue', [0])).to.deep.equal([1, valueBytes('a')]);
@@ -100,25 +100,25 @@ describe('queue state machine', () => {
   it('delivers the same messages if their bodies are only in the state store, and after a restart', () => {
     const open = (store: () => StoreRows, tables: StrictTables) => {
       const read = (key: Buffer): Buffer | undefined => {
-        const value = store().get(Buffer.concat([prefixOf(MESSAGES_TABLE), key]).toString('hex'));
+        const value = store().get(Buffer.concat([keyPrefixOf(MESSAGES_TABLE), key]).toString('hex'));
         return value === undefined ? undefined : Buffer.from(value, 'hex');
       };
       const messages = new Messages(read);
-      return { messages, replica: new Replica(shardMachine('s0', tables, {}, messages)) };
+      return { messages, replica: new Replica(createShardMachine('s0', tables, {}, messages)) };
     };
     const body = (i: number) => valueBytes(`${i}:${'x'.repeat(i)}`);
     const tables = new StrictTables();
     const { messages, replica } = open(() => tables.store, tables);
     for (let i = 1; i <= 400; i++) replica.run(A, i, 'queue.enqueue', [body(i)], { confirmed: i - 1 });
-    const cut = replica.machine.cut();
+    const cut = replica.machine.beginCheckpoint();
     while (cut.next(1000) !== null);
-    cut.flushed();
+    cut.onFlushed();
     messages.shrink(0);
     expect(messages.resident).to.equal(0);
     const copies = new StrictTables();
     const again = open(() => tables.store, copies);
     feedRows(tables.store, again.replica.machine);
-    again.replica.machine.restored(replica.time);
+    again.replica.machine.onRestored(replica.time);
     again.replica.index = replica.index;
     expect(again.messages.resident).to.equal(0);
     expect(again.replica.machine.fingerprint()).to.equal(replica.machine.fingerprint());
@@ -177,7 +177,7 @@ describe('queue state machine', () => {
     enqueue(A, 'a');
     const repeat = () => message(replica.run(B, 1, 'queue.dequeue', [1000]).outcome);
     expect(repeat()).to.deep.equal([1, 'a']);
-    expect(message(replica.machine.outcome(B, 1))).to.deep.equal([1, 'a']);
+    expect(message(replica.machine.cachedResponse(B, 1))).to.deep.equal([1, 'a']);
     expect(answer(confirm(B, [1]).outcome)).to.equal(null);
     expect(repeat()).to.equal('LANE_FORGOTTEN');
   });
@@ -264,7 +264,7 @@ describe('multiple queues in a shard', () => {
     };
     for (const name of [...names, ...names]) use(name);
     expect(messages.resident + messages.indexed, 'memory reserved for the next messages').to.be.at.most(1 << 20);
-    expect(replica.machine.holdings().queues?.held).to.equal(0);
+    expect(replica.machine.resourceUsage().queues?.held).to.equal(0);
     const kept = [...tables.rows()].map(([key]) => key.toString('latin1').split('\0')[0]);
     expect(
       kept.filter((table) => table === 'queues.ids').length,

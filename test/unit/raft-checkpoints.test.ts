@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { ReplicaCounts } from '../../node/counts/replica-counts.js';
 import { InvariantError } from '../../node/raft/types.js';
 import { Replica, type ReplicaHost } from '../../node/replicas/replica.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import {
   ack,
   append,
@@ -213,7 +213,7 @@ describe('Raft replica with a paused state machine', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.rewriteUnapplied(1000, core.now);
-    const replica = new Replica(core.raft, shardMachine('s0'), 1, {} as ReplicaCounts, {} as ReplicaHost);
+    const replica = new Replica(core.raft, createShardMachine('s0'), 1, {} as ReplicaCounts, {} as ReplicaHost);
     replica.deferApply();
     expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
       [true],

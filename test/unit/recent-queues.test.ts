@@ -1,7 +1,7 @@
 /** Which queues a node tells people of: those that had something to do last. */
 import { expect } from 'chai';
 import type { GroupMachine } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { Replica } from './replica.js';
@@ -10,7 +10,7 @@ describe('recently active queues', () => {
   const shown = (machine: GroupMachine) => machine.service(Queues)?.recentQueues() ?? [];
 
   it('lists at most the eight most recently active queues that have messages or workers', () => {
-    const machine = shardMachine('s0');
+    const machine = createShardMachine('s0');
     const replica = new Replica(machine);
     replica.time = 1000;
     let lane = 0;

@@ -5,9 +5,9 @@ import { isCurrentReplica, rankReplicas } from '../../node/recover/recovery.js';
 import { replayReplica } from '../../node/recover/replay.js';
 import type { SurvivingReplica } from '../../node/recover/survivor.js';
 import { toProposal } from '../../node/replicas/replica.js';
-import { commandEntry } from '../../node/services/entry.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
-import { Sessions } from '../../node/services/sessions.js';
+import { SessionService } from '../../node/services/sessions.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
@@ -52,7 +52,7 @@ describe('recover: replay of a surviving log', () => {
     };
     const place = { group: 'c', session: 0, lane: 0, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal: '' };
     const open = { ...place, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
-    const proposals = Array.from({ length: 20 }, () => toProposal(commandEntry(encodeEnvelope(open))));
+    const proposals = Array.from({ length: 20 }, () => toProposal(encodeCommandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
     const survivor = { store: { begin: () => write }, readEntryBatch: async () => run.bytes };
@@ -63,7 +63,11 @@ describe('recover: replay of a surviving log', () => {
   it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {
     const { metadata, machine, faultyEntries } = await replayOpenings((index) => index === 2);
     expect(faultyEntries).to.deep.equal([{ index: 2, operation: 'session.open', error: 'a bug' }]);
-    expect([1, 2, 20].map((session) => machine.service(Sessions)?.alive(session))).to.deep.equal([true, false, true]);
+    expect([1, 2, 20].map((session) => machine.service(SessionService)?.isOpen(session))).to.deep.equal([
+      true,
+      false,
+      true,
+    ]);
     expect(metadata.index).to.equal(20);
   });
 

@@ -1,7 +1,13 @@
 /** Regression tests for state that was in no row, and for rows that could not be read back. */
 import { expect } from 'chai';
-import { commandEntry, dateEntry, firstCommandEntry, sweepEntry, tickEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
+import {
+  encodeCommandEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
+} from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { HashIndex } from '../../node/services/queues/hash-index.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
@@ -27,7 +33,7 @@ class Group {
     this.version = version;
     this.#id = id;
     this.#replica = new Replica(id, {});
-    this.apply(dateEntry(1_800_000_000_000, false));
+    this.apply(encodeTimestampEntry(1_800_000_000_000, false));
   }
 
   get deadline(): number {
@@ -35,7 +41,7 @@ class Group {
   }
 
   // Bypasses `Replica.apply`, which hides the clock that the rate limiter uses before the switch.
-  apply(entry: Buffer): Applied {
+  apply(entry: Buffer): ApplyResult {
     return this.#replica.machine.applyEntry(entry, {
       index: ++this.#index,
       term: 1,
@@ -60,11 +66,13 @@ class Group {
       operation: OPERATIONS[operation].number,
       body: encode(argument),
     });
-    return resultOf(this.apply(lane === 1 ? firstCommandEntry(100, envelope) : commandEntry(envelope)).outcome);
+    return resultOf(
+      this.apply(lane === 1 ? encodeFirstCommandEntry(100, envelope) : encodeCommandEntry(envelope)).outcome,
+    );
   }
 
   outcome(session: number, lane: number): Outcome | undefined {
-    return this.#replica.machine.outcome(session, lane);
+    return this.#replica.machine.cachedResponse(session, lane);
   }
 
   restart(): void {
@@ -88,7 +96,7 @@ describe('rate limiter across restarts', () => {
     shard.run(3, 'queue.consume', [10, 50_000, 0, false]);
     if (isRestarted) shard.restart();
     shard.time += 1000;
-    const [settled] = shard.apply(sweepEntry(100, [2])).settled;
+    const [settled] = shard.apply(encodeSweepEntry(100, [2])).settled;
     return (resultOf(settled?.outcome) as unknown[]).length;
   }
 
@@ -114,7 +122,7 @@ describe('schedule with a priority above 9', () => {
       const shard = new Group(RULES_V3);
       shard.run(1, 'queue.schedule', ['urgent', BODY, priority, '', '', 1000, false]);
       shard.time += 1000;
-      shard.apply(tickEntry());
+      shard.apply(encodeTickEntry());
       shard.restart();
       expect(shard.run(1, 'queue.dequeue', [0]), 'as in 0.2.0').to.equal(null);
       shard.version = RULES_V4;

@@ -1,8 +1,8 @@
 /** Words for tests of the groups' state machines: a replica fed entry by entry, as a client writes and a leader proposes them. */
 import fc from 'fast-check';
 
-import { commandEntry, firstCommandEntry, tickEntry } from '../../node/services/entry.js';
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../node/services/entry.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
@@ -88,7 +88,7 @@ export class Replica {
     this.machine = machine;
   }
 
-  apply(entry: Buffer): Applied {
+  apply(entry: Buffer): ApplyResult {
     this.index++;
     return this.machine.applyEntry(entry, { index: this.index, term: 1, time: this.time });
   }
@@ -100,10 +100,12 @@ export class Replica {
     name: N,
     argument: ArgumentOf<N>,
     options: EnvelopeOptions = {},
-  ): Applied {
+  ): ApplyResult {
     const envelope = envelopeOf(this.machine.group, session, lane, name, argument, options);
     const known = this.machine.hasLane(session) || this.machine.group === 'c';
-    return this.apply(known ? commandEntry(envelope) : firstCommandEntry(this.machine.horizon, envelope));
+    return this.apply(
+      known ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(this.machine.sweptIndex, envelope),
+    );
   }
 
   /** Applies a command and gives its answer. */
@@ -118,9 +120,9 @@ export class Replica {
   }
 
   /** Lets cluster time pass, then applies a tick. */
-  wait(ms: number): Applied {
+  wait(ms: number): ApplyResult {
     this.time += ms;
-    return this.apply(tickEntry());
+    return this.apply(encodeTickEntry());
   }
 
   /** The answer to a read. */

@@ -1,9 +1,9 @@
 /** Replicas: the same entries, well formed or not, bring all of them to the same state. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { sweepEntry } from '../../node/services/entry.js';
+import { encodeSweepEntry } from '../../node/services/entry.js';
 import type { GroupMachine } from '../../node/services/group-machine.js';
-import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { anyEntry, openEntry } from './entries.js';
 import { Replica, valueBytes } from './replica.js';
@@ -13,11 +13,11 @@ import { feedRows, rowsOf } from './strict-tables.js';
 const A = 11;
 const B = 12;
 
-const shard = () => new Replica(shardMachine('s0'));
+const shard = () => new Replica(createShardMachine('s0'));
 
 describe('determinism of replicas', () => {
   const machineOf = (group: 'c' | 's0', tables: Tables): GroupMachine =>
-    group === 'c' ? coordinationMachine(tables).machine : shardMachine('s0', tables);
+    group === 'c' ? createCoordinationMachine(tables).machine : createShardMachine('s0', tables);
 
   for (const group of ['c', 's0'] as const) {
     it(`reaches the same state in group ${group} from any entries, regardless of restarts and table history`, () => {
@@ -39,7 +39,7 @@ describe('determinism of replicas', () => {
                 tables = new Tables();
                 restarted = machineOf(group, tables);
                 feedRows(rows, tables);
-                restarted.restored(time);
+                restarted.onRestored(time);
               }
               time += ms;
               const at = { index: i + 1, term: 1, time };
@@ -76,9 +76,9 @@ describe('determinism of replicas', () => {
     note();
     s0.run(B, 3, 'lane.confirm', [[2]]);
     note();
-    s0.apply(sweepEntry(50, []));
+    s0.apply(encodeSweepEntry(50, []));
     note();
-    s0.apply(sweepEntry(50, [A]));
+    s0.apply(encodeSweepEntry(50, [A]));
     note();
   });
 });

@@ -1,12 +1,12 @@
 /** A table with the rows of a plain one and another history: what depends on history shows. */
 import { StoredTable } from '../../node/services/stored-table.js';
-import type { MakeTable } from '../../node/services/tables.js';
+import type { TableFactory } from '../../node/services/tables.js';
 
 /**
  * A table that is made anew, its rows put in backwards, every few changes: as replicas built from snapshots differ in history. It is
  * to be looked at, and cannot be cut.
  */
-export const restless: MakeTable = (key, row) => {
+export const restless: TableFactory = (key, row) => {
   let inner = new StoredTable(key, row);
   let changes = 0;
   const stir = (): void => {
@@ -23,7 +23,7 @@ export const restless: MakeTable = (key, row) => {
       return inner.size;
     },
     generation: 1,
-    dirty: 0,
+    dirtyBytes: 0,
     get version() {
       return inner.version;
     },
@@ -38,8 +38,8 @@ export const restless: MakeTable = (key, row) => {
     scan: (from, to) => [...inner.scan(from, to)][Symbol.iterator](),
     rows: () => inner.rows(),
     load: (one, value) => inner.load(one, value),
-    cut: refuse,
+    beginCheckpoint: refuse,
     write: refuse,
-    flushed: refuse,
+    onFlushed: refuse,
   };
 };

@@ -4,12 +4,18 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { Cut } from '../../node/services/cut.js';
-import { commandEntry, fencesEntry, firstCommandEntry, sweepEntry, tickEntry } from '../../node/services/entry.js';
-import type { Applied, GroupMachine } from '../../node/services/group-machine.js';
+import type { CheckpointView } from '../../node/services/cut.js';
+import {
+  encodeCommandEntry,
+  encodeFencesEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+} from '../../node/services/entry.js';
+import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { Locks } from '../../node/services/locks/locks.js';
-import type { Holdings } from '../../node/services/machine.js';
-import { coordinationMachine, shardMachine } from '../../node/services/machines.js';
+import type { ResourceUsage } from '../../node/services/machine.js';
+import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { anyDate, anyEntry } from './entries.js';
@@ -27,7 +33,7 @@ type Group = 'c' | 's0';
 interface Looks {
   readonly fingerprint: string;
   readonly deadline: number;
-  readonly holdings: Holdings;
+  readonly holdings: ResourceUsage;
   /** What it answers to all kinds of reads, and its fencing floor in `c`. */
   readonly answers: readonly unknown[];
 }
@@ -58,9 +64,11 @@ class Node {
   #locks: Locks | undefined;
   readonly group: Group;
   /** The log, and what each entry brought about. */
-  readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: Applied }[] = [];
+  readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
   time = 0;
-  #cut: { readonly rows: Cut; readonly looks: Looks; readonly count: number; readonly time: number } | undefined;
+  #cut:
+    | { readonly rows: CheckpointView; readonly looks: Looks; readonly count: number; readonly time: number }
+    | undefined;
   #flushed: Checkpoint;
 
   constructor(group: Group) {
@@ -78,7 +86,12 @@ class Node {
   do(act: Act): void {
     switch (act.do) {
       case 'cut':
-        this.#cut ??= { looks: this.#looks(), rows: this.machine.cut(), count: this.log.length, time: this.time };
+        this.#cut ??= {
+          looks: this.#looks(),
+          rows: this.machine.beginCheckpoint(),
+          count: this.log.length,
+          time: this.time,
+        };
         break;
       case 'tell':
         this.tell(act.bytes_max);
@@ -96,9 +109,9 @@ class Node {
     this.tables = new StrictTables();
     this.machine = this.#make();
     feedRows(rows, this.machine);
-    this.machine.restored(time);
+    this.machine.onRestored(time);
     expect(this.#looks()).to.deep.equal(looks);
-    expect(this.tables.dirty).to.equal(0);
+    expect(this.tables.dirtyBytes).to.equal(0);
     this.log.slice(count).forEach(({ entry, time: at, applied }, i) => {
       expect(this.machine.applyEntry(entry, { index: count + i + 1, term: 1, time: at })).to.deep.equal(applied);
     });
@@ -109,7 +122,7 @@ class Node {
   tell(bytes_max: number): void {
     if (this.#cut === undefined || this.#cut.rows.next(bytes_max) !== null) return;
     const { rows, looks, count, time } = this.#cut;
-    rows.flushed();
+    rows.onFlushed();
     this.#flushed = { rows: new Map(this.tables.store), looks, count, time };
     this.#cut = undefined;
   }
@@ -122,8 +135,8 @@ class Node {
   }
 
   #make(): GroupMachine {
-    if (this.group === 's0') return shardMachine('s0', this.tables);
-    const { machine, locks } = coordinationMachine(this.tables);
+    if (this.group === 's0') return createShardMachine('s0', this.tables);
+    const { machine, locks } = createCoordinationMachine(this.tables);
     this.#locks = locks;
     return machine;
   }
@@ -134,7 +147,12 @@ class Node {
       return answer(machine.read(OPERATIONS[name].number, encode(argument)));
     });
     if (this.#locks !== undefined) answers.push(this.#locks.floor(BEHIND_ALL));
-    return { fingerprint: machine.fingerprint(), deadline: machine.deadline(), holdings: machine.holdings(), answers };
+    return {
+      fingerprint: machine.fingerprint(),
+      deadline: machine.deadline(),
+      holdings: machine.resourceUsage(),
+      answers,
+    };
   }
 }
 
@@ -202,12 +220,12 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
   return list.map((all) => {
     const last = new Map<number, number>();
     return all.map(([step, ms, back], i): [Buffer, number] => {
-      if (step === null) return [tickEntry(), ms];
+      if (step === null) return [encodeTickEntry(), ms];
       if ('date' in step) return [step.date, ms];
-      if ('floor' in step) return [fencesEntry(step.floor), ms];
+      if ('floor' in step) return [encodeFencesEntry(step.floor), ms];
       if ('swept' in step) {
         for (const gone of step.swept) last.delete(gone);
-        return [sweepEntry(i + 5, step.swept), ms];
+        return [encodeSweepEntry(i + 5, step.swept), ms];
       }
       const { of, what } = step;
       const before = last.get(of) ?? 0;
@@ -215,7 +233,7 @@ const shardEntries: fc.Arbitrary<Entries> = (() => {
       last.set(of, Math.max(before, lane));
       const options = { confirmed: Math.max(0, lane - 1 - 4 * back), fence: step.fence };
       const envelope = envelopeOf('s0', of, lane, what.name, what.value as never, options);
-      return [before === 0 ? firstCommandEntry(1000, envelope) : commandEntry(envelope), ms];
+      return [before === 0 ? encodeFirstCommandEntry(1000, envelope) : encodeCommandEntry(envelope), ms];
     });
   });
 })();

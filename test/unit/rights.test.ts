@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { checkLogin, checkPermissions } from '../../node/requests/access.js';
 import { requiredAccessOf } from '../../node/requests/needs.js';
-import { commandEntry } from '../../node/services/entry.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import type { Message } from '../../protocol/messages.js';
@@ -16,7 +16,7 @@ const SECRET = hashSecret('a secret');
 
 /** What somebody with these rights is answered; undefined when he may. */
 function answer(may: string, message: Message): string | undefined {
-  const { machine, sessions, users } = coordinationMachine();
+  const { machine, sessions, users } = createCoordinationMachine();
   const rights = may === 'join' ? [{ level: 'join', kind: '', names: '' } as const] : parsePermissions(may.split(' '));
   if (typeof rights === 'string') throw new Error(rights);
   let index = 0;
@@ -24,7 +24,7 @@ function answer(may: string, message: Message): string | undefined {
     const session = name === 'session.open' ? 0 : 1;
     const place = { group: 'c', session, lane: session, confirmed: 0, deadline_ms: 0, name: '', fence: '', principal };
     const envelope = encodeEnvelope({ ...place, operation: OPERATIONS[name].number, body: encode(argument) });
-    machine.applyEntry(commandEntry(envelope), { index: ++index, term: 1, time: 0, version: 4 });
+    machine.applyEntry(encodeCommandEntry(envelope), { index: ++index, term: 1, time: 0, version: 4 });
   };
   run('session.open', ['operator', 10_000], '');
   run('session.open', ['own', 10_000], 'ann');

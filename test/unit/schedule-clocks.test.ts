@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
 import { findCronProblem } from '../../node/requests/cron-check.js';
-import { dateEntry, decodeEntry, planEntry } from '../../node/services/entry.js';
+import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { Queues } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
@@ -42,13 +42,13 @@ function led(start: number, version = 4) {
     for (let turn = 0; turn < 30; turn++) {
       planner.onIterationEnd(replica.time + turn);
       for (const entry of proposals.splice(0)) apply(entry);
-      if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(dateEntry(leader.wall, false));
+      if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(encodeTimestampEntry(leader.wall, false));
     }
   };
   const move = (counted: number, wall: number, isSet: boolean) => {
     replica.time += counted;
     leader.wall += wall;
-    apply(dateEntry(leader.wall, isSet));
+    apply(encodeTimestampEntry(leader.wall, isSet));
     settle();
   };
   const argumentOf = (when: string | number, timezone = '', skips = false, name = 's'): ArgumentOf<'queue.schedule'> =>
@@ -120,7 +120,7 @@ describe('late runs of a schedule', () => {
   it('are not lost if the cluster stops between a run and the planning of the next run', () => {
     const { set, apply, pass, jobs } = led(2 * HOUR);
     set(NIGHTLY);
-    apply(dateEntry(MIDNIGHT + 3 * HOUR, false));
+    apply(encodeTimestampEntry(MIDNIGHT + 3 * HOUR, false));
     pass(DAY + 2 * HOUR);
     expect(jobs()).to.equal(2);
   });
@@ -131,7 +131,7 @@ describe('a schedule that runs every second', () => {
     const { set, store, apply, planOnce } = led(0);
     set('* * * * * *', '', false, 'pulse');
     for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
-    apply(dateEntry(MIDNIGHT + 1000, false));
+    apply(encodeTimestampEntry(MIDNIGHT + 1000, false));
     expect(planOnce()).to.deep.equal(['pulse', 'z', 'a']);
   });
 });
@@ -203,7 +203,7 @@ describe('a cron schedule when the wall clock jumps', () => {
   it('still runs at its planned time while the wall-clock time is unknown', () => {
     const { set, apply, replica, jobs } = led(2 * HOUR);
     set(NIGHTLY);
-    apply(dateEntry(0, false));
+    apply(encodeTimestampEntry(0, false));
     expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
     replica.wait(HOUR);
     expect(jobs()).to.equal(1);
@@ -223,7 +223,7 @@ describe('a cron schedule created by release 0.2.0', () => {
   it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
     const { store, apply, replica, elect, next } = led(0, 3);
     store(NIGHTLY, 'Europe/Berlin');
-    apply(planEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
+    apply(encodePlanEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
     expect(next()).to.equal(null);
     elect(4);
     expect(next()).to.equal(2 * HOUR);

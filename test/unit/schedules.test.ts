@@ -1,8 +1,8 @@
 /** Schedules: one for each name, by a span or by a calendar, also through stops of the cluster. */
 import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
-import { decodeEntry, type Plan, planEntry } from '../../node/services/entry.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../node/services/entry.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { listSchedules, setSchedule } from '../../protocol/client/queues/schedules.js';
 import type { ScheduleOptions } from '../../protocol/client/types.js';
@@ -118,9 +118,9 @@ describe('queue scheduling', () => {
     await set('a', 1, { every_ms: HOUR });
     await set('b', 2, { cron: '@hourly' });
     const copies = new Tables();
-    const copy = new Replica(shardMachine('s0', copies));
+    const copy = new Replica(createShardMachine('s0', copies));
     feedRows(rowsOf(tables), copies);
-    copy.machine.restored(replica.time);
+    copy.machine.onRestored(replica.time);
     expect(copy.machine.deadline()).to.equal(replica.machine.deadline());
     expect(ask(P, 'queue.unschedule', ['a'])).to.equal(true);
     expect(ask(P, 'queue.unschedule', ['a'])).to.equal(false);
@@ -131,14 +131,14 @@ describe('queue scheduling', () => {
   it("ignores a leader's plan for an outdated, unknown or already planned schedule", async () => {
     const { replica, ask, all } = planned();
     ask(P, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
-    const [{ made } = { made: 0 }] = replica.machine.unplanned();
-    const plan = (...plans: Plan[]) => replica.apply(planEntry(1000, plans));
+    const [{ made } = { made: 0 }] = replica.machine.unplannedSchedules();
+    const plan = (...plans: PlannedRun[]) => replica.apply(encodePlanEntry(1000, plans));
     plan(['jobs', 'a', made - 1, 2000], ['jobs', 'b', made, 2000]);
     expect((await all())[0]?.next_ms).to.equal(null);
     plan(['jobs', 'a', made, 5000]);
     plan(['jobs', 'a', made, 9000]);
     expect((await all())[0]?.next_ms).to.equal(4000);
-    expect(decodeEntry(planEntry(7, []))).to.deep.equal({ kind: 'plan', wall: 7, plans: [] });
+    expect(decodeEntry(encodePlanEntry(7, []))).to.deep.equal({ kind: 'plan', wall: 7, plans: [] });
   });
 
   it('rejects a schedule without exactly one of `cron` and `every_ms`, or with an unknown `missed`', async () => {

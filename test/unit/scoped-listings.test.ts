@@ -1,7 +1,7 @@
 /** A user without `read all` lists exactly the names that their permissions cover. */
 import { expect } from 'chai';
-import { fitsGlob } from '../../node/services/glob.js';
-import { Scope } from '../../node/services/scope.js';
+import { matchesGlob } from '../../node/services/glob.js';
+import { ListingScope } from '../../node/services/scope.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { OperationName } from '../../protocol/operations.js';
@@ -22,7 +22,7 @@ function scan(names: readonly string[], patterns: readonly string[], prefix = ''
       yield [name, null] as const;
     }
   }
-  return { found: [...new Scope(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
+  return { found: [...new ListingScope(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
 }
 
 describe('a listing scope', () => {
@@ -39,7 +39,7 @@ describe('a listing scope', () => {
         (name) =>
           name.startsWith(prefix) &&
           (after === undefined || name > after) &&
-          patterns.some((pattern) => fitsGlob(name, pattern)),
+          patterns.some((pattern) => matchesGlob(name, pattern)),
       );
       expect(scan(names, patterns, prefix, after).found, `${patterns} ${prefix} ${after}`).to.deep.equal(expected);
     }

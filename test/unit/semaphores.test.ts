@@ -180,7 +180,7 @@ describe('semaphore service', () => {
           most = Math.max(limit, Math.min(most, held));
           expect(held).to.be.at.most(most);
           expect(free).to.equal(Math.max(0, limit - held));
-          expect(waiting).to.equal(any.coordination.machine.holdings().semaphore_waiters?.held);
+          expect(waiting).to.equal(any.coordination.machine.resourceUsage().semaphore_waiters?.held);
           if (free >= 3) expect(waiting, 'no request waits while enough permits are free').to.equal(0);
         }
         any.expire(...parties);

@@ -1,8 +1,8 @@
 /** The TTLs of sessions: never over too early, kept alive only by a leader that is sure of itself, and over in the end. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { commandEntry } from '../../node/services/entry.js';
-import { LEAVING_SINCE } from '../../node/services/sessions.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
+import { DEFERRED_CLOSE_SINCE } from '../../node/services/sessions.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
 
@@ -24,7 +24,7 @@ describe('session expiry on the leader', () => {
 
   beforeEach(() => begin(['n1', 'n2', 'n3']));
 
-  const alive = (session: number, id = 'n1') => world.node(id).sessions.alive(session);
+  const alive = (session: number, id = 'n1') => world.node(id).sessions.isOpen(session);
 
   /** Asks a node to keep a session alive; what it answers is in `client.said` under the number returned. */
   function ask(session: number, id = 'n1'): number {
@@ -77,8 +77,8 @@ describe('session expiry on the leader', () => {
 
   it("does not renew a cache's session that another client has asked to close", () => {
     const session = world.open('n1', TTL_MS, 'cache:n1');
-    const close = commandEntry(envelopeOf('c', world.open('n1', TTL_MS), 1, 'session.close', [session]));
-    world.replica('n1', 'c').propose(toProposal(close, LEAVING_SINCE), null);
+    const close = encodeCommandEntry(envelopeOf('c', world.open('n1', TTL_MS), 1, 'session.close', [session]));
+    world.replica('n1', 'c').propose(toProposal(close, DEFERRED_CLOSE_SINCE), null);
     world.turn();
     const asked = ask(session);
     world.until(() => client.said[asked] !== undefined);

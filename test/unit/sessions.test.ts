@@ -1,7 +1,12 @@
 /** Sessions: opened and ended by entries, the same on every replica; what one had in group `c` goes with it. */
 import { expect } from 'chai';
-import { commandEntry, dateEntry, expireEntry, sweepEntry } from '../../node/services/entry.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import {
+  encodeCommandEntry,
+  encodeExpireEntry,
+  encodeSweepEntry,
+  encodeTimestampEntry,
+} from '../../node/services/entry.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { SESSION_SERVICE } from '../../protocol/services/sessions.js';
@@ -11,7 +16,7 @@ const ROWS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
 
 function coordination(limits: { sessions_max?: number } = {}) {
   const tables = new Tables();
-  const { machine, sessions } = coordinationMachine(tables, limits);
+  const { machine, sessions } = createCoordinationMachine(tables, limits);
   const c = new Replica(machine);
   const open = (client = 'cli-1', ttl_ms = 10_000) => c.ask(0, 0, 'session.open', [client, ttl_ms]);
   return { tables, machine, sessions, c, open, opened: (client?: string, ttl?: number) => open(client, ttl) as number };
@@ -23,35 +28,35 @@ describe('session service', () => {
     c.index = 41;
     c.time = 5000;
     expect(open('cli-1', 10_000)).to.equal(42);
-    expect(sessions.find(42)).to.deep.equal({ id: 42, client: 'cli-1', ttl_ms: 10_000, opened: 5000 });
-    expect(sessions.alive(42)).to.equal(true);
-    expect(sessions.alive(41)).to.equal(false);
+    expect(sessions.find(42)).to.deep.equal({ id: 42, client: 'cli-1', ttl_ms: 10_000, openedAt: 5000 });
+    expect(sessions.isOpen(42)).to.equal(true);
+    expect(sessions.isOpen(41)).to.equal(false);
   });
 
   it("leaves a cache's session to expire by TTL if another client closes it, because the cache may still serve hits", () => {
     const { c, sessions, opened } = coordination();
     const [cache, other, next] = [opened('cache:n1'), opened('cli-1'), opened('cache:n1')];
     expect(c.ask(other, 1, 'session.close', [cache])).to.equal(true);
-    expect([sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([true, true]);
+    expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true]);
     expect(c.ask(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
-    expect([sessions.alive(cache), sessions.isLeaving(cache)]).to.deep.equal([false, false]);
+    expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([false, false]);
     expect(c.ask(next, 2, 'session.close', [next]), 'closed by itself').to.equal(true);
-    expect(sessions.alive(next)).to.equal(false);
+    expect(sessions.isOpen(next)).to.equal(false);
   });
 
   it('distinguishes cache sessions from client sessions with the same name, once all members support it', () => {
     const { c, sessions, opened } = coordination();
     const open = (name: string) => c.ask(0, 0, 'session.open', ['cache:n1', 10_000], { name }) as number;
     const before = opened('cache:n1');
-    c.apply(dateEntry(1_000_000, false));
+    c.apply(encodeTimestampEntry(1_000_000, false));
     const [cache, client, other] = [open('cache'), open(''), opened('cli-1')];
-    const nodes = [before, cache, client, other].map((id) => [...sessions.ofNodes(id)][0]?.node);
+    const nodes = [before, cache, client, other].map((id) => [...sessions.allWithNodes(id)][0]?.node);
     expect(nodes).to.deep.equal(['n1', 'n1', undefined, undefined]);
     for (const [lane, id] of [client, cache].entries()) c.ask(other, lane + 1, 'session.close', [id]);
-    expect([sessions.alive(client), sessions.isLeaving(cache)]).to.deep.equal([false, true]);
+    expect([sessions.isOpen(client), sessions.isExpiring(cache)]).to.deep.equal([false, true]);
     const namesake = open('');
     c.ask(namesake, 1, 'session.close', [before]);
-    expect(sessions.isLeaving(before), 'a client with the same name cannot know that the cache has stopped').to.equal(
+    expect(sessions.isExpiring(before), 'a client with the same name cannot know that the cache has stopped').to.equal(
       true,
     );
   });
@@ -100,7 +105,7 @@ describe('session service', () => {
     const first = opened();
     opened();
     expect(open()).to.equal('OVERLOADED');
-    c.apply(expireEntry([first]));
+    c.apply(encodeExpireEntry([first]));
     expect(open()).to.be.a('number');
   });
 
@@ -110,7 +115,7 @@ describe('session service', () => {
     const applied = c.run(id, 1, 'session.close', [id]);
     expect(answer(applied.outcome)).to.equal(true);
     expect(applied.ended).to.deep.equal([id]);
-    expect(sessions.alive(id)).to.equal(false);
+    expect(sessions.isOpen(id)).to.equal(false);
     expect(c.machine.hasLane(id)).to.equal(false);
     expect([...c.machine.sessions()]).to.deep.equal([]);
     expect(c.ask(id, 1, 'session.close', [id])).to.equal('SESSION_EXPIRED');
@@ -120,7 +125,7 @@ describe('session service', () => {
     const { c, sessions, opened } = coordination();
     const [mine, other] = [opened(), opened()];
     expect(c.run(mine, 1, 'session.close', [other])).to.deep.include({ ended: [other] });
-    expect(sessions.alive(other)).to.equal(false);
+    expect(sessions.isOpen(other)).to.equal(false);
     const repeat = c.run(mine, 1, 'session.close', [other]);
     expect(answer(repeat.outcome)).to.equal(true);
     expect(repeat.ended).to.deep.equal([]);
@@ -132,7 +137,7 @@ describe('session service', () => {
     const { c, opened, sessions } = coordination();
     const [closed, expired, alive] = [opened(), opened(), opened()];
     c.run(closed, 1, 'session.close', [closed]);
-    const applied = c.apply(expireEntry([closed, expired, 999, expired]));
+    const applied = c.apply(encodeExpireEntry([closed, expired, 999, expired]));
     expect(applied.ended).to.deep.equal([expired]);
     expect(applied.outcome).to.equal(undefined);
     expect([...sessions.all()].map(({ id }) => id)).to.deep.equal([alive]);
@@ -142,9 +147,9 @@ describe('session service', () => {
     const { c, opened } = coordination();
     const id = opened();
     c.ask(id, 1, 'session.close', [999]);
-    c.apply(expireEntry([id]));
+    c.apply(encodeExpireEntry([id]));
     for (const lane of [1, 2, 3]) expect(c.ask(id, lane, 'session.close', [id])).to.equal('SESSION_EXPIRED');
-    expect(c.machine.outcome(id, 1)).to.equal(undefined);
+    expect(c.machine.cachedResponse(id, 1)).to.equal(undefined);
   });
 
   it('leaves no rows after a session closes', () => {
@@ -177,25 +182,25 @@ describe('session service', () => {
   it('ignores a sweep entry in the coordination group', () => {
     const { c, opened, sessions } = coordination();
     const id = opened();
-    expect(c.apply(sweepEntry(1000, [id])).ended).to.deep.equal([]);
-    expect(sessions.alive(id)).to.equal(true);
-    expect(c.machine.ignored).to.equal(1);
+    expect(c.apply(encodeSweepEntry(1000, [id])).ended).to.deep.equal([]);
+    expect(sessions.isOpen(id)).to.equal(true);
+    expect(c.machine.ignoredEntries).to.equal(1);
   });
 
   it('restores sessions and cached responses from existing rows', () => {
     const { c, opened, tables } = coordination();
     const id = opened();
     c.ask(id, 1, 'session.close', [999]);
-    const { machine, sessions } = coordinationMachine(tables);
-    expect(sessions.alive(id)).to.equal(true);
-    expect(answer(machine.outcome(id, 1))).to.equal(false);
+    const { machine, sessions } = createCoordinationMachine(tables);
+    expect(sessions.isOpen(id)).to.equal(true);
+    expect(answer(machine.cachedResponse(id, 1))).to.equal(false);
   });
 
   it('rejects malformed arguments, a read sent as a command, and a command sent as a read', () => {
     const { c, opened } = coordination();
     const id = opened();
     const wrong = envelopeOf('c', id, 1, 'session.list', []);
-    expect(answer(c.apply(commandEntry(wrong)).outcome), 'a read').to.equal('INVALID');
+    expect(answer(c.apply(encodeCommandEntry(wrong)).outcome), 'a read').to.equal('INVALID');
     expect(c.ask(id, 2, 'session.close', [] as never)).to.equal('INVALID');
     expect(c.look('session.close', [id])).to.equal('INVALID');
     expect(c.look('session.list', [1] as never)).to.equal('INVALID');

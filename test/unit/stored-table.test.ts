@@ -1,9 +1,9 @@
 /** Tables that are cut: what is told is what was there at the cut, and only what the state store does not know yet. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { Cut } from '../../node/services/cut.js';
+import type { CheckpointView } from '../../node/services/cut.js';
 import { numberKey, stringKey, tupleKey } from '../../node/services/keys.js';
-import { numberRow, type RowForm } from '../../node/services/stored-table.js';
+import { numberRow, type RowCodec } from '../../node/services/stored-table.js';
 import type { Table } from '../../node/services/table.js';
 import { BadRow, Tables } from '../../node/services/tables.js';
 import { u32 } from '../../protocol/fields.js';
@@ -14,12 +14,12 @@ interface Box {
   n: number;
 }
 
-const BOX: RowForm<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
+const BOX: RowCodec<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
 
 /** Tables with one table, and words for what is told of it: '+key' for a row, '-key' for one that is gone. */
 function boxes(tables: Tables = new StrictTables()) {
   const table = tables.open('boxes', numberKey, BOX);
-  const told = (cut: Cut, bytes_max = 1 << 20): string[] => {
+  const told = (cut: CheckpointView, bytes_max = 1 << 20): string[] => {
     const words: string[] = [];
     for (let slice = cut.next(bytes_max); slice !== null; slice = cut.next(bytes_max))
       for (const [key, value] of unpacked(slice)) {
@@ -34,9 +34,9 @@ function boxes(tables: Tables = new StrictTables()) {
     told,
     /** A whole cut. */
     cut: (): string[] => {
-      const cut = tables.cut();
+      const cut = tables.beginCheckpoint();
       const words = told(cut);
-      cut.flushed();
+      cut.onFlushed();
       return words;
     },
     change: (key: number, n: number) => {
@@ -99,38 +99,38 @@ describe('checkpoint view of a table', () => {
     cut();
     for (const key of [1, 2, 3]) change(key, 10);
     table.delete(4);
-    const under = tables.cut();
+    const under = tables.beginCheckpoint();
     change(1, 11);
     table.delete(2);
     table.put(3, { n: 11 });
     table.put(4, { n: 11 });
     table.put(5, { n: 11 });
     expect(told(under)).to.deep.equal(['+1', '+2', '+3', '-4']);
-    under.flushed();
+    under.onFlushed();
     expect(cut()).to.deep.equal(['+1', '-2', '+3', '+4', '+5']);
   });
 
   it('treats a row of the current view as stored if the row is deleted while the view is read', () => {
     const { tables, table, told, cut } = boxes();
     table.put(1, { n: 1 });
-    const under = tables.cut();
+    const under = tables.beginCheckpoint();
     table.delete(1);
     table.put(2, { n: 2 });
     table.delete(2);
     expect(told(under)).to.deep.equal(['+1']);
-    under.flushed();
+    under.onFlushed();
     expect(cut()).to.deep.equal(['-1']);
   });
 
   it('allows one view at a time, which must be read completely before it is flushed', () => {
     const { tables, table, told } = boxes();
     table.put(1, { n: 1 });
-    const cut = tables.cut();
-    expect(() => tables.cut()).to.throw('before the previous one was flushed');
-    expect(() => cut.flushed()).to.throw('before all its rows were read');
+    const cut = tables.beginCheckpoint();
+    expect(() => tables.beginCheckpoint()).to.throw('before the previous one was flushed');
+    expect(() => cut.onFlushed()).to.throw('before all its rows were read');
     told(cut);
-    cut.flushed();
-    tables.cut();
+    cut.onFlushed();
+    tables.beginCheckpoint();
   });
 
   it('keeps the state store consistent under random operations and slice sizes', () => {
@@ -147,14 +147,14 @@ describe('checkpoint view of a table', () => {
       fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
         let strict = new StrictTables();
         let group = boxes(strict);
-        let cut: Cut | undefined;
+        let cut: CheckpointView | undefined;
         steps.forEach(([what, n], i) => {
           if (what === 'put') group.table.put(n, { n: i });
           else if (what === 'change') group.change(n, i);
           else if (what === 'delete') group.table.delete(n);
-          else if (what === 'cut') cut ??= strict.cut();
+          else if (what === 'cut') cut ??= strict.beginCheckpoint();
           else if (what === 'next' && cut?.next(n) === null) {
-            cut.flushed();
+            cut.onFlushed();
             cut = undefined;
           } else if (what === 'restart') {
             const { store } = strict;
@@ -166,9 +166,9 @@ describe('checkpoint view of a table', () => {
         });
         if (cut !== undefined) {
           while (cut.next(64) !== null);
-          cut.flushed();
+          cut.onFlushed();
         }
-        const last = strict.cut();
+        const last = strict.beginCheckpoint();
         while (last.next(64) !== null);
       }),
       { numRuns: 300 },
@@ -180,7 +180,7 @@ describe('checkpoint view of a table', () => {
     const table = tables.open('rows', numberKey, { pack: (v: Buffer) => v, unpack: (v) => v as Buffer });
     for (let key = 0; key < 1000; key++) table.put(key, Buffer.alloc(key === 500 ? 100_000 : 100));
     const sizes: number[] = [];
-    const cut = tables.cut();
+    const cut = tables.beginCheckpoint();
     for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) {
       expect(slice.byteOffset, 'each slice has its own buffer').to.equal(0);
       sizes.push(slice.length);
@@ -202,10 +202,10 @@ describe('checkpoint view of a table', () => {
       change(9980, 2);
       for (let key = 3; key < 990; key++) table.delete(10 * key);
       for (let key = 0; key < 600; key++) table.delete(10 * key + 5);
-      const under = tables.cut();
+      const under = tables.beginCheckpoint();
       for (let key = 0; key < during; key++) table.put(10 * key + 5, { n: key });
       expect(told(under, 1000)).to.include('+9980');
-      under.flushed();
+      under.onFlushed();
       expect(cut()).to.have.length(during);
     });
 
@@ -214,12 +214,12 @@ describe('checkpoint view of a table', () => {
     for (let key = 0; key < 100_000; key++) table.put(key, { n: 0 });
     cut();
     change(99_999, 1);
-    expect(told(tables.cut()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
+    expect(told(tables.beginCheckpoint()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
     const other = boxes(new Tables());
     for (let key = 0; key < 100_000; key++) other.table.put(key, { n: 0 });
     other.cut();
     other.change(99_999, 1);
-    const under = other.tables.cut();
+    const under = other.tables.beginCheckpoint();
     // Whatever changes after the cut is in the same blocks, and not of the cut.
     for (let key = 0; key < 99_999; key++) other.change(key, 2);
     let empty = 0;
@@ -229,25 +229,25 @@ describe('checkpoint view of a table', () => {
 
   it('tracks the row count and the approximate size of changed rows', () => {
     const { tables, table, cut, change } = boxes();
-    expect([table.size, tables.dirty]).to.deep.equal([0, 0]);
+    expect([table.size, tables.dirtyBytes]).to.deep.equal([0, 0]);
     for (let key = 0; key < 100; key++) table.put(key, { n: 1_000_000 });
     expect(table.size).to.equal(100);
-    expect(tables.dirty).to.be.greaterThan(100);
+    expect(tables.dirtyBytes).to.be.greaterThan(100);
     cut();
-    expect(tables.dirty).to.equal(0);
+    expect(tables.dirtyBytes).to.equal(0);
     change(1, 2);
-    const one = tables.dirty;
+    const one = tables.dirtyBytes;
     expect(one).to.be.greaterThan(0);
     change(1, 3);
-    expect(tables.dirty, 'counted once').to.equal(one);
+    expect(tables.dirtyBytes, 'counted once').to.equal(one);
     table.delete(1);
     table.delete(2);
-    expect(tables.dirty).to.equal(2 * one);
+    expect(tables.dirtyBytes).to.equal(2 * one);
     table.put(200, { n: 1 });
     table.delete(200);
-    expect(tables.dirty, 'left no trace').to.equal(2 * one);
+    expect(tables.dirtyBytes, 'left no trace').to.equal(2 * one);
     table.put(1, { n: 1 });
-    expect(tables.dirty, 'a row that is deleted and inserted again counts once').to.equal(2 * one);
+    expect(tables.dirtyBytes, 'a row that is deleted and inserted again counts once').to.equal(2 * one);
   });
 });
 
@@ -261,7 +261,7 @@ describe('tables of a Raft group', () => {
       table.put('y', 1);
       table.put('x', 1);
     }
-    const slice = tables.cut().next(1000) ?? Buffer.alloc(0);
+    const slice = tables.beginCheckpoint().next(1000) ?? Buffer.alloc(0);
     const keys = unpacked(slice).map(([key]) => Buffer.from(key, 'hex').toString('latin1'));
     expect(keys).to.deep.equal(['a\0x\0', 'a\0y\0', 'b\0x\0', 'b\0y\0', 'b.c\0x\0', 'b.c\0y\0']);
   });
@@ -285,22 +285,22 @@ describe('tables of a Raft group', () => {
     const before = new StrictTables();
     const form = tupleKey('string', 'number');
     before.open('t', form, numberRow).put(['a', 1], 7);
-    const cut = before.cut();
+    const cut = before.beginCheckpoint();
     while (cut.next(1000) !== null);
-    cut.flushed();
+    cut.onFlushed();
     const after = new StrictTables();
     const table = after.open('t', form, numberRow);
     feedRows(before.store, after);
     expect(table.get(['a', 1])).to.equal(7);
     expect(after.fingerprint()).to.equal(before.fingerprint());
-    expect(after.dirty).to.equal(0);
-    expect(after.cut().next(1000)).to.equal(null);
+    expect(after.dirtyBytes).to.equal(0);
+    expect(after.beginCheckpoint().next(1000)).to.equal(null);
   });
 
   it('reject a malformed row or a row of an unknown table with an explanatory error', () => {
     const tables = new Tables();
     open(tables, 't');
-    const row = (key: string, value: number[]) => () => tables.feed(Buffer.from(key, 'latin1'), Buffer.from(value));
+    const row = (key: string, value: number[]) => () => tables.loadRow(Buffer.from(key, 'latin1'), Buffer.from(value));
     for (const bad of [
       row('u\0x\0', [1]),
       row('t', [1]),

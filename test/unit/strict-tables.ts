@@ -6,11 +6,11 @@
  */
 
 import { VALUES_TABLE } from '../../node/services/cache/entries.js';
-import { Cut, prefixOf } from '../../node/services/cut.js';
-import type { KeyForm } from '../../node/services/keys.js';
+import { CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
+import type { KeyCodec } from '../../node/services/keys.js';
 import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
 import { IDS_TABLE } from '../../node/services/queues/recent-ids.js';
-import { type RowForm, StoredTable } from '../../node/services/stored-table.js';
+import { type RowCodec, StoredTable } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
 
@@ -18,7 +18,7 @@ import { encode } from '../../protocol/codec.js';
 export type StoreRows = ReadonlyMap<string, string>;
 
 /** How the keys of messages begin, in hex. */
-const STORES = [MESSAGES_TABLE, VALUES_TABLE, IDS_TABLE].map((name) => prefixOf(name).toString('hex'));
+const STORES = [MESSAGES_TABLE, VALUES_TABLE, IDS_TABLE].map((name) => keyPrefixOf(name).toString('hex'));
 const isMessage = (key: string) => STORES.some((store) => key.startsWith(store));
 
 /** Tables of a group. */
@@ -42,24 +42,24 @@ export class StrictTables extends Tables {
     for (const table of this.#strict) table.check();
   }
 
-  override feed(key: Buffer, value: Buffer): Buffer | undefined {
+  override loadRow(key: Buffer, value: Buffer): Buffer | undefined {
     this.store.set(key.toString('hex'), value.toString('hex'));
-    return super.feed(key, value);
+    return super.loadRow(key, value);
   }
 
-  override cut(): StrictCut {
+  override beginCheckpoint(): StrictCut {
     this.check();
     const rows = new Map(hexRows(this.rows()));
-    return new StrictCut(super.cut(), this.store, rows, (store) => {
+    return new StrictCut(super.beginCheckpoint(), this.store, rows, (store) => {
       this.store = store;
     });
   }
 }
 
 /** Gives all rows to the tables of a machine that has none. */
-export function feedRows(rows: StoreRows, machine: Pick<Tables, 'feed'>): void {
+export function feedRows(rows: StoreRows, machine: Pick<Tables, 'loadRow'>): void {
   for (const key of [...rows.keys()].sort())
-    machine.feed(Buffer.from(key, 'hex'), Buffer.from(rows.get(key) ?? '', 'hex'));
+    machine.loadRow(Buffer.from(key, 'hex'), Buffer.from(rows.get(key) ?? '', 'hex'));
 }
 
 /** All rows of tables, as a state store would hold them. */
@@ -68,15 +68,15 @@ export function rowsOf(tables: Tables): StoreRows {
 }
 
 /** A cut whose rows are known from its beginning. */
-class StrictCut extends Cut {
-  readonly #inner: Cut;
+class StrictCut extends CheckpointView {
+  readonly #inner: CheckpointView;
   readonly #rows: StoreRows;
   readonly #before: StoreRows;
   readonly #store: Map<string, string>;
   readonly #done: (store: Map<string, string>) => void;
   #last = '';
 
-  constructor(inner: Cut, store: StoreRows, rows: StoreRows, done: (store: Map<string, string>) => void) {
+  constructor(inner: CheckpointView, store: StoreRows, rows: StoreRows, done: (store: Map<string, string>) => void) {
     super([], () => {});
     this.#inner = inner;
     this.#rows = rows;
@@ -92,8 +92,8 @@ class StrictCut extends Cut {
     return slice;
   }
 
-  override flushed(): void {
-    this.#inner.flushed();
+  override onFlushed(): void {
+    this.#inner.onFlushed();
     this.#done(this.#store);
   }
 
@@ -119,14 +119,14 @@ class StrictCut extends Cut {
 
 /** A table that knows what its rows were when they were last announced. */
 class StrictTable<K, V> extends StoredTable<K, V> {
-  readonly #key: KeyForm<K>;
-  readonly #row: RowForm<K, V>;
+  readonly #key: KeyCodec<K>;
+  readonly #row: RowCodec<K, V>;
   /** Rows as they were when this generation began, or when they were put. */
   #known = new Map<string, string>();
   /** Rows that were touched, put or deleted in this generation. */
   readonly #announced = new Set<string>();
 
-  constructor(key: KeyForm<K>, row: RowForm<K, V>) {
+  constructor(key: KeyCodec<K>, row: RowCodec<K, V>) {
     super(key, row);
     this.#key = key;
     this.#row = row;
@@ -152,8 +152,8 @@ class StrictTable<K, V> extends StoredTable<K, V> {
     this.#known.set(key.toString('hex'), value.toString('hex'));
   }
 
-  override cut(): void {
-    super.cut();
+  override beginCheckpoint(): void {
+    super.beginCheckpoint();
     this.#known = new Map(hexRows(this.rows()));
     this.#announced.clear();
   }

@@ -1,7 +1,7 @@
 /** Shards hear which sessions have ended: their lanes go, those of others stay, and what is only unknown is not taken for over. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
 
@@ -26,7 +26,7 @@ describe('sweep of ended sessions from a shard', () => {
   function use(sessions: readonly number[], id = 'n1'): void {
     const alive = Math.max(...sessions);
     for (const session of sessions) {
-      const entry = firstCommandEntry(alive, envelopeOf('s0', session, 1, 'queue.dequeue', [0]));
+      const entry = encodeFirstCommandEntry(alive, envelopeOf('s0', session, 1, 'queue.dequeue', [0]));
       world.replica(id, 's0').propose(toProposal(entry), world.waiter(new Listener(), 1, session));
     }
     world.turn();
@@ -44,13 +44,13 @@ describe('sweep of ended sessions from a shard', () => {
     const session = world.open('n2', TTL_MS);
     use([session]);
     for (let i = 0; i < 10; i++) world.open('n2', LONG_MS);
-    expect(shard().horizon).to.equal(0);
-    world.until(() => !world.node('n1').sessions.alive(session));
+    expect(shard().sweptIndex).to.equal(0);
+    world.until(() => !world.node('n1').sessions.isOpen(session));
     const end = world.replica('n1', 'c').applied;
     world.pass(500);
     // Whoever looked before the end, and so saw it alive, looked too early.
-    expect(shard().horizon).to.be.within(end, world.replica('n1', 'c').applied);
-    expect(shard('n3').horizon).to.equal(shard().horizon);
+    expect(shard().sweptIndex).to.be.within(end, world.replica('n1', 'c').applied);
+    expect(shard('n3').sweptIndex).to.equal(shard().sweptIndex);
   });
 
   it('proposes nothing while no session has ended', () => {
@@ -58,7 +58,7 @@ describe('sweep of ended sessions from a shard', () => {
     const { last } = world.replica('n1', 's0').raft.log;
     world.pass(10_000);
     expect(world.replica('n1', 's0').raft.log.last).to.equal(last);
-    expect(shard().horizon).to.equal(0);
+    expect(shard().sweptIndex).to.equal(0);
   });
 
   it("waits until its own replica of the coordination group has applied the session's end", () => {
@@ -67,7 +67,7 @@ describe('sweep of ended sessions from a shard', () => {
     use([session]);
     world.unreached.add('n1/c');
     world.pass(TTL_MS + 500);
-    expect(world.node('n2').sessions.alive(session)).to.equal(false);
+    expect(world.node('n2').sessions.isOpen(session)).to.equal(false);
     expect(lanes()).to.deep.equal([session]);
     world.unreached.clear();
     world.until(() => lanes().length === 0);
@@ -81,10 +81,10 @@ describe('sweep of ended sessions from a shard', () => {
     world.lead('n3', 's0');
     const { last } = world.replica('n3', 's0').raft.log;
     world.pass(3000);
-    expect(world.node('n3').sessions.alive(session), "n3 has not applied the session's opening").to.equal(false);
+    expect(world.node('n3').sessions.isOpen(session), "n3 has not applied the session's opening").to.equal(false);
     expect(world.replica('n3', 's0').raft.log.last, 'nothing to propose').to.equal(last);
     expect(lanes('n3')).to.deep.equal([session]);
-    expect(shard('n3').horizon).to.equal(0);
+    expect(shard('n3').sweptIndex).to.equal(0);
   });
 
   it("checks all sessions again when a node becomes the shard's leader", () => {
@@ -108,14 +108,14 @@ describe('sweep of ended sessions from a shard', () => {
     world.lead('n3', 's0');
     world.pass(300);
     expect(lanes('n3')).to.deep.equal([]);
-    expect(shard('n3').horizon).to.be.above(session);
+    expect(shard('n3').sweptIndex).to.be.above(session);
   });
 
   it("removes a lane that was created under another leader that did not know of the session's end", () => {
     const session = world.open('n2', TTL_MS);
     world.pass(100);
     world.unreached.add('n3/c');
-    world.until(() => !world.node('n1').sessions.alive(session));
+    world.until(() => !world.node('n1').sessions.isOpen(session));
     world.pass(500);
     world.lead('n3', 's0');
     use([session], 'n3');
@@ -133,7 +133,7 @@ describe('sweep of ended sessions from a shard', () => {
     // While it hands over, a leader takes nothing; its transfer target never hears of it.
     world.unreached.add('n3/s0');
     expect(world.replica('n1', 's0').raft.transferLeadership('n3', world.now)).to.equal(true);
-    world.until(() => !world.node('n1').sessions.alive(session));
+    world.until(() => !world.node('n1').sessions.isOpen(session));
     world.pass(1000);
     expect(lanes(), 'the sweep was rejected').to.deep.equal([session]);
     world.unreached.clear();

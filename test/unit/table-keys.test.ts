@@ -1,7 +1,7 @@
 /** Keys of rows: their bytes stand in the order of the keys, and lead back to them. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { type KeyForm, numberKey, pairKey, stringKey, tupleKey } from '../../node/services/keys.js';
+import { type KeyCodec, numberKey, pairKey, stringKey, tupleKey } from '../../node/services/keys.js';
 
 const number = fc.oneof(
   fc.nat(3),
@@ -18,7 +18,7 @@ const string = fc.oneof(
 
 const sign = (n: number): number => Math.sign(n) + 0;
 
-function keepsItsOrder<K>(form: KeyForm<K>, key: fc.Arbitrary<K>): void {
+function keepsItsOrder<K>(form: KeyCodec<K>, key: fc.Arbitrary<K>): void {
   fc.assert(
     fc.property(key, key, (a, b) => {
       const [bytesA, bytesB] = [form.encode(a), form.encode(b)];

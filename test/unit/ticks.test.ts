@@ -1,7 +1,7 @@
 /** What time alone makes due: a wait runs out although nobody sends anything, and whatever its leader is about just then. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { decode } from '../../protocol/codec.js';
 import { GroupsWorld, Listener } from './groups-world.js';
 import { envelopeOf } from './replica.js';
@@ -23,7 +23,7 @@ describe('a waiting dequeue in an idle shard', () => {
     const envelope = envelopeOf('s0', session, 1, 'queue.dequeue', [WAIT_MS]);
     ask = (from) => {
       const waiter = world.waiter(from, 1, session);
-      world.replica('n1', 's0').propose(toProposal(firstCommandEntry(session, envelope)), waiter);
+      world.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), waiter);
       world.turn();
       expect(from.said).to.deep.equal({ 1: 'pending' });
     };

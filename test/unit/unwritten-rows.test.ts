@@ -1,7 +1,7 @@
 /** Rows that no checkpoint has written yet take memory, and a group may have only so many. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { firstCommandEntry } from '../../node/services/entry.js';
+import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { GroupsWorld } from './groups-world.js';
 import { envelopeOf } from './replica.js';
 
@@ -17,7 +17,7 @@ describe('a Raft group whose checkpoints are stalled', () => {
     }
     const { machine, applied, raft } = world.replica('n1', 'c');
     expect(applied).to.be.below(raft.commit);
-    expect(machine.dirty).to.be.within(MEMORY_BUDGET / 2, MEMORY_BUDGET / 2 + 256);
+    expect(machine.dirtyBytes).to.be.within(MEMORY_BUDGET / 2, MEMORY_BUDGET / 2 + 256);
   });
 });
 
@@ -30,7 +30,7 @@ describe('several Raft groups whose checkpoints are stalled', () => {
     const session = world.open('n1', 600_000);
     const enqueue = (group: string, lane: number) => {
       const envelope = envelopeOf(group, session, lane, 'queue.enqueue', [Buffer.alloc(60_000)], { name: 'q' });
-      world.replica('n1', group).propose(toProposal(firstCommandEntry(session, envelope)), null);
+      world.replica('n1', group).propose(toProposal(encodeFirstCommandEntry(session, envelope)), null);
       world.turn();
     };
     // Each of two shards gets 42 MB, which is below the limit of 64 MiB for one group.
@@ -38,6 +38,6 @@ describe('several Raft groups whose checkpoints are stalled', () => {
     enqueue('s2', 1);
     const replicas = shards.map((group) => world.replica('n1', group));
     expect(replicas.map(({ applied, raft }) => applied < raft.commit)).to.deep.equal([true, true, false]);
-    expect(replicas.reduce((sum, { machine }) => sum + machine.dirty, 0)).to.be.within(64 * MIB, 65 * MIB);
+    expect(replicas.reduce((sum, { machine }) => sum + machine.dirtyBytes, 0)).to.be.within(64 * MIB, 65 * MIB);
   });
 });

@@ -1,7 +1,7 @@
 /** Users as `c` keeps them, and the secrets of which it knows only the hashes. */
 import { expect } from 'chai';
-import { commandEntry } from '../../node/services/entry.js';
-import { coordinationMachine } from '../../node/services/machines.js';
+import { encodeCommandEntry } from '../../node/services/entry.js';
+import { createCoordinationMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
@@ -37,7 +37,7 @@ describe('secret format', () => {
 
 describe('user service', () => {
   const tables = new Tables();
-  let { machine, users } = coordinationMachine(tables);
+  let { machine, users } = createCoordinationMachine(tables);
   let index = 0;
   let lane = 0;
 
@@ -47,7 +47,7 @@ describe('user service', () => {
     const about = { name: '', fence: '', principal: '' };
     const body = encode(argument);
     const bytes = encodeEnvelope({ ...place, ...about, operation: OPERATIONS[name].number, body });
-    const { outcome } = machine.applyEntry(commandEntry(bytes), { index: ++index, term: 1, time });
+    const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
     return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
   }
   const [first, second, third] = ['1', '2', '3'].map((text) => hashSecret(text)) as [Buffer, Buffer, Buffer];
@@ -63,11 +63,12 @@ describe('user service', () => {
   });
 
   it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
-    const { machine: fresh } = coordinationMachine();
+    const { machine: fresh } = createCoordinationMachine();
     const apply = (at: number, version: number, session: number, name: OperationName, argument: unknown) => {
       const place = { group: 'c', session, lane: at - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
       const envelope = { ...place, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
-      return fresh.applyEntry(commandEntry(encodeEnvelope(envelope)), { index: at, term: 1, time: 0, version }).outcome;
+      return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), { index: at, term: 1, time: 0, version })
+        .outcome;
     };
     const nightly = ['nightly', [['backup', '', '']], 0, null, 0];
     apply(1, 3, 0, 'session.open', ['operator', 10_000]);
@@ -109,9 +110,9 @@ describe('user service', () => {
 
   it('restores users after a restart', () => {
     const again = new Tables();
-    const restarted = coordinationMachine(again);
-    for (const [key, value] of tables.rows()) again.feed(key, value);
-    restarted.machine.restored(61_000);
+    const restarted = createCoordinationMachine(again);
+    for (const [key, value] of tables.rows()) again.loadRow(key, value);
+    restarted.machine.onRestored(61_000);
     ({ machine, users } = restarted);
     expect(users.knows('resizer', second)).to.equal(true);
     expect(users.find('dan')?.authorities).to.have.length(2);

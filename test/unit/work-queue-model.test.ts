@@ -1,9 +1,9 @@
 /** Work queues against their model. Whatever happens, a replica made from a cut agrees. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { dateEntry, sweepEntry, tickEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
-import { shardMachine } from '../../node/services/machines.js';
+import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { answer, Replica } from './replica.js';
 import { feedRows, StrictTables } from './strict-tables.js';
@@ -133,7 +133,7 @@ const EPOCH = 1_700_000_000_000;
 class Trio {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
-  readonly #replica = new Replica(shardMachine('s0', this.#tables));
+  readonly #replica = new Replica(createShardMachine('s0', this.#tables));
   #copy: Replica | undefined;
   readonly #lanes = new Map<number, number>();
   /** Receipts that workers were given. */
@@ -142,7 +142,7 @@ class Trio {
   /** The group is told the date for the first time: all members know the rules that came with dates. */
   begin(): void {
     this.model.dated = true;
-    this.#apply(dateEntry(EPOCH + this.model.date, false));
+    this.#apply(encodeTimestampEntry(EPOCH + this.model.date, false));
   }
 
   take(one: Step): void {
@@ -264,7 +264,7 @@ class Trio {
     const { model } = this;
     model.pass(ms, stopped);
     this.#replica.time = model.time;
-    this.#apply(stopped > 0 ? dateEntry(EPOCH + model.date, false) : tickEntry());
+    this.#apply(stopped > 0 ? encodeTimestampEntry(EPOCH + model.date, false) : encodeTickEntry());
   }
 
   #ask({ queue: name, session: of, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
@@ -415,7 +415,7 @@ class Trio {
     for (const job of hand) model.lose(job, hand.length === 1);
     for (const name of ['done', 'jobs']) model.serve(name);
     model.ease();
-    this.#apply(sweepEntry(1000, [of]));
+    this.#apply(encodeSweepEntry(1000, [of]));
   }
 
   /** Whoever sends the next command has received the answers to those before. */
@@ -453,7 +453,7 @@ class Trio {
     this.model.settled = [];
   }
 
-  #heard({ settled }: Applied): void {
+  #heard({ settled }: ApplyResult): void {
     const came = settled.map(({ session: of, lane, outcome }) => [of, lane, shown(answer(outcome))]);
     expect(came).to.deep.equal(this.model.settled);
   }
@@ -465,12 +465,12 @@ class Trio {
 
   #restart(): void {
     this.compare();
-    const cut = this.#tables.cut();
+    const cut = this.#tables.beginCheckpoint();
     while (cut.next(1000) !== null);
-    cut.flushed();
-    const copy = new Replica(shardMachine('s0', new StrictTables()));
+    cut.onFlushed();
+    const copy = new Replica(createShardMachine('s0', new StrictTables()));
     feedRows(this.#tables.store, copy.machine);
-    copy.machine.restored(this.#replica.time);
+    copy.machine.onRestored(this.#replica.time);
     copy.time = this.#replica.time;
     copy.index = this.#replica.index;
     this.#copy = copy;

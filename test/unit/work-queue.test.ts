@@ -1,6 +1,6 @@
 /** Work queues: a message is one worker's at a time, and gone once that has acknowledged it. Whatever happens to workers, none is lost. */
 import { expect } from 'chai';
-import { shardMachine } from '../../node/services/machines.js';
+import { createShardMachine } from '../../node/services/machines.js';
 import { backOff } from '../../node/services/queues/settlement.js';
 import { Tables } from '../../node/services/tables.js';
 import { writeDeliveries } from '../../node/services/values.js';
@@ -393,9 +393,9 @@ describe('a work queue', () => {
       produce('a1', 'a2');
       take();
       const copies = new Tables();
-      const copy = new Replica(shardMachine('s0', copies));
+      const copy = new Replica(createShardMachine('s0', copies));
       feedRows(rowsOf(tables), copies);
-      copy.machine.restored(replica.time);
+      copy.machine.onRestored(replica.time);
       Object.assign(copy, { time: replica.time, index: replica.index });
       for (const one of [replica, copy]) one.run(ANN, 3, 'queue.ack', [[[1, 1]], []], { name: 'jobs' });
       expect(copy.look('queue.look', ['', 9, 0, 9], 'jobs')).to.deep.equal([
@@ -537,7 +537,7 @@ describe('a work queue', () => {
     produce('a');
     consume(ANN);
     expect(ask(BEN, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
-    expect(replica.machine.holdings().queues).to.deep.equal({ held: 1, limit: 2 });
+    expect(replica.machine.resourceUsage().queues).to.deep.equal({ held: 1, limit: 2 });
     expect(ask(P, 'queue.enqueue', [encode('b')], 'second')).to.equal(1);
     expect(ask(P, 'queue.enqueue', [encode('c')], 'third')).to.equal('QUEUE_LIMIT');
   });

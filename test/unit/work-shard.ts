@@ -1,8 +1,8 @@
 /** A shard with the queue `jobs`, and what people do with it. */
-import { dateEntry, sweepEntry } from '../../node/services/entry.js';
-import type { Applied } from '../../node/services/group-machine.js';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../node/services/entry.js';
+import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
-import { ServiceCounts, shardMachine } from '../../node/services/machines.js';
+import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -30,9 +30,9 @@ export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
   const tables = new Tables();
   const counts = new ServiceCounts();
   const all = { queue: { ...QUEUE_LIMITS, ...limits } };
-  const replica = new Replica(shardMachine('s0', tables, all, undefined, undefined, counts));
+  const replica = new Replica(createShardMachine('s0', tables, all, undefined, undefined, counts));
   replica.time = 1000;
-  if (!isOld) replica.apply(dateEntry(EPOCH, false));
+  if (!isOld) replica.apply(encodeTimestampEntry(EPOCH, false));
   const lanes = new Map<number, number>();
   const run = <N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'jobs') => {
     const lane = (lanes.get(session) ?? 0) + 1;
@@ -68,9 +68,10 @@ export function shard(limits: Partial<QueueLimits> = {}, isOld = false) {
       const [row] = replica.look('queue.list', [name, '', 1]) as unknown[][];
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
-    end: (...sessions: number[]) => replica.apply(sweepEntry(1000, sessions)),
+    end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
     /** The cluster stood still for so long. */
-    stop: (ms: number) => replica.apply(dateEntry(EPOCH + replica.machine.dates.at(replica.time) - 1000 + ms, false)),
+    stop: (ms: number) =>
+      replica.apply(encodeTimestampEntry(EPOCH + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false)),
   };
 }
 
@@ -80,6 +81,6 @@ export function values(outcome: Outcome | undefined): unknown {
 }
 
 /** What commands that waited have come to: [session, values]. */
-export function served({ settled }: Applied): unknown[] {
+export function served({ settled }: ApplyResult): unknown[] {
   return settled.map(({ session, outcome }) => [session, values(outcome)]);
 }

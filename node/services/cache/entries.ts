@@ -4,11 +4,11 @@
  */
 
 import { numberKey, stringKey, tupleKey } from '../keys.js';
-import { counterOf, Floor } from '../message-ids.js';
+import { CounterFloor, counterOf } from '../message-ids.js';
 import { Messages } from '../messages/messages.js';
 import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
-import { earliest, type Index, type Table } from '../table.js';
+import { earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { ENTRY_ROW, type Entry, NO_WRITERS, VERSION_ROW, type Writers } from './rows.js';
 
@@ -47,21 +47,21 @@ export interface Written {
 const EXPIRY_KEY = tupleKey('number', 'string');
 
 export class Entries {
-  readonly #table: Index<string, Entry>;
+  readonly #table: SortedIndex<string, Entry>;
   /** counter -> the greatest version among the forgotten keys that share this counter. */
   readonly #versions: Table<number, number>;
-  readonly #floor: Floor;
+  readonly #floor: CounterFloor;
   /** `last` -> the place that was given last. */
   readonly #places: Table<string, number>;
   readonly #values: Values;
   /** (date, key) of values that expire by themselves. Derived when the rows are from an earlier release, which did not store it. */
-  readonly #expiring: Index<readonly [number, string], number> & { readonly counted: boolean };
+  readonly #expiring: SortedIndex<readonly [number, string], number> & { readonly hasStoredCount: boolean };
 
   constructor(tables: Tables, values: Values) {
     this.#table = tables.openPaged('cache.keys', stringKey, ENTRY_ROW);
     this.#expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
     this.#versions = tables.open('cache.versions', numberKey, VERSION_ROW);
-    this.#floor = new Floor(tables);
+    this.#floor = new CounterFloor(tables);
     this.#places = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
     this.#values = values;
     tables.add(VALUES_TABLE, values);
@@ -69,7 +69,7 @@ export class Entries {
 
   /** `isKept`: true when the value of that key must not expire by itself now. */
   restored(isKept: (key: string) => boolean): void {
-    if (this.#expiring.counted) return;
+    if (this.#expiring.hasStoredCount) return;
     for (const [key, { expires }] of this.#table.scan())
       if (expires > 0 && !isKept(key)) this.#expiring.put([expires, key], 0);
   }

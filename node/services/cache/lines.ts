@@ -11,26 +11,26 @@ import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../../prot
 import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import {
-  type Coming,
+  type ArgumentReaders,
+  type CacheNotice,
+  type CacheNotices,
   type Command,
   type CommandId,
   type Effects,
   type Handlers,
-  type Holdings,
-  NO_ROOM,
-  type Notice,
-  type Notices,
   type Outcome,
   PENDING,
   type Position,
-  type Readers,
-  refusal,
+  type ProposedCommand,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
   TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
 } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
-import { Scope } from '../scope.js';
+import { ListingScope } from '../scope.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
@@ -57,7 +57,7 @@ const WRITES = operations['line.write'].number;
 const UPDATES = operations['line.update'].number;
 const READS = operations['line.read'].number;
 
-const TOO_MANY_KEYS = refusal(
+const TOO_MANY_KEYS = rejection(
   'KEY_LIMIT',
   'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
 );
@@ -81,7 +81,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   readonly #lines: Table<string, Line>;
   readonly #listing: Listing;
   /** The argument of `line.find` has never been used. */
-  readonly readers: Readers<typeof CACHE_SERVICE> = { 'line.find': () => [] };
+  readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (take, command, at, effects) => this.#ask({ take }, command, at, effects),
     'line.write': (write, command, at, effects) => this.#ask({ write }, command, at, effects),
@@ -97,8 +97,9 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     'line.find': (_, { name }, { date }) => this.#listing.find(name, date),
     'line.list': (argument) => this.#listing.list(argument),
     'line.keys': (argument, _asked, now) => this.#listing.keys(argument, now),
-    'line.list_scoped': ([patterns, argument]) => this.#listing.list(argument, new Scope(patterns)),
-    'line.keys_scoped': ([patterns, argument], _asked, now) => this.#listing.keys(argument, now, new Scope(patterns)),
+    'line.list_scoped': ([patterns, argument]) => this.#listing.list(argument, new ListingScope(patterns)),
+    'line.keys_scoped': ([patterns, argument], _asked, now) =>
+      this.#listing.keys(argument, now, new ListingScope(patterns)),
   };
 
   constructor(tables: Tables, values = new Values(), limits: LineLimits = LINE_LIMITS, counts = new LineCounts()) {
@@ -110,7 +111,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     this.#listing = new Listing(this.#state);
   }
 
-  restored(time: number): void {
+  onRestored(time: number): void {
     this.#state.restored(time);
   }
 
@@ -120,7 +121,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   #ask(asked: Asked, command: Command, at: Position, effects: Effects): Outcome {
     const { name, session, lane, operation } = command;
     // An expired value has to go before a new request is served.
-    if (at.moved > 0) this.#expireIfDue(name, at, effects);
+    if (at.lastJump > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
     if (line === undefined || (line.waiting.length === 0 && !this.#blocked(line, session, asked))) {
       const outcome = this.#serve(name, session, asked, at, effects);
@@ -128,12 +129,12 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
       return outcome;
     }
     const { key_waiters_max, cache_waiting_bytes_max } = this.#limits;
-    if (!effects.mayWait(session)) return TOO_MANY_PENDING;
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (
       line.waiting.length >= key_waiters_max ||
       this.#state.waitingBytes + command.body.length > cache_waiting_bytes_max
     )
-      return refusal('WAIT_LIMIT', `too many commands are waiting for key ${name}`);
+      return rejection('WAIT_LIMIT', `too many commands are waiting for key ${name}`);
     this.#state.join(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
     if (line.waiting.length === 1) this.#recall(name, line, session, asked, at, effects);
     return PENDING;
@@ -226,8 +227,8 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
         this.#state.dated(key);
         continue;
       }
-      const isServed = asked !== undefined && effects.hasRoom(session);
-      effects.settle(session, lane, isServed ? this.#serve(key, session, asked, at, effects) : NO_ROOM);
+      const isServed = asked !== undefined && effects.hasCapacity(session);
+      effects.settle(session, lane, isServed ? this.#serve(key, session, asked, at, effects) : TOO_MANY_UNCONFIRMED);
     }
     this.#state.rest(key);
   }
@@ -248,7 +249,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     }
   }
 
-  #recalls(key: string, line: Line, by: number, asked: Asked): Notice[] {
+  #recalls(key: string, line: Line, by: number, asked: Asked): CacheNotice[] {
     if (line.orphan) return [];
     const wanted = wantedBy(asked);
     return line.holds
@@ -257,7 +258,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   }
 
   /** The recalls that a command will cause, so that caches can be told while the command is still being committed. */
-  foresee(command: Coming): readonly Notice[] {
+  predictNotices(command: ProposedCommand): readonly CacheNotice[] {
     const { name, session, operation } = command;
     if (operation !== TAKES && operation !== WRITES && operation !== UPDATES && operation !== READS) return [];
     const line = this.#lines.get(name);
@@ -314,7 +315,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     const holds = kind === undefined || (kind === 'version' ? expected === present : isSame(expected, before));
     if (!holds) {
       const details = { version: present, value: before === null ? null : Buffer.from(before) };
-      return refusal('CONFLICT', `${key} has ${before === null ? 'no value' : 'another value or version'}`, details);
+      return rejection('CONFLICT', `${key} has ${before === null ? 'no value' : 'another value or version'}`, details);
     }
     if (value === null && before === null) return result(encode([version]));
     if (entry === undefined && this.#entries.size >= this.#limits.cache_keys_max) return TOO_MANY_KEYS;
@@ -421,7 +422,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
 
   // ---- sessions and time
 
-  abandon(commands: readonly CommandId[], at: Position, effects: Effects): void {
+  cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const left = new Map<string, Line>();
     for (const { session, lane } of commands)
       for (const key of this.#state.waitedForBy(session)) {
@@ -432,7 +433,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     for (const [key, line] of left) this.#serveAll(key, line, at, effects);
   }
 
-  sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const ended = new Set(sessions);
     const changed = new Map<string, Line>();
     for (const session of ended) {
@@ -465,7 +466,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   }
 
   /** Sessions of backups that are asked for the records of their owners: when such a session has ended too, nobody answers. */
-  awaited(): IterableIterator<number> {
+  watchedSessions(): IterableIterator<number> {
     return this.#state.backups();
   }
 
@@ -493,7 +494,7 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     if (entry === undefined || entry.expires === 0 || entry.expires > at.date) return;
     const line = this.#lines.get(key);
     if ((line?.owner ?? 0) > 0 || this.#state.isExpiring(key)) return;
-    if (line?.holds.some(({ grant }) => grant < at.moved)) {
+    if (line?.holds.some(({ grant }) => grant < at.lastJump)) {
       this.#state.join(key, line, { index: at.index, session: 0, lane: 0, operation: EXPIRY, body: NOTHING });
       this.#state.dated(key);
       if (line.waiting.length === 1) this.#recall(key, line, 0, { expiry: true }, at, effects);
@@ -504,15 +505,15 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
 
   // ---- listing
 
-  noticesOf(session: number): Notices {
+  noticesOf(session: number): CacheNotices {
     return this.#listing.noticesOf(session);
   }
 
-  waitedFor(): IterableIterator<readonly [session: number, requests: number]> {
+  blockedRequests(): IterableIterator<readonly [session: number, requests: number]> {
     return this.#listing.waitedFor();
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     const { cache_keys_max, cache_holds_max, cache_waiting_bytes_max } = this.#limits;
     return {
       cache_keys: { held: this.#state.entries.size, limit: cache_keys_max },

@@ -3,11 +3,11 @@ import { encode } from '../../../protocol/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/services/cache.js';
-import { beginningOf, fitsGlob } from '../glob.js';
-import { type Instant, type Notices, type Outcome, refusal, result } from '../machine.js';
-import { Page } from '../paging.js';
+import { literalPrefixOf, matchesGlob } from '../glob.js';
+import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../machine.js';
+import { ResponsePage } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import { Scope } from '../scope.js';
+import { ListingScope } from '../scope.js';
 import { NULL_VALUE } from '../values.js';
 import { hasToGive, kept, readAsked } from './asked.js';
 import { holdOf, type Line, RECALL } from './rows.js';
@@ -27,8 +27,8 @@ export class Listing {
   }
 
   /** Everything that a cache has to give back, or to answer for as a backup. */
-  noticesOf(session: number): Notices {
-    const recalls: Notices['recalls'][number][] = [];
+  noticesOf(session: number): CacheNotices {
+    const recalls: CacheNotices['recalls'][number][] = [];
     for (const key of this.#state.heldBy(session)) {
       const line = this.#state.lines.get(key);
       const hold = line && holdOf(line, session);
@@ -53,7 +53,7 @@ export class Listing {
 
   /** `line.find` */
   find(key: string, date: number): Outcome {
-    if (!KEY_NAMING.isValid(key)) return refusal('INVALID', KEY_NAMING.rule);
+    if (!KEY_NAMING.isValid(key)) return rejection('INVALID', KEY_NAMING.rule);
     const entry = this.#state.entries.find(key);
     const line = this.#state.lines.get(key);
     if (entry === undefined && line === undefined) return result(NULL_VALUE);
@@ -70,11 +70,11 @@ export class Listing {
   }
 
   /** `line.list` */
-  list([glob, after, limit]: ArgumentOf<'line.list'>, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    for (const [key, { version }] of this.#entries(scope, beginningOf(glob), after)) {
+  list([glob, after, limit]: ArgumentOf<'line.list'>, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+    for (const [key, { version }] of this.#entries(scope, literalPrefixOf(glob), after)) {
       if (page.isFull) break;
-      if (glob !== '' && !fitsGlob(key, glob)) continue;
+      if (glob !== '' && !matchesGlob(key, glob)) continue;
       const line = this.#state.lines.get(key);
       const { owner = 0, waiting = [] } = line ?? {};
       page.add([
@@ -90,8 +90,8 @@ export class Listing {
   }
 
   /** `line.keys` */
-  keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
+  keys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { place, expires }] of this.#entries(scope, prefix, after)) {
       if (page.isFull) break;
       const isOwned = (this.#state.lines.get(key)?.owner ?? 0) > 0;
@@ -102,7 +102,7 @@ export class Listing {
     return result(encode(page.rows));
   }
 
-  #entries(scope: Scope, prefix: string, after: string) {
+  #entries(scope: ListingScope, prefix: string, after: string) {
     return scope.rows((from) => this.#state.entries.behind(after, from), prefix, after);
   }
 }

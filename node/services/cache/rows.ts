@@ -1,7 +1,7 @@
 /** The rows that a shard keeps for each key. */
 import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { plainRow, type RowForm } from '../stored-table.js';
+import { plainRow, type RowCodec } from '../stored-table.js';
 
 /** The last write of each writer to a key: [session, number, version]. */
 export type Writers = readonly (readonly [session: number, number: number, version: number])[];
@@ -72,7 +72,7 @@ const VERSION: Field<number> = {
     return value;
   },
 };
-export const VERSION_ROW: RowForm<unknown, number> = { ...plainRow(VERSION), since: 3 };
+export const VERSION_ROW: RowCodec<unknown, number> = { ...plainRow(VERSION), since: 3 };
 
 const WRITERS = list(tuple(u53, u53, u53), LIMITS.items_max);
 const ENTRY = tuple(u53, VERSION, u53, WRITERS);
@@ -80,7 +80,7 @@ const HOLDS = list(tuple(u53, u53, u32), LIMITS.items_max);
 const WAITING = list(tuple(u53, u53, u53, u32, bytes(LIMITS.body_bytes_max)), LIMITS.items_max);
 const LINE = tuple(HOLDS, u53, u53, flag, WAITING);
 
-export const ENTRY_ROW: RowForm<string, Entry> = {
+export const ENTRY_ROW: RowCodec<string, Entry> = {
   since: 3,
   pack: ({ place, version, expires, writers }) => [place, version, expires, writers],
   unpack(packed) {
@@ -89,7 +89,7 @@ export const ENTRY_ROW: RowForm<string, Entry> = {
   },
 };
 
-export const LINE_ROW: RowForm<string, Line> = {
+export const LINE_ROW: RowCodec<string, Line> = {
   since: 3,
   pack: ({ holds, owner, backup, orphan, waiting }) => [
     holds.map(({ session, grant, recall }) => [session, grant, recall]),

@@ -1,7 +1,7 @@
 /** The lines of a shard, and indexes derived from them: holds, waiting requests, and backups that are asked. What happens to a line is decided in lines.ts. */
 import { stringKey, tupleKey } from '../keys.js';
 import { numberRow } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { Entries, type Values } from './entries.js';
 import { type Hold, holdOf, LINE_ROW, type Line, RECALL, type Request } from './rows.js';
@@ -11,7 +11,7 @@ const NOBODY = 0;
 const BY_SESSION = tupleKey('number', 'string').compare;
 
 /** An index by (session, key). */
-type BySession<V> = Index<readonly [session: number, key: string], V>;
+type BySession<V> = SortedIndex<readonly [session: number, key: string], V>;
 
 export class LineState {
   readonly entries: Entries;
@@ -22,18 +22,18 @@ export class LineState {
    */
   readonly saved: Table<string, number>;
   /** All holds. */
-  readonly #holds: BySession<null> = makeIndex(BY_SESSION);
+  readonly #holds: BySession<null> = createIndex(BY_SESSION);
   /** Waiting requests, with the number of each session. */
-  readonly #waiters: BySession<number> = makeIndex(BY_SESSION);
+  readonly #waiters: BySession<number> = createIndex(BY_SESSION);
   /** Orphaned lines, by the session of their backup. */
-  readonly #orphans: BySession<null> = makeIndex(BY_SESSION);
+  readonly #orphans: BySession<null> = createIndex(BY_SESSION);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The times
    * and their order are not stored and differ between replicas, so applying an entry must not depend on them.
    */
   readonly #recalledAt = new Map<number, Map<string, number>>();
   /** The recalled holds, in an order that is the same on all replicas. */
-  readonly #recalled: BySession<null> = makeIndex(BY_SESSION);
+  readonly #recalled: BySession<null> = createIndex(BY_SESSION);
   /** Bytes of all waiting requests. */
   waitingBytes = 0;
 

@@ -14,19 +14,19 @@ import {
   type ZoneLookup,
 } from '../../../protocol/replication.js';
 import { CLUSTER_SERVICE } from '../../../protocol/services/cluster.js';
-import type { Housekeeping } from '../entry.js';
+import type { InternalEntry } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {
   type Handlers,
-  type Holdings,
   type Outcome,
   type Position,
-  refusal,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
 } from '../machine.js';
-import { allOrTooBig, pageOf } from '../paging.js';
-import type { RowForm } from '../stored-table.js';
+import { fillPage, listAllOrReject } from '../paging.js';
+import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { type Member, type MemberLimits, Members } from './members.js';
@@ -47,7 +47,7 @@ export interface ClusterFacts {
 }
 
 const FACTS = tuple(text(LIMITS.name_length_max), u32, u32, list(text(LIMITS.id_length_max), LIMITS.members_max), u53);
-export const FACTS_ROW: RowForm<unknown, ClusterFacts> = {
+export const FACTS_ROW: RowCodec<unknown, ClusterFacts> = {
   pack: ({ cluster, shards, copies, firstMembers, changed }) => [cluster, shards, copies, firstMembers, changed],
   unpack(packed) {
     const [cluster, shards, copies, firstMembers, changed] = FACTS.check(packed);
@@ -55,7 +55,7 @@ export const FACTS_ROW: RowForm<unknown, ClusterFacts> = {
   },
 };
 const ZONE_NAME = text(ZONE_LENGTH_MAX);
-const ZONE_ROW: RowForm<string, string> = {
+const ZONE_ROW: RowCodec<string, string> = {
   since: 5,
   pack: (zone) => zone,
   unpack: (packed) => ZONE_NAME.check(packed),
@@ -73,17 +73,17 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   readonly #zones: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
-      if (this.facts === undefined) return refusal('NOT_FOUNDED');
+      if (this.facts === undefined) return rejection('NOT_FOUNDED');
       return this.#membership.join(argument, index) ?? result(encode(this.#welcome(this.facts, index)));
     },
     'member.move': (argument, _command, { index }) => this.#membership.move(argument, index),
     'member.leave': ([id], _command, { index }) =>
       this.#membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
     'member.list': () =>
-      allOrTooBig([...this.#membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
+      listAllOrReject([...this.#membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
     'member.page': ([after, most]) => {
       const members = [...this.#membership.all()].filter(({ id }) => id > after);
-      const { rows, hasMore } = pageOf(members.map(listed), most);
+      const { rows, hasMore } = fillPage(members.map(listed), most);
       return result(encode([rows, hasMore]));
     },
     'member.zone': ([id, zone], _command, { index }) => this.#setZone(id, zone, index),
@@ -99,7 +99,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     this.#shards = new Placements(tables, changed);
   }
 
-  restored(): void {
+  onRestored(): void {
     this.#membership.restored();
   }
 
@@ -153,7 +153,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     return this.#shards.all();
   }
 
-  housekeep(entry: Housekeeping, { index }: Position): boolean {
+  applyInternalEntry(entry: InternalEntry, { index }: Position): boolean {
     switch (entry.kind) {
       case 'found':
         this.#found(entry, index);
@@ -174,7 +174,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     }
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     return this.#membership.holdings();
   }
 
@@ -188,9 +188,9 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 
   #setZone(id: string, zone: string, index: number): Outcome {
-    if (zone !== '' && !ZONE_PATTERN.test(zone)) return refusal('INVALID', `a zone must be ${ZONE_RULE}`);
+    if (zone !== '' && !ZONE_PATTERN.test(zone)) return rejection('INVALID', `a zone must be ${ZONE_RULE}`);
     if ((this.member(id)?.state ?? 'removed') === 'removed')
-      return refusal('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
+      return rejection('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
     if (zone === this.zoneOf(id)) return result(encode(false));
     if (zone === '') this.#zones.delete(id);
     else this.#zones.put(id, zone);
@@ -200,14 +200,14 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
 
   #setReplicas(replicas: number, index: number): Outcome {
     const { facts } = this;
-    if (facts === undefined) return refusal('NOT_FOUNDED');
+    if (facts === undefined) return rejection('NOT_FOUNDED');
     if (replicas < 1 || replicas > REPLICAS_MAX)
-      return refusal('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
+      return rejection('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
     if (replicas !== facts.copies) this.#rows.put(ONLY, { ...facts, copies: replicas, changed: index });
     return result(encode(facts.copies));
   }
 
-  #found({ cluster, shards, copies, members }: Housekeeping & { kind: 'found' }, index: number): void {
+  #found({ cluster, shards, copies, members }: InternalEntry & { kind: 'found' }, index: number): void {
     if (this.facts !== undefined || members.length === 0) return;
     if (shards === 0 || shards > LIMITS.shards_max || copies === 0) return;
     this.#membership.found(members, index);

@@ -13,11 +13,11 @@ import {
   NODE_ID_PATTERN,
   NODE_ID_RULE,
 } from '../../../protocol/services/cluster.js';
-import type { Newcomer } from '../entry.js';
+import type { JoiningNode } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
-import { type Holdings, type Outcome, refusal, result } from '../machine.js';
-import type { RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { type Outcome, type ResourceUsage, rejection, result } from '../machine.js';
+import type { RowCodec } from '../stored-table.js';
+import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** A present or former member. */
@@ -48,7 +48,7 @@ const MEMBER = tuple(
   oneOf(...MEMBER_STATES),
   u53,
 );
-export const MEMBER_ROW: RowForm<string, Member> = {
+export const MEMBER_ROW: RowCodec<string, Member> = {
   pack: (member) => [member.address, member.incarnation, member.state, member.since],
   unpack(packed, id) {
     const [address, incarnation, now, since] = MEMBER.check(packed);
@@ -59,7 +59,7 @@ export const MEMBER_ROW: RowForm<string, Member> = {
 export class Members {
   readonly #rows: Table<string, Member>;
   /** Derived from the rows: the present members. */
-  readonly #inForce: Index<string, Member> = makeIndex(compareStrings);
+  readonly #inForce: SortedIndex<string, Member> = createIndex(compareStrings);
   readonly #changed: (index: number) => void;
   readonly #limits: MemberLimits;
 
@@ -91,12 +91,12 @@ export class Members {
   }
 
   /** Adds the first members to an empty cluster. */
-  found(newcomers: readonly Newcomer[], index: number): void {
+  found(newcomers: readonly JoiningNode[], index: number): void {
     for (const newcomer of newcomers) this.#admit(newcomer, index);
   }
 
   /** Makes a node a member, keeps a leaving one, or changes its address. Returns a refusal, or undefined when it is done. */
-  join(newcomer: Newcomer, index: number): Outcome | undefined {
+  join(newcomer: JoiningNode, index: number): Outcome | undefined {
     const [id, address] = newcomer;
     const known = this.#rows.get(id);
     const refused = this.#whyNot(newcomer, known);
@@ -107,7 +107,7 @@ export class Members {
   }
 
   /** Records the new address of a member, even of a leaving one. The result is false for any other node. */
-  move(newcomer: Newcomer, index: number): Outcome {
+  move(newcomer: JoiningNode, index: number): Outcome {
     const [id, address] = newcomer;
     const known = this.#rows.get(id);
     if (known === undefined || known.state === 'removed') return result(encode(false));
@@ -124,10 +124,10 @@ export class Members {
   leave(id: string, index: number): Outcome | undefined {
     const known = this.#rows.get(id);
     if (known === undefined)
-      return refusal('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
+      return rejection('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
     if (known.state !== 'member') return undefined;
     const others = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
-    if (!others) return refusal('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
+    if (!others) return rejection('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
     this.#put({ ...known, state: 'leaving' }, index);
     return undefined;
   }
@@ -139,7 +139,7 @@ export class Members {
       this.#put({ ...known, address: '', state: 'removed' }, index);
   }
 
-  holdings(): Holdings {
+  holdings(): ResourceUsage {
     const { members_max, names_max } = this.#limits;
     return {
       members: { held: this.#inForce.size, limit: members_max },
@@ -147,27 +147,27 @@ export class Members {
     };
   }
 
-  #whyNot([id, address, incarnation]: Newcomer, known: Member | undefined): Outcome | undefined {
+  #whyNot([id, address, incarnation]: JoiningNode, known: Member | undefined): Outcome | undefined {
     const { members_max, names_max } = this.#limits;
-    if (!NODE_ID_PATTERN.test(id)) return refusal('INVALID', `a node ID must be ${NODE_ID_RULE}`);
+    if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
-      return refusal('INVALID', 'a node address must have the form host:port');
+      return rejection('INVALID', 'a node address must have the form host:port');
     if (!isPrintableAscii(incarnation) || incarnation === '')
-      return refusal('INVALID', 'a joining node must send a valid incarnation ID');
+      return rejection('INVALID', 'a joining node must send a valid incarnation ID');
     if (known !== undefined && known.incarnation !== incarnation)
-      return refusal(
+      return rejection(
         'NAME_TAKEN',
         `the node ID ${id} belongs to another data directory, and IDs are never reused: choose another ID`,
         { id },
       );
     if (known === undefined && this.#rows.size >= names_max)
-      return refusal('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
+      return rejection('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
     if ((known === undefined || known.state === 'removed') && this.#inForce.size >= members_max)
-      return refusal('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
+      return rejection('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;
   }
 
-  #admit([id, address, incarnation]: Newcomer, index: number): void {
+  #admit([id, address, incarnation]: JoiningNode, index: number): void {
     this.#put({ id, address, incarnation, state: 'member', since: index }, index);
   }
 

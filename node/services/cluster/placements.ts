@@ -5,9 +5,9 @@
 import { flag, list, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { shardGroupNames } from '../../../protocol/shards.js';
-import type { Move } from '../entry.js';
+import type { ShardMove } from '../entry.js';
 import { compareStrings, stringKey } from '../keys.js';
-import type { RowForm } from '../stored-table.js';
+import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
@@ -26,7 +26,7 @@ export interface Placement {
 
 const id = text(LIMITS.id_length_max);
 const PLACEMENT = tuple(list(id, LIMITS.members_max), id, u53, flag);
-export const PLACEMENT_ROW: RowForm<string, Placement> = {
+export const PLACEMENT_ROW: RowCodec<string, Placement> = {
   pack: ({ replicas, leader, epoch, settled }) => [replicas, leader, epoch, settled],
   unpack(packed, group) {
     const [replicas, leader, epoch, settled] = PLACEMENT.check(packed);
@@ -66,7 +66,7 @@ export class Placements {
   }
 
   /** Changes where a shard should be, if the move was planned for the present epoch. `mayTake`: true for nodes that may get a new replica. */
-  place([group, epoch, nodes, leader]: Move, mayTake: (node: string) => boolean, index: number): void {
+  place([group, epoch, nodes, leader]: ShardMove, mayTake: (node: string) => boolean, index: number): void {
     const now = this.#rows.get(group);
     if (now?.epoch !== epoch) return;
     const replicas = [...new Set(nodes)].sort(compareStrings);

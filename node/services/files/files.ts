@@ -19,17 +19,17 @@ import type { Member } from '../cluster/members.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../keys.js';
 import {
   type Handlers,
-  type Holdings,
   type Outcome,
   type Position,
-  refusal,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
 } from '../machine.js';
-import { Page } from '../paging.js';
-import { Scope } from '../scope.js';
+import { ResponsePage } from '../paging.js';
+import { ListingScope } from '../scope.js';
 import { numberRow } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../values.js';
 import {
@@ -109,9 +109,9 @@ export class Files implements Service<typeof FILE_SERVICE> {
   readonly #descriptions: Table<number, Description>;
   // The following fields are derived from the rows.
   /** Number of each version -> path of its file. */
-  readonly #paths: Index<number, string> = makeIndex(compareNumbers);
+  readonly #paths: SortedIndex<number, string> = createIndex(compareNumbers);
   /** (date at which it is forgotten, path) of each removed file. */
-  readonly #removed: Index<readonly [number, string], null> = makeIndex(BY_DATE);
+  readonly #removed: SortedIndex<readonly [number, string], null> = createIndex(BY_DATE);
   #chunkCount = 0;
   readonly #members: () => Iterable<Member>;
   readonly #limits: FileLimits;
@@ -134,7 +134,8 @@ export class Files implements Service<typeof FILE_SERVICE> {
       return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
     },
     'file.list': (argument, _asked, { date }) => this.#list(argument, date),
-    'file.list_scoped': ([patterns, argument], _asked, { date }) => this.#list(argument, date, new Scope(patterns)),
+    'file.list_scoped': ([patterns, argument], _asked, { date }) =>
+      this.#list(argument, date, new ListingScope(patterns)),
     'file.versions': (argument, _asked, { date }) => this.#history(argument, date),
   };
 
@@ -157,7 +158,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
     this.#forgotten = forgotten;
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [path, { versions, removed, removedAt }] of this.#rows.scan()) {
       for (const version of versions) this.#remember(path, version);
       if (removed > 0) this.#removed.put([removedAt + this.#limits.removed_ms, path], null);
@@ -253,7 +254,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
     const refused = this.#whyNot(path, condition);
     if (refused !== undefined) return refused;
     if (size > FILE_SERVICE.limits.file_bytes_max.value)
-      return refusal(
+      return rejection(
         'TOO_BIG',
         `${path} is too large: ${size} bytes (maximum: ${FILE_SERVICE.limits.file_bytes_max.value})`,
       );
@@ -261,17 +262,17 @@ export class Files implements Service<typeof FILE_SERVICE> {
     if (isLong && sha256 === null)
       return bad('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
     if (staged_at > at.time || at.time - staged_at > this.#limits.staged_ms)
-      return refusal('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
+      return rejection('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
     const present = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = present.filter((id) => nodes.includes(id));
     if (!this.quorumOf(present).isMetBy(staged))
-      return refusal(
+      return rejection(
         'RESTAGE',
         `the contents of ${path} are on only ${staged.length} of ${present.length} members: upload the file again`,
       );
     const { described_max } = this.#limits;
     if (isSaid(description) && this.#descriptions.size >= described_max)
-      return refusal('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
+      return rejection('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
     const number = this.#next();
     this.#describe(number, description);
     return this.#write(path, {
@@ -306,7 +307,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
     const row = this.#rows.get(path);
     const wanted = row?.versions.find((one) => one.number === number);
     if (wanted === undefined)
-      return refusal('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
+      return rejection('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
         path,
         number,
       });
@@ -324,12 +325,12 @@ export class Files implements Service<typeof FILE_SERVICE> {
   /** Why nothing can be written to that path; undefined when it is possible. */
   #whyNot(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const problem = findPathProblem(path);
-    if (problem !== undefined) return refusal('BAD_PATH', `${path} ${problem}`, { path });
+    if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
     const conflict = this.#conflict(path, condition);
     if (conflict !== undefined) return conflict;
     const { files_max } = this.#limits;
     if (this.#rows.size < files_max || this.#rows.get(path) !== undefined) return undefined;
-    return refusal(
+    return rejection(
       'FILE_LIMIT',
       `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
     );
@@ -342,7 +343,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
       now === 0
         ? `file ${path} does not exist`
         : `${path} does not have the expected version (current version: ${now})`;
-    return refusal('CONFLICT', message, { version: now });
+    return rejection('CONFLICT', message, { version: now });
   }
 
   #write(path: string, newest: Version): Outcome {
@@ -423,8 +424,8 @@ export class Files implements Service<typeof FILE_SERVICE> {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
+  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
     for (const [path, { versions, removed }] of scope.rows((from) => this.#rows.scan(from), prefix, after)) {
       if (page.isFull || bytes > LIST_BYTES_MAX) break;
@@ -460,7 +461,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
   }
 
   /** Nodes date the bytes that they are sent by the last entry. Without entries for a long time, new bytes would look old. */
-  get quiet_ms(): number {
+  get idle_ms_max(): number {
     return this.#limits.staged_ms * QUIET_SHARE;
   }
 
@@ -468,7 +469,7 @@ export class Files implements Service<typeof FILE_SERVICE> {
     return earliest(this.#removed);
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     return { files: { held: this.#rows.size, limit: this.#limits.files_max } };
   }
 }
@@ -496,9 +497,9 @@ function versionResult(number: number): Outcome {
 }
 
 function bad(message: string): Outcome {
-  return refusal('INVALID', message);
+  return rejection('INVALID', message);
 }
 
 function noSuchFile(path: string): Outcome {
-  return refusal('NO_SUCH_FILE', `file ${path} does not exist`, { path });
+  return rejection('NO_SUCH_FILE', `file ${path} does not exist`, { path });
 }

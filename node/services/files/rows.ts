@@ -2,7 +2,7 @@
 import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/services/files.js';
-import { plainRow, type RowForm } from '../stored-table.js';
+import { plainRow, type RowCodec } from '../stored-table.js';
 
 /** A version of a file. Never changed in place. */
 export interface Version {
@@ -47,7 +47,7 @@ const VERSION = tuple(u53, u53, u53, NODES, HASH_FIELD, orNull(HASH_FIELD), orNu
 const FILE = tuple(list(VERSION, LIMITS.items_max), u53, u53);
 const HOLDER = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
-export const FILE_ROW: RowForm<string, FileRow> = {
+export const FILE_ROW: RowCodec<string, FileRow> = {
   since: 3,
   pack: ({ versions, removed, removedAt }) => [
     versions.map(({ number, size, date, nodes, root, sha256, hashState }) => [
@@ -80,7 +80,7 @@ export const FILE_ROW: RowForm<string, FileRow> = {
   },
 };
 
-export const HOLDER_ROW: RowForm<string, Holder> = {
+export const HOLDER_ROW: RowCodec<string, Holder> = {
   since: 3,
   pack: ({ upTo, missing }) => [upTo, [...missing]],
   unpack(packed) {
@@ -92,4 +92,4 @@ export const HOLDER_ROW: RowForm<string, Holder> = {
 /** Content type and metadata of a version. */
 export type Description = FieldValue<typeof FILE_DESCRIPTION>;
 
-export const DESCRIPTION_ROW: RowForm<unknown, Description> = { ...plainRow(FILE_DESCRIPTION), since: 4 };
+export const DESCRIPTION_ROW: RowCodec<unknown, Description> = { ...plainRow(FILE_DESCRIPTION), since: 4 };

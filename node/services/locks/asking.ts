@@ -1,6 +1,6 @@
 /** The commands that request locks: acquire and convert. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import { type Command, type Outcome, refusal, result, TOO_MANY_PENDING } from '../machine.js';
+import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
 import type { AcquireResult, LockCounts } from './counts.js';
 import { type Cycle, findCycle } from './deadlock.js';
@@ -44,7 +44,7 @@ export class Asking {
     const [number, locks, wait_ms, hold_ms, delay_ms, birth, note] = argument;
     const { index } = now.at;
     const wrong = wrongIn(locks);
-    if (wrong !== undefined) return refusal('INVALID', wrong);
+    if (wrong !== undefined) return rejection('INVALID', wrong);
     const owner = this.#state.owner(command.session, number, index);
     const request = requestOf(command, owner, wait_ms, now, { form: 'acquire', hold_ms, delay_ms, note });
     for (const [name, mode] of locks) {
@@ -54,7 +54,7 @@ export class Asking {
         const details = { lock: name, count: hold.count };
         return this.#refuse(
           request,
-          refusal(
+          rejection(
             'REENTRANCY_LIMIT',
             `reentrancy limit reached: this owner already holds lock ${name} ${hold.count} times`,
             details,
@@ -71,7 +71,7 @@ export class Asking {
   convert(command: Command, argument: ArgumentOf<'lock.convert'>, now: Moment): Outcome {
     const [number, name, mode, wait_ms, birth] = argument;
     const { index } = now.at;
-    if (!isMode(mode)) return refusal('INVALID', MODE_RULE);
+    if (!isMode(mode)) return rejection('INVALID', MODE_RULE);
     const owner = this.#state.owner(command.session, number, index);
     const lock = this.#state.lock(name, index);
     const hold = holdOf(lock, owner);
@@ -160,13 +160,13 @@ export class Asking {
 
   #overWaits({ session, items }: Request, { effects }: Moment): Outcome | undefined {
     const { lock_waiters_max, lock_queue_max } = this.#limits;
-    if (!effects.mayWait(session)) return TOO_MANY_PENDING;
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#state.requests.size >= lock_waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands are waiting for locks');
+      return rejection('WAIT_LIMIT', 'too many commands are waiting for locks');
     const full = items.find(({ lock }) => (lock.queue?.size ?? 0) >= lock_queue_max);
     return (
       full &&
-      refusal('WAIT_LIMIT', `too many commands are waiting for lock ${full.lock.name}`, { lock: full.lock.name })
+      rejection('WAIT_LIMIT', `too many commands are waiting for lock ${full.lock.name}`, { lock: full.lock.name })
     );
   }
 }
@@ -178,7 +178,7 @@ function requestIn({ edges, victim }: Cycle, owner: Owner): Request {
 }
 
 function limit(why: string): Outcome {
-  return refusal('LOCK_LIMIT', why);
+  return rejection('LOCK_LIMIT', why);
 }
 
 /** What is wrong with the requested locks. */

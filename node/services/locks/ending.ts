@@ -1,7 +1,7 @@
 /** How holds and requests end: released, revoked, timed out, or with their sessions. */
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
-import { type Command, type Outcome, refusal, result } from '../machine.js';
+import { type Command, type Outcome, rejection, result } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import type { Granting, Moment } from './granting.js';
 import type { News } from './news.js';
@@ -35,7 +35,7 @@ export class Ending {
     const { token: held } = lock;
     if (token > 0 && token !== held) return this.#refusals.staleToken(name, held);
     if (times > hold.count)
-      return refusal('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
+      return rejection('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
     const left = times === 0 ? 0 : hold.count - times;
     if (left > 0) {
       this.#state.count(hold, left, hold.delay_ms);

@@ -1,5 +1,5 @@
 /** The rules of granting and ending holds, and of serving the queues after either. */
-import { type Effects, NO_ROOM, type Outcome, PENDING, type Position, result } from '../machine.js';
+import { type Effects, type Outcome, PENDING, type Position, result, TOO_MANY_UNCONFIRMED } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
 import type { LockQueue } from './queue.js';
@@ -157,9 +157,9 @@ export class Granting {
 
   #answer(request: Request, now: Moment): void {
     const { owner, session } = request;
-    if (!now.effects.hasRoom(session)) {
+    if (!now.effects.hasCapacity(session)) {
       this.#counts.acquired(request, 'refused');
-      this.fail(request, NO_ROOM, now);
+      this.fail(request, TOO_MANY_UNCONFIRMED, now);
       return;
     }
     const outcome = this.grant(request, now);

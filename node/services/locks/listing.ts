@@ -3,10 +3,10 @@
 import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
-import { beginningOf, fitsGlob } from '../glob.js';
+import { literalPrefixOf, matchesGlob } from '../glob.js';
 import { type Outcome, result } from '../machine.js';
-import { Page } from '../paging.js';
-import { Scope } from '../scope.js';
+import { ResponsePage } from '../paging.js';
+import { ListingScope } from '../scope.js';
 import { NULL_VALUE } from '../values.js';
 import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
 import type { ClientOf } from './refusals.js';
@@ -76,21 +76,21 @@ export class Listing {
   }
 
   /** `lock.list`: locks by name, those behind `after`. '' as a pattern means all, like '*'. */
-  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, ROWS_MAX));
+  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     for (const lock of session > 0
       ? this.#heldBy(session, scope)
-      : this.#beginningWith(beginningOf(glob), after, scope)) {
+      : this.#beginningWith(literalPrefixOf(glob), after, scope)) {
       if (page.isFull) break;
       if (after !== undefined && lock.name <= after) continue;
-      if (glob === '' || fitsGlob(lock.name, glob)) page.add(lockRow(lock));
+      if (glob === '' || matchesGlob(lock.name, glob)) page.add(lockRow(lock));
     }
     return result(encode(page.rows));
   }
 
   /** `lock.waits`: who waits for whom, by the waiting session. A request without a conflicting holder waits for the last conflicting request before it. */
-  waits([limit, skip = 0]: readonly [number, number?], scope = Scope.ALL): Outcome {
-    const page = new Page(Math.min(limit, ROWS_MAX));
+  waits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     let toSkip = skip;
     for (const [, { session, owner, items }] of this.#state.requests.scan()) {
       for (const item of items) {
@@ -127,11 +127,11 @@ export class Listing {
     return [session, this.#clientOf(session), owner.number, item.mode, waited, left, isConversion(item)];
   }
 
-  *#beginningWith(beginning: string, after: string | undefined, scope: Scope): IterableIterator<Lock> {
+  *#beginningWith(beginning: string, after: string | undefined, scope: ListingScope): IterableIterator<Lock> {
     for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), beginning, after)) yield lock;
   }
 
-  #heldBy(session: number, scope: Scope): Lock[] {
+  #heldBy(session: number, scope: ListingScope): Lock[] {
     const locks = new Map<string, Lock>();
     for (const owner of this.#state.ownersOf(session)) {
       for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);

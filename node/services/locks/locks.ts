@@ -4,17 +4,17 @@ import { writeAccess } from '../../../protocol/rights.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type {
+  ArgumentReaders,
   Command,
   CommandId,
   Effects,
   Handlers,
-  Holdings,
   Outcome,
   Position,
-  Readers,
+  ResourceUsage,
   Service,
 } from '../machine.js';
-import { Scope } from '../scope.js';
+import { ListingScope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import { Asking } from './asking.js';
 import { LockCounts } from './counts.js';
@@ -39,7 +39,7 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
   readonly #ending: Ending;
   readonly #news: News;
   readonly #listing: Listing;
-  readonly readers: Readers<typeof LOCK_SERVICE> = { 'lock.acquire': readAcquire, 'lock.release': readRelease };
+  readonly readers: ArgumentReaders<typeof LOCK_SERVICE> = { 'lock.acquire': readAcquire, 'lock.release': readRelease };
   readonly handlers: Handlers<typeof LOCK_SERVICE> = {
     'lock.acquire': this.#on((argument, command, now) => this.#asking.acquire(command, argument, now)),
     'lock.release': this.#on((argument, command, now) => this.#ending.release(command, argument, now)),
@@ -49,8 +49,8 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
     'lock.find': (argument, _asked, { time }) => this.#listing.find(argument, time),
     'lock.list': (argument) => this.#listing.list(argument),
     'lock.waits': (argument) => this.#listing.waits(argument),
-    'lock.list_scoped': ([patterns, argument]) => this.#listing.list(argument, new Scope(patterns)),
-    'lock.waits_scoped': ([patterns, argument]) => this.#listing.waits(argument, new Scope(patterns)),
+    'lock.list_scoped': ([patterns, argument]) => this.#listing.list(argument, new ListingScope(patterns)),
+    'lock.waits_scoped': ([patterns, argument]) => this.#listing.waits(argument, new ListingScope(patterns)),
     'lock.fence': (argument) => this.#listing.fence(argument),
   };
 
@@ -67,7 +67,7 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
     this.#listing = new Listing(this.#state, clientOf);
   }
 
-  restored(): void {
+  onRestored(): void {
     this.#state.restored();
     this.#news.restored();
   }
@@ -112,7 +112,7 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
     return Math.min(this.#state.lowestToken(), applied + 1);
   }
 
-  abandon(commands: readonly CommandId[], at: Position, effects: Effects): void {
+  cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     for (const { session, lane } of commands) {
       const request = this.#state.requests.get([session, lane]);
       if (request === undefined) {
@@ -144,7 +144,7 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
           };
   }
 
-  sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     this.#ending.endSessions(sessions, { at, effects });
     this.#state.write();
     this.#news.deliver(effects);
@@ -165,7 +165,7 @@ export class Locks implements Service<typeof LOCK_SERVICE> {
     return Math.min(this.#state.timetable.next(), this.#news.deadline());
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     const { locks_max, lock_holds_max, lock_waiters_max, lock_news_max } = this.#limits;
     return {
       locks: { held: this.#state.locks.size, limit: locks_max },

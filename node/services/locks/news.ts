@@ -5,9 +5,17 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { addCount } from '../../../protocol/maps.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { comparePairs, numberKey, pairKey, stringKey } from '../keys.js';
-import { type CommandId, type Effects, NO_ROOM, type Outcome, PENDING, result, TOO_MANY_PENDING } from '../machine.js';
-import { numberRow, type RowForm } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import {
+  type CommandId,
+  type Effects,
+  type Outcome,
+  PENDING,
+  result,
+  TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
+} from '../machine.js';
+import { numberRow, type RowCodec } from '../stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { Moment } from './granting.js';
 import type { LockLimits, Owner } from './rows.js';
@@ -33,7 +41,7 @@ interface Listener {
 type Pair = readonly [number, number];
 
 const EVENT = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
-const EVENT_ROW: RowForm<unknown, NewsRow> = {
+const EVENT_ROW: RowCodec<unknown, NewsRow> = {
   pack: ({ kind, owner, lock, token, ms }) => [kind, owner, lock, token, ms],
   unpack(packed) {
     const [kind, owner, lock, token, ms] = EVENT.check(packed);
@@ -42,7 +50,7 @@ const EVENT_ROW: RowForm<unknown, NewsRow> = {
 };
 
 const LISTENER = tuple(u53, u53);
-const LISTENER_ROW: RowForm<unknown, Listener> = {
+const LISTENER_ROW: RowCodec<unknown, Listener> = {
   pack: ({ lane, deadline }) => [lane, deadline],
   unpack(packed) {
     const [lane, deadline] = LISTENER.check(packed);
@@ -61,7 +69,7 @@ export class News {
   /** session -> listener. */
   readonly #listeners: Table<number, Listener>;
   /** Derived from `listeners`: (deadline, session). */
-  readonly #byDeadline: Index<Pair, null> = makeIndex(comparePairs);
+  readonly #byDeadline: SortedIndex<Pair, null> = createIndex(comparePairs);
   readonly #limits: LockLimits;
   /** Derived from `rows`: how many events each session has. */
   readonly #counts = new Map<number, number>();
@@ -121,7 +129,7 @@ export class News {
       effects.settle(session, before.lane, NO_NEWS);
     }
     if (wait_ms === 0 || this.#counts.has(session)) return this.#newsOf(session);
-    if (!effects.mayWait(session)) return TOO_MANY_PENDING;
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const listener = { lane, deadline: at.time + wait_ms };
     this.#listeners.put(session, listener);
     this.#byDeadline.put([listener.deadline, session], null);
@@ -134,8 +142,8 @@ export class News {
       const listener = this.#listeners.get(session);
       if (listener === undefined) continue;
       this.#remove(session, listener);
-      const room = effects.hasRoom(session);
-      effects.settle(session, listener.lane, room ? this.#newsOf(session) : NO_ROOM);
+      const room = effects.hasCapacity(session);
+      effects.settle(session, listener.lane, room ? this.#newsOf(session) : TOO_MANY_UNCONFIRMED);
     }
     this.#told = [];
   }

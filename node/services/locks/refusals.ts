@@ -2,7 +2,7 @@
 import { clipText } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { lockModeName } from '../../../protocol/services/locks.js';
-import { type Outcome, refusal } from '../machine.js';
+import { type Outcome, rejection } from '../machine.js';
 import type { Cycle, Edge } from './deadlock.js';
 import { holdsAgainst, type Item, type Owner, type Request } from './rows.js';
 
@@ -26,21 +26,21 @@ export class Refusals {
   /** The request would have to wait, but may not. */
   wouldBlock(request: Request, time: number): Outcome {
     const { why, details } = this.#obstacle(request, time);
-    return refusal('WOULD_BLOCK', why, details);
+    return rejection('WOULD_BLOCK', why, details);
   }
 
   /** The request has waited until its deadline. */
   timeout(request: Request, time: number): Outcome {
     const { why, details } = this.#obstacle(request, time);
-    return refusal('LOCK_TIMEOUT', `${why}; timed out after ${time - request.since} ms`, details);
+    return rejection('LOCK_TIMEOUT', `${why}; timed out after ${time - request.since} ms`, details);
   }
 
   notHolder(lock: string): Outcome {
-    return refusal('NOT_HOLDER', `this owner does not hold lock ${lock}`, { lock });
+    return rejection('NOT_HOLDER', `this owner does not hold lock ${lock}`, { lock });
   }
 
   staleToken(lock: string, token: number): Outcome {
-    return refusal('STALE_TOKEN', `stale fencing token: the current token of lock ${lock} is ${token}`, {
+    return rejection('STALE_TOKEN', `stale fencing token: the current token of lock ${lock} is ${token}`, {
       lock,
       token,
     });
@@ -53,7 +53,7 @@ export class Refusals {
       return { item: one, to: next.request.owner, held: 1 };
     });
     const why = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
-    return refusal('DEADLOCK', why, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
+    return rejection('DEADLOCK', why, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
   }
 
   /** The victim's request is part of a deadlock. */
@@ -64,7 +64,7 @@ export class Refusals {
     });
     const more = ordered.length > told.length ? `, and so on (${ordered.length} waits in total)` : '';
     const why = clipText(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
-    return refusal('DEADLOCK', why, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
+    return rejection('DEADLOCK', why, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
   }
 
   /** The first lock of a request that it cannot have, and what is in the way. */

@@ -2,7 +2,7 @@
 import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/services/locks.js';
-import type { RowForm } from '../stored-table.js';
+import type { RowCodec } from '../stored-table.js';
 import { isMode, type Mode } from './modes.js';
 import { type Hold, type Item, type Lock, newLock, newOwner, type Owner, type Request } from './rows.js';
 
@@ -28,7 +28,7 @@ const REQUEST = tuple(
   NOTE,
 );
 
-export const LOCK_ROW: RowForm<string, Lock> = {
+export const LOCK_ROW: RowCodec<string, Lock> = {
   pack: ({ token, delayUntil }) => [token, delayUntil],
   unpack(packed, name) {
     const [token, delayUntil] = LOCK.check(packed);
@@ -36,7 +36,7 @@ export const LOCK_ROW: RowForm<string, Lock> = {
   },
 };
 
-export const HOLD_ROW: RowForm<HoldKey, Hold> = {
+export const HOLD_ROW: RowCodec<HoldKey, Hold> = {
   pack: ({ mode, count, since, end, revoked, delay_ms, note }) => [mode, count, since, end, revoked, delay_ms, note],
   unpack(packed, [session, number, name]) {
     const [mode, count, since, end, revoked, delay_ms, note] = HOLD.check(packed);
@@ -47,13 +47,13 @@ export const HOLD_ROW: RowForm<HoldKey, Hold> = {
 };
 
 /** An owner with holds or requests, by (session, number). */
-export const OWNER_ROW: RowForm<Pair, Owner> = {
+export const OWNER_ROW: RowCodec<Pair, Owner> = {
   pack: ({ birth }) => birth,
   unpack: (packed, [session, number]) => newOwner(session, number, u53.check(packed)),
 };
 
 /** A waiting request, by (session, lane). */
-export const REQUEST_ROW: RowForm<Pair, Request> = {
+export const REQUEST_ROW: RowCodec<Pair, Request> = {
   pack({ owner, place, since, deadline, form, items, hold_ms, delay_ms, note }) {
     const asked = items.map(({ lock, mode, order, covered }) => [lock.name, mode, order, covered]);
     return [owner.number, place, since, deadline, form === 'convert', asked, hold_ms, delay_ms, note];

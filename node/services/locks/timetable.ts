@@ -1,6 +1,6 @@
 /** Everything among locks that is due at some cluster time: ends of holds, ends of delays, and deadlines of requests. */
 import { comparePairs, tupleKey } from '../keys.js';
-import { earliest, type Index, makeIndex } from '../table.js';
+import { createIndex, earliest, type SortedIndex } from '../table.js';
 import type { Hold, Lock, Request } from './rows.js';
 
 /** Something that is due. */
@@ -18,9 +18,9 @@ const delayKey = tupleKey('number', 'string');
 
 /** Indexes by time. Derived from locks, holds and requests. */
 export class Timetable {
-  readonly #ends: Index<EndKey, Hold> = makeIndex(endKey.compare);
-  readonly #delays: Index<DelayKey, Lock> = makeIndex(delayKey.compare);
-  readonly #deadlines: Index<DeadlineKey, Request> = makeIndex(comparePairs);
+  readonly #ends: SortedIndex<EndKey, Hold> = createIndex(endKey.compare);
+  readonly #delays: SortedIndex<DelayKey, Lock> = createIndex(delayKey.compare);
+  readonly #deadlines: SortedIndex<DeadlineKey, Request> = createIndex(comparePairs);
 
   /** Adds the end of a hold, if it has one. */
   addEnd(hold: Hold): void {

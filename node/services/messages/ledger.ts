@@ -1,6 +1,6 @@
 /** What all chunks of a message store share: access to the state store, the current cut, what changed since, and counts. */
 import { tupleKey } from '../keys.js';
-import { type Index, makeIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../table.js';
 import type { ReadRow } from './rows.js';
 import { Hands, StateCounts } from './tally.js';
 
@@ -26,9 +26,9 @@ export class Ledger<Chunk = unknown, Backlog = unknown> {
   /** Cluster time of the current entry, ms. */
   now = 0;
   /** For each clock, the chunks with messages whose state changes by itself. No message of a chunk changes before the time of its entry here. */
-  readonly timers: readonly [Index<Waking, Chunk>, Index<Waking, Chunk>] = [
-    makeIndex(compareWaking),
-    makeIndex(compareWaking),
+  readonly timers: readonly [SortedIndex<Waking, Chunk>, SortedIndex<Waking, Chunk>] = [
+    createIndex(compareWaking),
+    createIndex(compareWaking),
   ];
   readonly hands = new Hands();
   /** Bytes changed in this generation, roughly. */

@@ -1,7 +1,7 @@
 /** The messages of one queue: a backlog for each priority. The highest priority is given out first. */
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { compareNumbers } from '../keys.js';
-import { type Index, makeIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../table.js';
 import { Backlog, type Message, type Spot } from './backlog.js';
 import { type Chunk, type Fate, FRESH } from './chunk.js';
 import type { Ledger } from './ledger.js';
@@ -39,7 +39,7 @@ export class MessageQueue {
    * Backlogs of priorities above the highest, which schedules can fill before the switch. As in release 0.2.0, their
    * messages count as ready but cannot be found or delivered. Undefined if there are none.
    */
-  #misfiled: Index<number, Backlog> | undefined;
+  #misfiled: SortedIndex<number, Backlog> | undefined;
 
   constructor(name: string, ledger: Ledger<Chunk, Backlog>) {
     this.name = name;
@@ -90,7 +90,7 @@ export class MessageQueue {
     const backlog = new Backlog(nameOf(this.name, priority), this.#ledger, this.#tally);
     if (isValid) this.#levels[priority] = backlog;
     else {
-      this.#misfiled ??= makeIndex(compareNumbers);
+      this.#misfiled ??= createIndex(compareNumbers);
       this.#misfiled.put(priority, backlog);
     }
     return backlog;

@@ -7,7 +7,7 @@
  */
 import { compareStrings } from '../keys.js';
 import type { Instant } from '../machine.js';
-import { type Part, ROWS_VERSION, type RowSink } from '../part.js';
+import { ROWS_VERSION, type RowSink, type RowStore } from '../part.js';
 import { earliest } from '../table.js';
 import type { Backlog } from './backlog.js';
 import type { Chunk } from './chunk.js';
@@ -42,7 +42,7 @@ interface Waking {
 }
 
 /** The messages of a shard, by (queue, id). */
-export class Messages implements Part {
+export class Messages implements RowStore {
   /** True when all bodies stay in memory, because there is no state store that has them. */
   readonly #keeps: boolean;
   readonly #ledger: Ledger<Chunk, Backlog>;
@@ -161,7 +161,7 @@ export class Messages implements Part {
     return this.#ledger.queues;
   }
 
-  get dirty(): number {
+  get dirtyBytes(): number {
     return this.#ledger.dirty;
   }
 
@@ -185,7 +185,7 @@ export class Messages implements Part {
     for (const backlog of backlogs) yield* backlog.rows();
   }
 
-  cut(): void {
+  beginCheckpoint(): void {
     if (this.#frozen !== undefined)
       throw new Error('a checkpoint view of the messages began before the previous one was flushed');
     const chunks = [...this.#ledger.changed].filter((chunk) => chunk.freeze());
@@ -202,7 +202,7 @@ export class Messages implements Part {
     return true;
   }
 
-  flushed(): void {
+  onFlushed(): void {
     const frozen = this.#frozen ?? [];
     if (this.#telling < frozen.length)
       throw new Error('a checkpoint view of the messages was flushed before all its rows were read');

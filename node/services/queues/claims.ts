@@ -4,11 +4,11 @@ import { readAccess, writeAccess } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Effects, Position } from '../machine.js';
 import type { Messages } from '../messages/messages.js';
-import type { Waiters } from '../waiters.js';
+import type { WaitQueues } from '../waiters.js';
 import { releaseJob } from './settlement.js';
 import type { Stock } from './stock.js';
 
-export function* queueWaits(sessions: ReadonlySet<number>, waiters: Waiters, stock: Stock): Iterable<WaitClaim> {
+export function* queueWaits(sessions: ReadonlySet<number>, waiters: WaitQueues, stock: Stock): Iterable<WaitClaim> {
   for (const session of sessions) {
     for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writeAccess('queue', name) };
     for (const { name, lane } of stock.events.listenersOf(session))

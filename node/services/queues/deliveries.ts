@@ -1,5 +1,5 @@
 /** The numbers of deliveries, of which no two of a message are the same: its word counts up to 65,535, and here stands how often it has begun anew. */
-import { type KeyOf, tupleKey } from '../keys.js';
+import { type TupleKey, tupleKey } from '../keys.js';
 import { DELIVERIES_MAX, deliveriesOf, recounted } from '../messages/states.js';
 import { numberRow } from '../stored-table.js';
 import type { Table } from '../table.js';
@@ -7,7 +7,7 @@ import type { Tables } from '../tables.js';
 
 export class Deliveries {
   /** (queue, id) -> how often its word was full. */
-  readonly #rounds: Table<KeyOf<readonly ['string', 'number']>, number>;
+  readonly #rounds: Table<TupleKey<readonly ['string', 'number']>, number>;
 
   constructor(tables: Tables) {
     this.#rounds = tables.open('queues.deliveries', tupleKey('string', 'number'), { ...numberRow, since: 4 });

@@ -65,10 +65,10 @@ export function deliver(
   const { id } = message;
   stock.rates.take(name, at.time, at.rules);
   const fate = message.chunk.fateOf(message.slot);
-  const before = at.dated ? deliveries.makeRoom(name, id, fate.word) : fate.word;
+  const before = at.hasTimestamp ? deliveries.makeRoom(name, id, fate.word) : fate.word;
   const word = given(before, worker === undefined ? STATES.lent : STATES.taken);
   const { session = 0, visibility_ms = 0 } = worker ?? {};
-  const mustConfirm = at.dated && worker !== undefined;
+  const mustConfirm = at.hasTimestamp && worker !== undefined;
   queue.turn(message, {
     word: mustConfirm ? unconfirmed(word) : word,
     due: worker === undefined ? 0 : at.time + (mustConfirm ? Math.min(visibility_ms, UNCONFIRMED_MS) : visibility_ms),

@@ -1,11 +1,11 @@
 /** Why messages are dead, for people who look at them. */
 import { text } from '../../../protocol/fields.js';
 import { QUEUE_SERVICE } from '../../../protocol/services/queues.js';
-import { type KeyOf, tupleKey } from '../keys.js';
-import type { PagedRow } from '../paged-table.js';
+import { type TupleKey, tupleKey } from '../keys.js';
+import type { PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { plainRow } from '../stored-table.js';
-import type { Index } from '../table.js';
+import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { QueueLimits } from './limits.js';
 
@@ -18,17 +18,17 @@ export interface End {
 
 /** (queue, id). */
 const MESSAGE = tupleKey('string', 'number');
-type Message = KeyOf<readonly ['string', 'number']>;
+type Message = TupleKey<readonly ['string', 'number']>;
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 
-function textRow(length_max: number, since: number): PagedRow<Message, string> {
+function textRow(length_max: number, since: number): PagedRowCodec<Message, string> {
   return { ...plainRow(text(length_max)), since, bytesOf: ([queue], value) => queue.length + 2 * value.length };
 }
 
 export class Ends {
-  readonly #reasons: Index<Message, string>;
-  readonly #stacks: Index<Message, string>;
+  readonly #reasons: SortedIndex<Message, string>;
+  readonly #stacks: SortedIndex<Message, string>;
   readonly #limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {

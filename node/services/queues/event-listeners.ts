@@ -1,11 +1,11 @@
 /** `queue.listen` commands that wait for job events, and the limit on how many of them one entry answers. */
 import { either, flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { compareStrings } from '../keys.js';
-import { type Effects, NO_ROOM, type Outcome, type Position } from '../machine.js';
+import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../machine.js';
 import { RULES_V4 } from '../rules.js';
-import { type Index, makeIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
-import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 
 /** One round answers at most this many listeners, and stops at this many response bytes. The next entry continues. */
 const ROUND_LISTENERS_MAX = 1000;
@@ -28,33 +28,33 @@ export interface EventSource {
 }
 
 const LISTENER = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
-const LISTENER_ROW: WaiterRow<Listener> = {
+const LISTENER_ROW: WaiterCodec<Listener> = {
   since: 4,
   // The longer form is of version 5. Only `queue.events` writes it, which is not accepted before the switch.
   pack: ({ session, lane, deadline, after, most, allKinds }) =>
     allKinds ? [session, lane, deadline, after, most, true] : [session, lane, deadline, after, most],
-  unpack(packed, [name, place]) {
+  unpack(packed, [name, logIndex]) {
     const [session, lane, deadline, after, most, allKinds = false] = LISTENER.check(packed);
-    return { name, place, session, lane, deadline, after, most, allKinds };
+    return { name, logIndex, session, lane, deadline, after, most, allKinds };
   },
 };
 
 export class EventListeners {
-  readonly #waiters: Waiters<Listener>;
+  readonly #waiters: WaitQueues<Listener>;
   readonly #source: EventSource;
   /**
    * Derived: the queues whose first listener has unread events. `after` never falls along a line, so such listeners
    * come first. This decides when entries are due, so it must always be exactly what `restored` would compute.
    */
-  readonly #unread: Index<string, null> = makeIndex(compareStrings);
+  readonly #unread: SortedIndex<string, null> = createIndex(compareStrings);
 
   constructor(tables: Tables, source: EventSource) {
-    this.#waiters = new Waiters(tables, 'queues.listeners', LISTENER_ROW);
+    this.#waiters = new WaitQueues(tables, 'queues.listeners', LISTENER_ROW);
     this.#source = source;
   }
 
   restored(): void {
-    this.#waiters.restored();
+    this.#waiters.onRestored();
     for (const queue of this.#waiters.names()) this.#review(queue);
   }
 
@@ -81,10 +81,10 @@ export class EventListeners {
     const round = new Round(this.#source, at);
     for (const [queue] of this.#unread.scan()) {
       const last = this.#source.last(queue);
-      for (const listener of this.#waiters.in(queue)) {
+      for (const listener of this.#waiters.waitersFor(queue)) {
         if (listener.after === last || round.isOver) break;
         this.#waiters.remove(listener);
-        effects.settle(listener.session, listener.lane, round.answer(listener, effects.hasRoom(listener.session)));
+        effects.settle(listener.session, listener.lane, round.answer(listener, effects.hasCapacity(listener.session)));
       }
       this.#review(queue);
       if (round.isOver) return;
@@ -98,7 +98,7 @@ export class EventListeners {
       const listener = this.#waiters.shiftExpired(at.time);
       if (listener === undefined) return;
       const { name, session, lane, after } = listener;
-      const hasRoom = at.rules < RULES_V4 || after === this.#source.last(name) || effects.hasRoom(session);
+      const hasRoom = at.rules < RULES_V4 || after === this.#source.last(name) || effects.hasCapacity(session);
       effects.settle(session, lane, round.answer(listener, hasRoom));
       this.#review(name);
     }
@@ -109,12 +109,12 @@ export class EventListeners {
   }
 
   abandon(session: number, lane: number): void {
-    const listener = this.#waiters.abandon(session, lane);
+    const listener = this.#waiters.cancel(session, lane);
     if (listener !== undefined) this.#review(listener.name);
   }
 
   endSession(session: number): void {
-    for (const { name } of this.#waiters.endSession(session)) this.#review(name);
+    for (const { name } of this.#waiters.removeSession(session)) this.#review(name);
   }
 
   /** The cluster time at which a listener must be answered: 0 if one has unread events, Infinity if none waits. */
@@ -148,7 +148,7 @@ class Round {
 
   answer({ name, after, most, allKinds }: Listener, hasRoom: boolean): Outcome {
     this.#listeners++;
-    if (!hasRoom) return NO_ROOM;
+    if (!hasRoom) return TOO_MANY_UNCONFIRMED;
     const key = `${after} ${Math.min(most, this.#source.last(name) - after)} ${allKinds} ${name}`;
     const page = this.#pages.get(key) ?? this.#source.page(name, after, most, allKinds, this.#at);
     this.#pages.set(key, page);

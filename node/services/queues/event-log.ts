@@ -3,11 +3,11 @@ import { decodePlainBody } from '../../../protocol/body-value.js';
 import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../protocol/job-ids.js';
 import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
-import { type KeyOf, stringKey, tupleKey } from '../keys.js';
-import type { PagedIndex, PagedRow } from '../paged-table.js';
+import { stringKey, type TupleKey, tupleKey } from '../keys.js';
+import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { numberRow, plainRow } from '../stored-table.js';
-import type { Index } from '../table.js';
+import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 
 const PROGRESS = JOB_EVENTS.indexOf('progress');
@@ -50,15 +50,15 @@ interface Summary {
 }
 
 const PAIR = tupleKey('string', 'number');
-type Pair = KeyOf<readonly ['string', 'number']>;
+type Pair = TupleKey<readonly ['string', 'number']>;
 
 /** (queue, kind of event, span of ids, number of the event). */
 const RANGE = tupleKey('string', 'number', 'number', 'number');
-type Range = KeyOf<readonly ['string', 'number', 'number', 'number']>;
-const RANGE_ROW: PagedRow<Range, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
+type Range = TupleKey<readonly ['string', 'number', 'number', 'number']>;
+const RANGE_ROW: PagedRowCodec<Range, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
 const EVENT = tuple(u53, u32, u53, orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)));
-const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
+const EVENT_ROW: PagedRowCodec<Pair, StoredEvent> = {
   since: 4,
   bytesOf: ([queue], { value }) => 100 + queue.length + (value === null ? 0 : 100 + value.length),
   pack: ({ date, event, id, value }) => [date, event, id, value],
@@ -67,12 +67,12 @@ const EVENT_ROW: PagedRow<Pair, StoredEvent> = {
     return { date, event, id, value };
   },
 };
-const NEWEST_ROW: PagedRow<Pair, readonly number[]> = {
+const NEWEST_ROW: PagedRowCodec<Pair, readonly number[]> = {
   ...plainRow<readonly number[]>(list(u53, BLOCK_IDS)),
   bytesOf: ([queue]) => 50 + queue.length + 8 * BLOCK_IDS,
 };
 const SUMMARY = tuple(u53, u53, list(tuple(u53, u53, any), LOOKED_BACK + 1));
-const SUMMARY_ROW: PagedRow<string, Summary> = {
+const SUMMARY_ROW: PagedRowCodec<string, Summary> = {
   bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
   pack: ({ bytes, oldest, progress }) => [bytes, oldest, progress],
   unpack(packed) {
@@ -86,11 +86,11 @@ export class EventLog {
   /** By queue and number. */
   readonly #events: PagedIndex<Pair, StoredEvent>;
   /** Derived: (queue, block of message ids) -> the number of each message's last event, or 0. */
-  readonly #newest: Index<Pair, readonly number[]>;
+  readonly #newest: SortedIndex<Pair, readonly number[]>;
   /** Derived: the range events. They are not in `#newest`, which would need a write for each of their jobs. */
   readonly #ranges: PagedIndex<Range, number>;
   /** Derived, for each queue that has events. */
-  readonly #summaries: Index<string, Summary>;
+  readonly #summaries: SortedIndex<string, Summary>;
   #bytes = 0;
 
   constructor(tables: Tables) {

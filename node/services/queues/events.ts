@@ -13,14 +13,14 @@ import {
   type Outcome,
   PENDING,
   type Position,
-  refusal,
+  rejection,
   result,
   TOO_MANY_PENDING,
 } from '../machine.js';
-import { pageOf } from '../paging.js';
+import { fillPage } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import type { RowForm } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import type { RowCodec } from '../stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { EventListeners, type Listener } from './event-listeners.js';
 import { EventLog, spanOf } from './event-log.js';
@@ -54,7 +54,7 @@ interface Keeping {
 }
 
 const KEEPING = tuple(u53, u53, u53);
-const KEEPING_ROW: RowForm<unknown, Keeping> = {
+const KEEPING_ROW: RowCodec<unknown, Keeping> = {
   since: 4,
   pack: ({ keep_ms, first, last }) => [keep_ms, first, last],
   unpack(packed) {
@@ -71,7 +71,7 @@ export class JobEvents {
   readonly #limits: QueueLimits;
   // Derived from the rows.
   /** (date at which the first event of a queue expires, queue). */
-  readonly #expiring: Index<readonly [number, string], null> = makeIndex(BY_DATE);
+  readonly #expiring: SortedIndex<readonly [number, string], null> = createIndex(BY_DATE);
   readonly #byCount = new UsageRanking((queue) => {
     const { first, last } = this.#queues.get(queue) ?? { first: 1, last: 0 };
     return last - first + 1;
@@ -171,15 +171,15 @@ export class JobEvents {
   ): Outcome {
     const keeping = this.#queues.get(queue);
     if (keeping === undefined || keeping.keep_ms === 0)
-      return refusal('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
+      return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
     if (after === null) return result(encode([keeping.last, 0, []]));
     if (after !== keeping.last || wait_ms === 0) return this.#page(queue, after, most, allKinds, at);
-    if (!effects.mayWait(who.session)) return TOO_MANY_PENDING;
+    if (!effects.canWait(who.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands are waiting for job events');
+      return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
     const { session, lane } = who;
     const deadline = at.time + wait_ms;
-    this.#listeners.add({ name: queue, place: at.index, session, lane, deadline, after, most, allKinds });
+    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, most, allKinds });
     return PENDING;
   }
 
@@ -243,7 +243,7 @@ export class JobEvents {
     // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
     let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_EVENTS_MAX)
-      rows = pageOf(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
+      rows = fillPage(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
     const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isBasicEvent(event)));
     return result(encode([begin - 1 + rows.length, begin - 1 - seen, visible]));
   }

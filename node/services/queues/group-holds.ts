@@ -4,9 +4,9 @@
  */
 
 import { tuple, u53 } from '../../../protocol/fields.js';
-import { type KeyOf, tupleKey } from '../keys.js';
-import type { RowForm } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import { type TupleKey, tupleKey } from '../keys.js';
+import type { RowCodec } from '../stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 export interface GroupHold {
@@ -17,12 +17,12 @@ export interface GroupHold {
 }
 
 const JOB = tupleKey('string', 'number');
-type Job = KeyOf<readonly ['string', 'number']>;
+type Job = TupleKey<readonly ['string', 'number']>;
 const BY_NUMBER = tupleKey('number', 'string', 'number').compare;
-type ByNumber = KeyOf<readonly ['number', 'string', 'number']>;
+type ByNumber = TupleKey<readonly ['number', 'string', 'number']>;
 
 const HOLD = tuple(u53, u53, u53);
-const HOLD_ROW: RowForm<unknown, GroupHold> = {
+const HOLD_ROW: RowCodec<unknown, GroupHold> = {
   since: 5,
   pack: ({ session, delivery, until }) => [session, delivery, until],
   unpack(packed) {
@@ -35,8 +35,8 @@ export class GroupHolds {
   readonly #table: Table<Job, GroupHold>;
   readonly #holds_max: number;
   // Derived from the rows.
-  readonly #byDeadline: Index<ByNumber, Job> = makeIndex(BY_NUMBER);
-  readonly #bySession: Index<ByNumber, Job> = makeIndex(BY_NUMBER);
+  readonly #byDeadline: SortedIndex<ByNumber, Job> = createIndex(BY_NUMBER);
+  readonly #bySession: SortedIndex<ByNumber, Job> = createIndex(BY_NUMBER);
 
   constructor(tables: Tables, holds_max: number) {
     this.#table = tables.open('queues.groups.holds', JOB, HOLD_ROW);

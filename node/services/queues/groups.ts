@@ -1,11 +1,11 @@
 /** Groups of messages within a queue. Workers get one message of a group at a time, in the order of ids. The next one has to wait until that is done or dead. */
 import { list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { type KeyOf, stringKey, tupleKey } from '../keys.js';
-import type { PagedIndex, PagedRow } from '../paged-table.js';
+import { stringKey, type TupleKey, tupleKey } from '../keys.js';
+import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { numberRow } from '../stored-table.js';
-import type { Index } from '../table.js';
+import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** The state of a message in its group. `turn`: workers may take it. */
@@ -29,14 +29,14 @@ const NEXT_MAX = 32;
 const EMPTY_LINE: Line = { next: [], overflow: 0 };
 
 const MESSAGE = tupleKey('string', 'number');
-type Message = KeyOf<readonly ['string', 'number']>;
+type Message = TupleKey<readonly ['string', 'number']>;
 const GROUP = tupleKey('string', 'string');
-type Group = KeyOf<readonly ['string', 'string']>;
+type Group = TupleKey<readonly ['string', 'string']>;
 const IN_GROUP = tupleKey('string', 'string', 'number');
-type InGroup = KeyOf<readonly ['string', 'string', 'number']>;
+type InGroup = TupleKey<readonly ['string', 'string', 'number']>;
 
 const ROW = tuple(text(LIMITS.name_length_max), u32);
-const MEMBER_ROW: PagedRow<Message, Member> = {
+const MEMBER_ROW: PagedRowCodec<Message, Member> = {
   since: 4,
   bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
   pack: ({ group, place }) => [group, place],
@@ -46,7 +46,7 @@ const MEMBER_ROW: PagedRow<Message, Member> = {
   },
 };
 const LINE = tuple(list(u53, NEXT_MAX), u53);
-const LINE_ROW: PagedRow<Group, Line> = {
+const LINE_ROW: PagedRowCodec<Group, Line> = {
   bytesOf: ([queue, group], { next }) => 120 + queue.length + group.length + 8 * next.length,
   pack: ({ next, overflow }) => [next, overflow],
   unpack(packed) {
@@ -54,7 +54,7 @@ const LINE_ROW: PagedRow<Group, Line> = {
     return { next, overflow };
   },
 };
-const OVERFLOW_ROW: PagedRow<InGroup, number> = {
+const OVERFLOW_ROW: PagedRowCodec<InGroup, number> = {
   ...numberRow,
   bytesOf: ([queue, group]) => 40 + queue.length + group.length,
 };
@@ -63,10 +63,10 @@ export class Groups {
   /** By queue and id. */
   readonly #members: PagedIndex<Message, Member>;
   /** Derived. How waiting ids are split between the two tables depends on history and must not influence a result. */
-  readonly #lines: Index<Group, Line>;
+  readonly #lines: SortedIndex<Group, Line>;
   readonly #overflow: PagedIndex<InGroup, number>;
   /** Derived: the number of members of each queue, so that queues without groups never read the state store. */
-  readonly #counts: Index<string, number>;
+  readonly #counts: SortedIndex<string, number>;
 
   constructor(tables: Tables) {
     this.#members = openPagedV5(tables, 'queues.groups', MESSAGE, {

@@ -3,14 +3,14 @@
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { toPositional } from '../../../protocol/services/queue-settings.js';
 import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
-import { fitsGlob } from '../glob.js';
+import { matchesGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';
 import { failuresOf, ITS_TURN } from '../messages/states.js';
-import { allOrTooBig, Page } from '../paging.js';
+import { listAllOrReject, ResponsePage } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import { Scope } from '../scope.js';
-import type { Waiters } from '../waiters.js';
+import { ListingScope } from '../scope.js';
+import type { WaitQueues } from '../waiters.js';
 import type { Report } from './events.js';
 import type { Schedules } from './schedules.js';
 import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
@@ -31,7 +31,7 @@ export function look(
 ): unknown[] {
   const [state, from, id, most] = argument;
   const states = state === '' ? ALL : (allStates ? SHOWN : BASIC)[state];
-  const page = new Page(Math.min(most, ROWS_MAX));
+  const page = new ResponsePage(Math.min(most, ROWS_MAX));
   let bytes = 0;
   for (const [spot, priority] of stock.messages.find(queue)?.behind(from, id, states) ?? []) {
     const { chunk } = spot;
@@ -79,7 +79,7 @@ export interface QueueView {
   readonly sessions: readonly number[];
 }
 
-export function view(stock: Stock, waiters: Waiters, name: string): QueueView {
+export function view(stock: Stock, waiters: WaitQueues, name: string): QueueView {
   const [ready = 0, delayed = 0, taken = 0, dead = 0] = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
   const progress = stock.events.progress(name);
   const sessions = workersOf(stock, waiters, name);
@@ -97,21 +97,21 @@ export function view(stock: Stock, waiters: Waiters, name: string): QueueView {
   return progress.length === 0 ? counts : { ...counts, progress };
 }
 
-function workersOf(stock: Stock, waiters: Waiters, name: string): number[] {
+function workersOf(stock: Stock, waiters: WaitQueues, name: string): number[] {
   const workers = new Set<number>();
   stock.messages.find(name)?.eachTaken((session) => workers.add(session));
-  for (const { session } of waiters.in(name)) workers.add(session);
+  for (const { session } of waiters.waitersFor(name)) workers.add(session);
   return [...workers];
 }
 
 /** [[name, ready, delayed, taken, dead, age of the oldest that is ready, workers, settings]...] by name. */
 export function list(
   stock: Stock,
-  waiters: Waiters,
+  waiters: WaitQueues,
   schedules: Schedules,
   argument: ArgumentOf<'queue.list'>,
   now: Instant,
-  scope = Scope.ALL,
+  scope = ListingScope.ALL,
 ): unknown[] {
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
@@ -119,9 +119,9 @@ export function list(
   if (now.rules >= RULES_V4)
     for (const name of [...schedules.queues(), ...stock.events.names(), ...stock.rates.names()]) names.add(name);
   const wanted = [...names]
-    .filter((name) => name > after && scope.has(name) && (glob === '' || fitsGlob(name, glob)))
+    .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
     .sort(compareStrings);
-  const page = new Page(Math.min(most, ROWS_MAX));
+  const page = new ResponsePage(Math.min(most, ROWS_MAX));
   for (const name of wanted)
     if (page.isFull || !page.add([name, ...rowOf(stock, waiters, name, now), ...blockedIn(stock, name, now)])) break;
   return page.rows;
@@ -130,11 +130,11 @@ export function list(
 /** `queue.stacks`. Clients match stacks to ids by position, so a partial response would mislead them. */
 export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
   const found = ids.map((id) => stock.ends.stackOf(queue, id));
-  return allOrTooBig(found, ids.length, 'request fewer stack traces at a time');
+  return listAllOrReject(found, ids.length, 'request fewer stack traces at a time');
 }
 
 /** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */
-export function rowOf(stock: Stock, waiters: Waiters, name: string, now: Instant): unknown[] {
+export function rowOf(stock: Stock, waiters: WaitQueues, name: string, now: Instant): unknown[] {
   const counts = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
   const age = isLogged(now) ? 0 : (stock.messages.find(name)?.age(now.time) ?? 0);
   return [...counts, age, workersOf(stock, waiters, name).length, toPositional(stock.settings.of(name))];
@@ -152,7 +152,7 @@ export function schedulesIn(
   [after, most]: ArgumentOf<'queue.schedules'>,
   now: Instant,
 ): unknown[] {
-  const page = new Page(Math.min(most, ROWS_MAX));
+  const page = new ResponsePage(Math.min(most, ROWS_MAX));
   let size = 0;
   for (const [name, { body, priority, cron, timezone, every_ms, skips, byWall }, left_ms] of schedules.of(
     queue,

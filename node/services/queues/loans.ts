@@ -2,7 +2,7 @@
 import { flag, list, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { pairKey } from '../keys.js';
-import type { RowForm } from '../stored-table.js';
+import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
@@ -41,7 +41,7 @@ const CLOSED: Loan = {
 };
 
 const LOAN = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
-const LOAN_ROW: RowForm<unknown, Loan> = {
+const LOAN_ROW: RowCodec<unknown, Loan> = {
   pack: ({ queue, request: { form, most, visibility_ms }, messages, waited }) => [
     queue,
     form,

@@ -21,7 +21,7 @@ export function redriveDeadLetters(stock: Stock, queue: string, most: number, at
     const spot = of.find(id);
     if (spot === undefined) continue;
     const load = { messages: 1, bytes: spot.chunk.lengthAt(spot.slot) };
-    if (at.dated && stock.room.whyNot(queue, load, at) !== undefined) break;
+    if (at.hasTimestamp && stock.room.whyNot(queue, load, at) !== undefined) break;
     ids.push(id);
     const { word } = spot.chunk.fateOf(spot.slot);
     stock.ends.forget(queue, id);

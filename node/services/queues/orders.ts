@@ -3,7 +3,7 @@ import { encode } from '../../../protocol/codec.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { fromPositional, type QueueSettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
-import { type Instant, type Outcome, refusal, result } from '../machine.js';
+import { type Instant, type Outcome, rejection, result } from '../machine.js';
 import type { Spot } from '../messages/backlog.js';
 import { FRESH } from '../messages/chunk.js';
 import { STATES } from '../messages/states.js';
@@ -30,7 +30,7 @@ export interface Order {
 }
 
 const { moves_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
-export const BAD_VISIBILITY = refusal(
+export const BAD_VISIBILITY = rejection(
   'INVALID',
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
 );
@@ -82,7 +82,7 @@ export class Orders {
   /** Produces messages that come one after the other. */
   line([group, products]: ArgumentOf<'queue.line'>, { queue, at, serve }: Order): Outcome {
     if (group === '' || products.some(([, delay_ms]) => delay_ms > 0))
-      return refusal('INVALID', 'messages in a message group need a group name and cannot have a delay');
+      return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
     const outcome = this.#producing.run(queue, [products, 0], at, group);
     serve(queue);
     return outcome;
@@ -174,14 +174,14 @@ export class Orders {
     if ('form' in receipt) return receipt;
     const { spot } = receipt;
     if (spot.chunk.stateAt(spot.slot) === STATES.dead)
-      return refusal('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
+      return rejection('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
         queue,
         id,
       });
     // A redriven job that is blocked must not run next to the job whose turn it is.
     const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
     if (receipt.how === ACK_STATUS.late && (isBlocked || freeConcurrency(this.#stock, queue) <= 0))
-      return refusal(
+      return rejection(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
         {
@@ -199,7 +199,11 @@ export class Orders {
     const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { chunk, slot } = receipt.spot;
-    if (at.dated && chunk.stateAt(slot) !== STATES.dead && !this.#stock.room.takesDead(queue, chunk.lengthAt(slot)))
+    if (
+      at.hasTimestamp &&
+      chunk.stateAt(slot) !== STATES.dead &&
+      !this.#stock.room.takesDead(queue, chunk.lengthAt(slot))
+    )
       return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     rejectJob(this.#stock, queue, receipt.spot, reason, at);
     serve(queue);
@@ -291,7 +295,7 @@ export class Orders {
     for (const [to, body, , priority] of products) {
       const refused = QUEUE_NAMING.isValid(to)
         ? this.#producing.whyNot(body, priority)
-        : refusal('INVALID', QUEUE_NAMING.rule);
+        : rejection('INVALID', QUEUE_NAMING.rule);
       if (refused !== undefined) return refused;
       const queue = to || DEFAULT_QUEUE;
       loads.set(queue, sum(loads.get(queue) ?? NO_LOAD, loadOf(body)));
@@ -308,13 +312,13 @@ function done(value: unknown): Outcome {
 function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
   if (how === ACK_STATUS.unknown)
-    return refusal(
+    return rejection(
       'NOT_FOUND',
       `invalid receipt: message ${id} of queue ${queue} has no delivery with that number`,
       details,
     );
   if (how !== ACK_STATUS.stale) return undefined;
-  return refusal(
+  return rejection(
     'STALE_RECEIPT',
     `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,
     details,
@@ -322,5 +326,5 @@ function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus)
 }
 
 function notFound(queue: string, id: number): Outcome {
-  return refusal('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
+  return rejection('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
 }

@@ -1,13 +1,13 @@
 /** By which ids producers call their messages, so that one that is sent again is not produced again: each for a time of its own. */
 import { tuple, u53 } from '../../../protocol/fields.js';
-import { type KeyOf, tupleKey } from '../keys.js';
+import { type TupleKey, tupleKey } from '../keys.js';
 import { plainRow } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** (queue, dedup id). */
 const KEY = tupleKey('string', 'string');
-type Key = KeyOf<readonly ['string', 'string']>;
+type Key = TupleKey<readonly ['string', 'string']>;
 /** (queue, id of the message). */
 const MESSAGE = tupleKey('string', 'number');
 /** (cluster time, queue, dedup id). */
@@ -21,8 +21,8 @@ export class Produced {
   /** -> [id of the message, until when it counts]. */
   readonly #table: Table<Key, readonly [id: number, until: number]>;
   /** Told from the table; and the dedup ids by message. */
-  readonly #byEnd: Index<KeyOf<readonly ['number', 'string', 'string']>, null> = makeIndex(END.compare);
-  readonly #byMessage: Index<KeyOf<readonly ['string', 'number']>, string> = makeIndex(MESSAGE.compare);
+  readonly #byEnd: SortedIndex<TupleKey<readonly ['number', 'string', 'string']>, null> = createIndex(END.compare);
+  readonly #byMessage: SortedIndex<TupleKey<readonly ['string', 'number']>, string> = createIndex(MESSAGE.compare);
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.produced', KEY, ROW);

@@ -2,7 +2,7 @@
 
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
-import { type Instant, type Outcome, refusal, result } from '../machine.js';
+import { type Instant, type Outcome, rejection, result } from '../machine.js';
 import type { Load } from '../messages/tally.js';
 import type { QueueLimits } from './limits.js';
 import { removeMessage } from './maintenance.js';
@@ -15,10 +15,10 @@ import { writeProduced } from './wire.js';
 type Argument = ArgumentOf<'queue.produce'>;
 type Product = Argument[0][number];
 
-const BAD_PRIORITY = refusal('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
+const BAD_PRIORITY = rejection('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
 
 /** Before dates. */
-const TOO_MANY_IDS = refusal(
+const TOO_MANY_IDS = rejection(
   'QUEUE_FULL',
   'this shard has reached its limit of deduplication IDs: set a shorter dedup-window',
 );
@@ -71,7 +71,7 @@ export class Producing {
     const [body, , priority, dedup, expire_ms] = product;
     if (dedup === '') return undefined;
     const known = this.#stock.produced.find(queue, dedup, at.time) ?? this.#stock.recent.find(queue, dedup, at.time);
-    if (!at.dated || every_ms === 0 || known === undefined) return known;
+    if (!at.hasTimestamp || every_ms === 0 || known === undefined) return known;
     const of = this.#stock.messages.find(queue);
     const message = of?.message(known);
     if (of === undefined || message === undefined) return undefined;
@@ -83,7 +83,7 @@ export class Producing {
   #add(queue: string, product: Product, every_ms: number, at: Instant, isNamed: boolean, group: string): number {
     const { produced, recent, settings } = this.#stock;
     const [body, delay_ms, priority, dedup, expire_ms] = product;
-    if (every_ms > 0 && at.dated) {
+    if (every_ms > 0 && at.hasTimestamp) {
       const before = produced.repeating(queue, dedup);
       if (before !== undefined) removeMessage(this.#stock, queue, before, at);
     }
@@ -91,20 +91,25 @@ export class Producing {
     if (!isNamed) return id;
     // One that comes again and again is known by its id for as long as it does.
     if (every_ms > 0) produced.add(queue, dedup, id, FOREVER);
-    else if (at.dated) recent.add(queue, dedup, id, at.time);
+    else if (at.hasTimestamp) recent.add(queue, dedup, id, at.time);
     else produced.add(queue, dedup, id, at.time + settings.of(queue).dedup_window_ms);
     return id;
   }
 
   /** Why a queue cannot remember more ids, or undefined. Makes room first, of those that count no more. */
-  #whyNoIds(queue: string, ids: readonly string[], every_ms: number, { time, dated }: Instant): Outcome | undefined {
+  #whyNoIds(
+    queue: string,
+    ids: readonly string[],
+    every_ms: number,
+    { time, hasTimestamp }: Instant,
+  ): Outcome | undefined {
     const { produced, recent } = this.#stock;
     const { dedup_ids_max, dedup_bytes_max, full_max } = this.#limits;
     produced.tidy(time, ids.length);
     if (ids.length === 0) return undefined;
-    if (!dated || every_ms > 0) {
+    if (!hasTimestamp || every_ms > 0) {
       if (produced.size + ids.length <= dedup_ids_max) return undefined;
-      return dated
+      return hasTimestamp
         ? full(
             queue,
             `limit reached: at most ${dedup_ids_max} recurring messages per shard can have a deduplication ID`,

@@ -9,38 +9,38 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { QUEUE_SETTINGS } from '../../../protocol/services/queue-settings.js';
 import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
-import type { Housekeeping } from '../entry.js';
+import type { InternalEntry } from '../entry.js';
 import { compareStrings } from '../keys.js';
-import { FORGOTTEN } from '../lanes.js';
+import { RESPONSE_FORGOTTEN } from '../lanes.js';
 import {
+  type ArgumentReaders,
   type Command,
   type CommandId,
   type Effects,
   type Handlers,
-  type Holdings,
   type Instant,
-  type Lender,
-  NO_ROOM,
   type Outcome,
   PENDING,
   type Position,
-  type Readers,
-  refusal,
+  type Reservations,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
   TOO_MANY_PENDING,
-  type Unplanned,
+  TOO_MANY_UNCONFIRMED,
+  type UnplannedSchedule,
 } from '../machine.js';
 import { CLOCKS } from '../messages/ledger.js';
 import { MESSAGES_TABLE, Messages } from '../messages/messages.js';
 import { failuresOf } from '../messages/states.js';
-import { malformed } from '../operations.js';
+import { rejectMalformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
 import { RULES_V4 } from '../rules.js';
-import { Scope } from '../scope.js';
+import { ListingScope } from '../scope.js';
 import type { Tables } from '../tables.js';
 import {
-  type Delivery,
+  type DeliveryTuple,
   FALSE_VALUE,
   NULL_VALUE,
   readBytes,
@@ -50,7 +50,7 @@ import {
   writeInteger,
   writeMessage,
 } from '../values.js';
-import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 import { queueHolds, queueWaits } from './claims.js';
 import { QueueCounts } from './counts.js';
 import {
@@ -93,7 +93,7 @@ const SINGLE: Record<'dequeue' | 'take', Request> = {
   take: { form: FORMS.take, most: 1, visibility_ms: 0 },
 };
 
-const NEWER_SETTING = refusal('INVALID', 'this queue setting is not available until all nodes are upgraded');
+const NEWER_SETTING = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
 const NO_MESSAGES = writeDeliveries([]);
 /** Messages and waits that one entry deals with because their time has come. The rest is left for the next entry, which follows at once. */
 const FIRED_MAX = 1000;
@@ -105,23 +105,23 @@ const LOOKED_AT_MAX = 1000;
 const RECENT_MAX = 1000;
 
 const WAITER = tuple(u53, u53, u53);
-const WAITER_ROW: WaiterRow<Waiter> = {
+const WAITER_ROW: WaiterCodec<Waiter> = {
   pack: ({ session, lane, deadline }) => [session, lane, deadline],
-  unpack(packed, [name, place]) {
+  unpack(packed, [name, logIndex]) {
     const [session, lane, deadline] = WAITER.check(packed);
-    return { name, place, session, lane, deadline };
+    return { name, logIndex, session, lane, deadline };
   },
 };
 
 /** Those who wait for messages. */
-export function openQueueLines(tables: Tables): Waiters {
-  return new Waiters(tables, 'queues.waiters', WAITER_ROW);
+export function openQueueLines(tables: Tables): WaitQueues {
+  return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
 }
 
 /** Queues by name; '' is the default one. */
-export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
+export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
-  readonly lender = this;
+  readonly reservations = this;
   readonly #limits: QueueLimits;
   readonly #messages: Messages;
   readonly #stock: Stock;
@@ -129,14 +129,14 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
   readonly #orders: Orders;
   readonly schedules: Schedules;
   /** Commands that wait for messages. None does while there is a message that may be given out. */
-  readonly #waiters: Waiters;
+  readonly #waiters: WaitQueues;
   /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
   readonly #loans: Loans;
   readonly #recent = new RecentNames();
   readonly #configure = this.#on((argument: ArgumentOf<'queue.configure'>, order) =>
     this.#orders.configure(argument, order),
   );
-  readonly readers: Readers<typeof QUEUE_SERVICE> = {
+  readonly readers: ArgumentReaders<typeof QUEUE_SERVICE> = {
     'queue.enqueue': readBytes,
     'queue.take': readInteger,
     'queue.dequeue': readInteger,
@@ -173,7 +173,9 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     'queue.look': about((argument, queue, now) => result(encode(look(this.#stock, queue, argument, false, now)))),
     // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
     'queue.peek': about((argument, queue, now) =>
-      now.rules < RULES_V4 ? refusal('UNKNOWN_COMMAND') : result(encode(look(this.#stock, queue, argument, true, now))),
+      now.rules < RULES_V4
+        ? rejection('UNKNOWN_COMMAND')
+        : result(encode(look(this.#stock, queue, argument, true, now))),
     ),
     'queue.missing': about(([ids], queue) => {
       const messages = this.#messages.find(queue);
@@ -182,7 +184,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     'queue.list': (argument, _asked, now) =>
       result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now))),
     'queue.list_scoped': ([patterns, argument], _asked, now) =>
-      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now, new Scope(patterns)))),
+      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now, new ListingScope(patterns)))),
     'queue.find': about((_, queue, now) => {
       const { events, rates } = this.#stock;
       const row = rowOf(this.#stock, this.#waiters, queue, now);
@@ -230,10 +232,10 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
-  restored(time: number): void {
+  onRestored(time: number): void {
     // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
     this.#messages.pass(time);
-    this.#waiters.restored();
+    this.#waiters.onRestored();
     this.#loans.restored();
     this.#stock.produced.restored();
     this.#stock.recent.restored();
@@ -258,9 +260,9 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     return how === ACK_STATUS.done && spot?.chunk.fateOf(spot.slot).holder === session;
   }
 
-  abandon(commands: readonly CommandId[]): void {
+  cancelWaits(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
-      this.#waiters.abandon(session, lane);
+      this.#waiters.cancel(session, lane);
       this.#loans.delete(session, lane);
       this.#stock.events.abandon(session, lane);
     }
@@ -278,10 +280,10 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
   }
 
   /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
-  sessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const stock = this.#stock;
     for (const session of sessions) {
-      this.#waiters.endSession(session);
+      this.#waiters.removeSession(session);
       stock.events.endSession(session);
     }
     const touched = new Set<string>();
@@ -300,7 +302,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
       touched.add(queue);
       const spot = this.#messages.find(queue)?.find(id);
       if (spot === undefined) continue;
-      if (at.dated) recoverJob(stock, queue, spot, alone.has(session), at);
+      if (at.hasTimestamp) recoverJob(stock, queue, spot, alone.has(session), at);
       else failJob(stock, queue, spot, 'lost', 0, at);
     }
     for (const queue of [...touched].sort(compareStrings)) this.#serve(queue, at, effects);
@@ -340,11 +342,11 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     this.#ease(at, effects);
   }
 
-  lentTo(session: number, lane: number): Outcome | undefined {
+  reservedResult(session: number, lane: number): Outcome | undefined {
     const loan = this.#loans.get(session, lane);
     if (loan === undefined || (loan.messages.length === 0 && loan.waited)) return undefined;
     const { queue, request, messages } = loan;
-    const given: Delivery[] = [];
+    const given: DeliveryTuple[] = [];
     for (const [id, delivery] of pairs(messages)) {
       const spot = this.#messages.find(queue)?.find(id);
       // A message that the worker has lost for good is no longer part of the answer.
@@ -354,7 +356,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
       given.push([id, spot.backlog.bodyOf(spot.chunk, spot.slot), delivery, failuresOf(word)]);
     }
     const isForgotten = messages.length === 0 || (given.length === 0 && request.form === FORMS.take);
-    return isForgotten ? FORGOTTEN : lent(request, given);
+    return isForgotten ? RESPONSE_FORGOTTEN : lent(request, given);
   }
 
   confirmUpTo(session: number, lane: number, at: Position): void {
@@ -370,7 +372,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     return loan.waited;
   }
 
-  takeBack(session: number, lane: number, at: Position, effects: Effects): void {
+  cancel(session: number, lane: number, at: Position, effects: Effects): void {
     const loan = this.#loans.get(session, lane);
     if (loan === undefined || loan.messages.length === 0) return;
     const { queue, messages } = loan;
@@ -394,7 +396,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     return this.schedules.wallDeadline();
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     const { produced, recent } = this.#stock;
     const { messages_max, bytes_max, waiters_max, queues_max, full_max, dedup_ids_max, dedup_bytes_max } = this.#limits;
     return {
@@ -429,11 +431,11 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     };
   }
 
-  unplanned(): Iterable<Unplanned> {
+  unplannedSchedules(): Iterable<UnplannedSchedule> {
     return this.schedules.unplanned();
   }
 
-  housekeep(entry: Housekeeping, at: Position): boolean {
+  applyInternalEntry(entry: InternalEntry, at: Position): boolean {
     return this.schedules.housekeep(entry, at);
   }
 
@@ -471,7 +473,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     at: Position,
     effects: Effects,
   ): Outcome {
-    if (most === 0) return malformed('queue.consume');
+    if (most === 0) return rejectMalformed('queue.consume');
     const visibility_ms = given_ms || this.#stock.settings.of(command.name || DEFAULT_QUEUE).visibility_ms;
     if (visibility_ms > declared.visibility_ms_max.value) return BAD_VISIBILITY;
     const form = auto_ack ? FORMS.takeAll : FORMS.work;
@@ -492,15 +494,15 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     }
     if (wait_ms === 0) return nothing(request);
     const { session, lane } = who;
-    if (!effects.mayWait(session)) return TOO_MANY_PENDING;
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const { waiters_max, full_max } = this.#limits;
     if (waiting >= waiters_max || this.#waiters.size >= full_max * waiters_max)
-      return refusal('WAIT_LIMIT', 'too many consumers are waiting for messages');
+      return rejection('WAIT_LIMIT', 'too many consumers are waiting for messages');
     if (waiting === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
       const refused = this.#room.whyNoQueue();
       if (refused !== undefined) return refused;
     }
-    this.#waiters.add({ name: queue, place: at.index, session, lane, deadline: at.time + wait_ms });
+    this.#waiters.add({ name: queue, logIndex: at.index, session, lane, deadline: at.time + wait_ms });
     if (request.form !== FORMS.dequeue) this.#loans.put(session, lane, { queue, request, messages: [], waited: true });
     return PENDING;
   }
@@ -537,7 +539,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     }
     if (choice !== 'next') this.#stock.returned.give(name, next.id, session, at.time);
     const taking = request.form === FORMS.work ? { session, visibility_ms: request.visibility_ms } : undefined;
-    const given: Delivery[] = [];
+    const given: DeliveryTuple[] = [];
     const messages: number[] = [];
     for (let bytes = 0; next !== undefined && given.length < most; next = queue.first()) {
       bytes += next.body.length;
@@ -556,7 +558,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     const { form, visibility_ms } = request;
     for (const [id, delivery] of pairs(messages))
       if (form !== FORMS.work) confirmAndDelete(this.#stock, queue, id, at);
-      else if (at.dated) confirmDelivery(this.#stock, queue, id, delivery, { session, visibility_ms }, at);
+      else if (at.hasTimestamp) confirmDelivery(this.#stock, queue, id, delivery, { session, visibility_ms }, at);
   }
 
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
@@ -581,9 +583,9 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
       if (next === undefined) return undefined;
       const [waiter] = next;
       this.#waiters.remove(waiter);
-      if (effects.hasRoom(waiter.session)) return next;
+      if (effects.hasCapacity(waiter.session)) return next;
       this.#loans.delete(waiter.session, waiter.lane);
-      effects.settle(waiter.session, waiter.lane, NO_ROOM);
+      effects.settle(waiter.session, waiter.lane, TOO_MANY_UNCONFIRMED);
     }
   }
 
@@ -592,7 +594,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Lender {
     const isReady = (this.#messages.find(queue)?.ready ?? 0) > 0;
     let ahead = 0;
     let looked = 0;
-    for (const waiter of this.#waiters.in(queue)) {
+    for (const waiter of this.#waiters.waitersFor(queue)) {
       const choice = this.#choose(queue, waiter.session, this.#requestOf(waiter), ahead);
       if (choice === 'later') ahead++;
       else if (choice !== 'next' || isReady) return [waiter, choice];
@@ -632,11 +634,12 @@ function nothing({ form }: Request): Outcome {
 }
 
 /** The answer with messages that are lent: they are the session's only once it confirms the command. */
-function lent({ form }: Request, given: readonly Delivery[]): Outcome {
+function lent({ form }: Request, given: readonly DeliveryTuple[]): Outcome {
   const [first] = given;
-  if (form !== FORMS.take || first === undefined) return { form: 'result', bytes: writeDeliveries(given), lent: true };
+  if (form !== FORMS.take || first === undefined)
+    return { form: 'result', bytes: writeDeliveries(given), isReserved: true };
   const [id, body] = first;
-  return { form: 'result', bytes: writeMessage(id, body), lent: true };
+  return { form: 'result', bytes: writeMessage(id, body), isReserved: true };
 }
 
 function* pairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {

@@ -7,8 +7,8 @@
 import { list, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { stringKey, tupleKey } from '../keys.js';
 import { RULES_V4 } from '../rules.js';
-import { plainRow, type RowForm } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import { plainRow, type RowCodec } from '../stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { countAt, fullUntil, type RateWindow, SLOTS_MAX, withDelivery } from './rate-window.js';
 
@@ -24,7 +24,7 @@ interface Rate {
 }
 
 const ROW = tuple(u32, u53);
-const RATE_ROW: RowForm<unknown, Rate> = {
+const RATE_ROW: RowCodec<unknown, Rate> = {
   since: 4,
   pack: ({ rate, next }) => [rate, next],
   unpack(packed) {
@@ -32,7 +32,7 @@ const RATE_ROW: RowForm<unknown, Rate> = {
     return { rate, next };
   },
 };
-const WINDOW_ROW: RowForm<unknown, RateWindow> = { ...plainRow(list(tuple(u53, u32), SLOTS_MAX)), since: 5 };
+const WINDOW_ROW: RowCodec<unknown, RateWindow> = { ...plainRow(list(tuple(u53, u32), SLOTS_MAX)), since: 5 };
 const BY_TIME = tupleKey('number', 'string').compare;
 
 export class Rates {
@@ -43,7 +43,7 @@ export class Rates {
    * Derived from the rows: (time at which the queue may deliver again in ms, queue), for exactly those queues for which
    * that time is later than the last entry. An additional item would make this replica serve a queue that others do not.
    */
-  readonly #held: Index<readonly [number, string], null> = makeIndex(BY_TIME);
+  readonly #held: SortedIndex<readonly [number, string], null> = createIndex(BY_TIME);
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.rates', stringKey, RATE_ROW);

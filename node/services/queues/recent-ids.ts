@@ -7,7 +7,7 @@ import { stringKey, tupleKey } from '../keys.js';
 import { Messages } from '../messages/messages.js';
 import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { HashIndex } from './hash-index.js';
 
@@ -35,7 +35,7 @@ export class RecentIds {
   /** Told from these: by queue, where ids are by the hashes of their texts; ... */
   readonly #places = new Map<string, HashIndex>();
   /** ... and when the first one of each queue is over: (counted time, queue), and by queue. */
-  readonly #byEnd: Index<readonly [number, string], null> = makeIndex(tupleKey('number', 'string').compare);
+  readonly #byEnd: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
   readonly #ends = new Map<string, number>();
 
   /** `windowOf`: for how long an id of a queue counts, ms. */

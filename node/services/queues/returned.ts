@@ -5,9 +5,9 @@
 
 import { flag, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
-import { comparePairs, type KeyOf, tupleKey } from '../keys.js';
-import type { RowForm } from '../stored-table.js';
-import { earliest, type Index, makeIndex, type Table } from '../table.js';
+import { comparePairs, type TupleKey, tupleKey } from '../keys.js';
+import type { RowCodec } from '../stored-table.js';
+import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** For so long a message is kept apart the first time, ms. */
@@ -23,7 +23,7 @@ const UNCONFIRMED_MAX = 20;
 
 /** (queue, id). */
 const MESSAGE = tupleKey('string', 'number');
-type Key = KeyOf<readonly ['string', 'number']>;
+type Key = TupleKey<readonly ['string', 'number']>;
 
 /** Where a message stands in the order in which those of its queue are given out. */
 export interface Rank {
@@ -48,7 +48,7 @@ interface Mark {
 
 const NO_MARK: Mark = { priority: 0, unconfirmed: 0, apart_ms: 0, waits: false, session: 0, until: 0 };
 const MARK = tuple(u32, u32, u53, flag, u53, u53);
-const MARK_ROW: RowForm<unknown, Mark> = {
+const MARK_ROW: RowCodec<unknown, Mark> = {
   pack: ({ priority, unconfirmed, apart_ms, waits, session, until }) => [
     priority,
     unconfirmed,
@@ -72,10 +72,10 @@ export class Returned {
   readonly released = new Set<number>();
   readonly #table: Table<Key, Mark>;
   /** Told from the table: those that wait, and how many of each queue; ... */
-  readonly #waiting: Index<KeyOf<readonly ['string', 'number', 'number']>, null> = makeIndex(RANK.compare);
+  readonly #waiting: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(RANK.compare);
   readonly #counts = new Map<string, number>();
   /** ... (until, session) -> what that has alone, and these sessions. */
-  readonly #byEnd: Index<readonly [number, number], Key> = makeIndex(comparePairs);
+  readonly #byEnd: SortedIndex<readonly [number, number], Key> = createIndex(comparePairs);
   readonly #careful = new Set<number>();
 
   constructor(tables: Tables) {

@@ -1,8 +1,8 @@
 /** Whether there is room for more messages in the queues of a shard. */
-import { type Instant, type Outcome, refusal } from '../machine.js';
+import { type Instant, type Outcome, rejection } from '../machine.js';
 import type { Messages } from '../messages/messages.js';
 import type { Load } from '../messages/tally.js';
-import type { Waiters } from '../waiters.js';
+import type { WaitQueues } from '../waiters.js';
 import type { QueueLimits } from './limits.js';
 
 export const NO_LOAD: Load = { messages: 0, bytes: 0 };
@@ -13,10 +13,10 @@ export function sum(a: Load, b: Load): Load {
 
 export class Room {
   readonly #messages: Messages;
-  readonly #waiters: Waiters;
+  readonly #waiters: WaitQueues;
   readonly #limits: QueueLimits;
 
-  constructor(messages: Messages, waiters: Waiters, limits: QueueLimits) {
+  constructor(messages: Messages, waiters: WaitQueues, limits: QueueLimits) {
     this.#messages = messages;
     this.#waiters = waiters;
     this.#limits = limits;
@@ -26,7 +26,7 @@ export class Room {
   whyTooBig({ length }: Buffer): Outcome | undefined {
     const { body_bytes_max } = this.#limits;
     return length > body_bytes_max
-      ? refusal('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
+      ? rejection('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
       : undefined;
   }
 
@@ -54,15 +54,15 @@ export class Room {
    * Why a queue takes no more, or undefined. `before`: what the same command adds to other queues, of which so many are new. Dead messages take no room from
    * those that are to be done; before dates they did.
    */
-  whyNot(queue: string, load: Load, { dated }: Instant, before = NO_LOAD, others = 0): Outcome | undefined {
+  whyNot(queue: string, load: Load, { hasTimestamp }: Instant, before = NO_LOAD, others = 0): Outcome | undefined {
     const { messages_max, bytes_max, full_max } = this.#limits;
     const known = this.#messages.find(queue);
-    const dead = (dated && known?.dead) || NO_LOAD;
+    const dead = (hasTimestamp && known?.dead) || NO_LOAD;
     if ((known?.size ?? 0) - dead.messages + load.messages > messages_max)
       return full(queue, `queue ${queue} is full (maximum: ${messages_max} messages)`);
     if ((known?.bytes ?? 0) - dead.bytes + load.bytes > bytes_max)
       return full(queue, `queue ${queue} is full (maximum: ${bytes_max} bytes)`);
-    const allDead = dated ? this.#messages.dead : NO_LOAD;
+    const allDead = hasTimestamp ? this.#messages.dead : NO_LOAD;
     if (
       this.#messages.size - allDead.messages + before.messages + load.messages > full_max * messages_max ||
       this.#messages.bytes - allDead.bytes + before.bytes + load.bytes > full_max * bytes_max
@@ -96,13 +96,13 @@ export class Room {
   whyNoQueue(others = 0): Outcome | undefined {
     const { queues_max } = this.#limits;
     // Those with both count twice at first: as long as that is few enough nothing has to be looked at.
-    if (this.#messages.queues + this.#waiters.count + others < queues_max || this.queues + others < queues_max)
+    if (this.#messages.queues + this.#waiters.nameCount + others < queues_max || this.queues + others < queues_max)
       return undefined;
-    return refusal('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
+    return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
 }
 
 /** A queue takes no more, and why. */
 export function full(queue: string, why: string): Outcome {
-  return refusal('QUEUE_FULL', why, { queue });
+  return rejection('QUEUE_FULL', why, { queue });
 }

@@ -10,14 +10,14 @@
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/operations.js';
-import type { Housekeeping, Plan, WallPlan } from '../entry.js';
-import { type KeyOf, stringKey, tupleKey } from '../keys.js';
-import { type Instant, type Outcome, type Position, refusal, type Unplanned } from '../machine.js';
-import type { PagedIndex, PagedRow } from '../paged-table.js';
+import type { InternalEntry, PlannedRun, WallPlannedRun } from '../entry.js';
+import { stringKey, type TupleKey, tupleKey } from '../keys.js';
+import { type Instant, type Outcome, type Position, rejection, type UnplannedSchedule } from '../machine.js';
+import type { PagedIndex, PagedRowCodec } from '../paged-table.js';
 import { openPagedV5 } from '../paged-v5.js';
 import { RULES_V4 } from '../rules.js';
 import { numberRow } from '../stored-table.js';
-import type { Index } from '../table.js';
+import type { SortedIndex } from '../table.js';
 import { earliest } from '../table.js';
 import type { Tables } from '../tables.js';
 
@@ -59,7 +59,7 @@ export interface Schedule {
 }
 
 /** A cron schedule that has a plan, without its body. */
-export interface CronState extends Unplanned {
+export interface CronState extends UnplannedSchedule {
   /** The next run, ms since 1970; 0 if there is none. */
   readonly next: number;
   /** Why the leader could not compute the next run, or why the times may not be the intended ones; otherwise ''. */
@@ -74,7 +74,7 @@ const FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME, NAME, u53, flag, u53, u
 const ROW = tuple(...FIELDS);
 /** Written only after the rules switch. */
 const WALL_ROW = tuple(...FIELDS, tuple(u53, PROBLEM));
-const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
+const SCHEDULE_ROW: PagedRowCodec<Names, Schedule> = {
   since: 4,
   bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
   pack: ({ body, priority, cron, timezone, every_ms, skips, made, due, wall, byWall }) => [
@@ -99,13 +99,16 @@ const SCHEDULE_ROW: PagedRow<Names, Schedule> = {
 };
 
 const NAMES = tupleKey('string', 'string');
-type Names = KeyOf<readonly ['string', 'string']>;
+type Names = TupleKey<readonly ['string', 'string']>;
 const TIMES = tupleKey('number', 'string', 'string');
-export type Times = KeyOf<readonly ['number', 'string', 'string']>;
-const TIMES_ROW: PagedRow<Times, number> = { ...numberRow, bytesOf: ([, queue, name]) => queue.length + name.length };
+export type Times = TupleKey<readonly ['number', 'string', 'string']>;
+const TIMES_ROW: PagedRowCodec<Times, number> = {
+  ...numberRow,
+  bytesOf: ([, queue, name]) => queue.length + name.length,
+};
 const PLAN = tuple(u53, NAME, NAME, u53);
 /** What the leader needs to plan a schedule without reading its body. */
-const UNPLANNED_ROW: PagedRow<Names, Unplanned> = {
+const UNPLANNED_ROW: PagedRowCodec<Names, UnplannedSchedule> = {
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
   pack: ({ made, cron, timezone, last }) => [made, cron, timezone, last],
   unpack(packed, [queue, name]) {
@@ -115,7 +118,7 @@ const UNPLANNED_ROW: PagedRow<Names, Unplanned> = {
 };
 
 const CRON = tuple(u53, NAME, NAME, u53, u53, PROBLEM, flag);
-const CRON_ROW: PagedRow<Times, CronState> = {
+const CRON_ROW: PagedRowCodec<Times, CronState> = {
   bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
   pack: ({ made, cron, timezone, last, next, problem, isByDate }) => [
     made,
@@ -145,15 +148,15 @@ export class Schedules {
   /** The number of those `wallPlan` entries that stopped at PLANNED_BYTES_MAX. */
   plansCut = 0;
   /** By queue and name. */
-  readonly #table: Index<Names, Schedule>;
+  readonly #table: SortedIndex<Names, Schedule>;
   /** Derived: (due, queue, name) of the schedules that are due at a date. */
   readonly #byDue: PagedIndex<Times, number>;
   /** Derived: the schedules that need a plan, by queue and name. */
-  readonly #toPlan: PagedIndex<Names, Unplanned>;
+  readonly #toPlan: PagedIndex<Names, UnplannedSchedule>;
   /** Derived: the cron schedules that have a plan, by the wall time at which they are due, or NEVER. */
   readonly #byWall: PagedIndex<Times, CronState>;
   /** Derived: the number of schedules of each queue, so that listing queues reads no bodies. */
-  readonly #counts: Index<string, number>;
+  readonly #counts: SortedIndex<string, number>;
   readonly #schedules_max: number;
 
   constructor(tables: Tables, schedules_max: number) {
@@ -175,10 +178,10 @@ export class Schedules {
   set(queue: string, argument: ArgumentOf<'queue.schedule'>, { index, date }: Position): Outcome | undefined {
     const [name, body, priority, cron, timezone, every_ms, skips] = argument;
     if ((cron === '') === (every_ms === 0))
-      return refusal('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
+      return rejection('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
     const before = this.#table.get([queue, name]);
     if (before === undefined && this.#table.size >= this.#schedules_max)
-      return refusal(
+      return rejection(
         'QUEUE_LIMIT',
         `schedule limit reached (${this.#schedules_max} per shard): remove one with \`unschedule\``,
       );
@@ -207,7 +210,7 @@ export class Schedules {
   }
 
   /** The schedule if it needs a plan. */
-  findUnplanned(queue: string, name: string): Unplanned | undefined {
+  findUnplanned(queue: string, name: string): UnplannedSchedule | undefined {
     return this.#toPlan.get([queue, name]);
   }
 
@@ -233,7 +236,7 @@ export class Schedules {
   }
 
   /** The schedules whose next time the leader has to compute, by queue and name. The iterator must not outlive the turn. */
-  *unplanned(from?: Names): IterableIterator<Unplanned> {
+  *unplanned(from?: Names): IterableIterator<UnplannedSchedule> {
     if (!this.hasUnplanned) return;
     for (const [, schedule] of this.#toPlan.scan(from)) yield schedule;
   }
@@ -244,7 +247,7 @@ export class Schedules {
   }
 
   /** Applies an entry with the next times that the leader has computed. Returns false for any other entry. */
-  housekeep(entry: Housekeeping, at: Instant): boolean {
+  housekeep(entry: InternalEntry, at: Instant): boolean {
     if (entry.kind === 'plan') this.#plan(entry.wall, entry.plans, at);
     else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#planByWall(entry.plans);
     else return false;
@@ -253,7 +256,7 @@ export class Schedules {
   }
 
   /** `wall`: the leader's clock when it computed the plans. */
-  #plan(wall: number, plans: readonly Plan[], { date, rules }: Instant): void {
+  #plan(wall: number, plans: readonly PlannedRun[], { date, rules }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
       if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
@@ -266,7 +269,7 @@ export class Schedules {
     }
   }
 
-  #planByWall(plans: readonly WallPlan[]): void {
+  #planByWall(plans: readonly WallPlannedRun[]): void {
     let bytes = 0;
     for (const [queue, name, made, last, next, problem] of plans) {
       if (bytes >= PLANNED_BYTES_MAX) {
@@ -381,7 +384,7 @@ function timeLeft(schedule: Schedule, { date, wall = 0 }: Instant): number | nul
   return due === UNPLANNED || due === NEVER ? null : Math.max(0, due - now);
 }
 
-function dueIn(index: Index<Times, unknown>, now: number, most: number): Due[] {
+function dueIn(index: SortedIndex<Times, unknown>, now: number, most: number): Due[] {
   const due: Due[] = [];
   if (earliestIn(index) > now) return due;
   for (const [[time, queue, name]] of index.scan()) {
@@ -391,7 +394,7 @@ function dueIn(index: Index<Times, unknown>, now: number, most: number): Due[] {
   return due;
 }
 
-function earliestIn(index: Index<Times, unknown>): number {
+function earliestIn(index: SortedIndex<Times, unknown>): number {
   const due = earliest(index);
   return due === NEVER ? Number.POSITIVE_INFINITY : due;
 }

@@ -15,8 +15,8 @@ import {
   toPositional,
 } from '../../../protocol/services/queue-settings.js';
 import { compareStrings, stringKey } from '../keys.js';
-import { type Instant, type Outcome, refusal } from '../machine.js';
-import type { RowForm } from '../stored-table.js';
+import { type Instant, type Outcome, rejection } from '../machine.js';
+import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { JobEvents } from './events.js';
@@ -26,7 +26,7 @@ type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
 /** The positional settings, and then any others that differ from their defaults, in name order. */
 const ROW = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
-const SETTINGS_ROW: RowForm<unknown, RowSettings> = {
+const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   since: 3,
   pack(settings) {
     const named = customEntries(settings)
@@ -100,7 +100,7 @@ export class QueueSettings {
   }
 
   #limitReached(what: string): Outcome {
-    return refusal('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${what}`);
+    return rejection('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${what}`);
   }
 }
 
@@ -113,7 +113,7 @@ function checkBounds(change: QueueSettingsChange): Outcome | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];
     if (setting.type !== 'flag' && typeof value === 'number' && (value < setting.min || value > setting.max))
-      return refusal('INVALID', `${name} must be ${setting.min} to ${setting.max}, got ${value}`);
+      return rejection('INVALID', `${name} must be ${setting.min} to ${setting.max}, got ${value}`);
   }
   return undefined;
 }

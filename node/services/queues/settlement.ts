@@ -79,13 +79,13 @@ export function failJob(
   const { max_deliver } = stock.settings.of(queue);
   const failures = failuresOf(word);
   // While the dead-letter queue is full, the message is retried instead.
-  const canDie = !at.dated || stock.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
+  const canDie = !at.hasTimestamp || stock.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
   const isDead = max_deliver > 0 && failures >= max_deliver && canDie;
   if (stock.events.keptBy(queue) > 0)
     stock.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
   if (isDead) {
     stock.moveToDeadLetters(of, spot, word);
-    if (at.dated) stock.ends.keep(queue, spot.id, end);
+    if (at.hasTimestamp) stock.ends.keep(queue, spot.id, end);
   } else stock.requeue(of, spot, word, at, delay_ms ?? backOff(queue, spot.id, failures));
 }
 

@@ -1,5 +1,5 @@
 import { tupleKey } from '../keys.js';
-import { type Index, makeIndex } from '../table.js';
+import { createIndex, type SortedIndex } from '../table.js';
 
 /**
  * Finds the queue that uses the most of a resource; among equals, the first by name. The result depends only on the
@@ -11,7 +11,7 @@ export class UsageRanking {
   /** The usage under which each queue is in `#ranks`. */
   readonly #ranked = new Map<string, number>();
   /** (negated usage, queue). */
-  readonly #ranks: Index<readonly [number, string], null> = makeIndex(tupleKey('number', 'string').compare);
+  readonly #ranks: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
 
   constructor(usageOf: (queue: string) => number) {
     this.#usageOf = usageOf;

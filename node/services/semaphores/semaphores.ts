@@ -16,22 +16,22 @@ import {
   type CommandId,
   type Effects,
   type Handlers,
-  type Holdings,
-  NO_ROOM,
   type Outcome,
   PENDING,
   type Position,
-  refusal,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
   TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
 } from '../machine.js';
-import { Page } from '../paging.js';
-import { numberRow, type RowForm } from '../stored-table.js';
-import { type Index, makeIndex, type Table } from '../table.js';
+import { ResponsePage } from '../paging.js';
+import { numberRow, type RowCodec } from '../stored-table.js';
+import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { NULL_VALUE } from '../values.js';
-import { type Waiter, type WaiterRow, Waiters } from '../waiters.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 
 /** Limits that a test may turn down. */
 export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
@@ -55,16 +55,16 @@ type BySession = readonly [session: number, owner: number, name: string];
 type ByName = readonly [name: string, session: number, owner: number];
 
 const byName = tupleKey('string', 'number', 'number');
-const SEMAPHORE_ROW: RowForm<unknown, Semaphore> = {
+const SEMAPHORE_ROW: RowCodec<unknown, Semaphore> = {
   pack: ({ limit }) => limit,
   unpack: (packed) => ({ limit: u32.check(packed), held: 0 }),
 };
 const WAIT = tuple(u53, u53, u53, u53, u53);
-const WAIT_ROW: WaiterRow<PermitWait> = {
+const WAIT_ROW: WaiterCodec<PermitWait> = {
   pack: ({ session, lane, owner, permits, deadline }) => [session, lane, owner, permits, deadline],
-  unpack(packed, [name, place]) {
+  unpack(packed, [name, logIndex]) {
     const [session, lane, owner, permits, deadline] = WAIT.check(packed);
-    return { name, place, session, lane, owner, permits, deadline };
+    return { name, logIndex, session, lane, owner, permits, deadline };
   },
 };
 
@@ -80,8 +80,8 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   /** Permits of owners. */
   readonly #permits: Table<BySession, number>;
   /** Told from that: the same by name. */
-  readonly #holders: Index<ByName, number> = makeIndex(byName.compare);
-  readonly #waiters: Waiters<PermitWait>;
+  readonly #holders: SortedIndex<ByName, number> = createIndex(byName.compare);
+  readonly #waiters: WaitQueues<PermitWait>;
   readonly #clientOf: ClientOf;
   readonly #limits: SemaphoreLimits;
   readonly handlers: Handlers<typeof SEMAPHORE_SERVICE> = {
@@ -100,8 +100,8 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
     this.#limits = limits;
   }
 
-  restored(): void {
-    this.#waiters.restored();
+  onRestored(): void {
+    this.#waiters.onRestored();
     for (const [[session, owner, name], permits] of this.#permits.scan()) {
       this.#holders.put([name, session, owner], permits);
       const row = this.#rows.get(name);
@@ -112,7 +112,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   #find(name: string): Outcome {
     const row = this.#rows.get(name);
     if (row === undefined) return result(NULL_VALUE);
-    const holders = new Page(LOCK_SERVICE.limits.lock_rows_max.value);
+    const holders = new ResponsePage(LOCK_SERVICE.limits.lock_rows_max.value);
     for (const [[of, session, owner], permits] of this.#holders.scan([name, 0, 0])) {
       if (of !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }
@@ -124,10 +124,10 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
     return this.#permits.get([session, owner, name]) ?? 0;
   }
 
-  abandon(commands: readonly CommandId[], _at: Position, effects: Effects): void {
+  cancelWaits(commands: readonly CommandId[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const { session, lane } of commands) {
-      const wait = this.#waiters.abandon(session, lane);
+      const wait = this.#waiters.cancel(session, lane);
       if (wait !== undefined) names.add(wait.name);
     }
     for (const name of [...names].sort(compareStrings)) this.#serve(name, effects);
@@ -151,10 +151,10 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
       }
   }
 
-  sessionsEnded(sessions: readonly number[], _at: Position, effects: Effects): void {
+  onSessionsEnded(sessions: readonly number[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const session of sessions) {
-      for (const { name } of this.#waiters.endSession(session)) names.add(name);
+      for (const { name } of this.#waiters.removeSession(session)) names.add(name);
       for (const [[, owner, name], permits] of this.#permits.scan([session, 0, ''], [session + 1, 0, ''])) {
         this.#give(name, session, owner, -permits);
         names.add(name);
@@ -168,7 +168,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
       const { name, permits, session, lane } = wait;
       const row = this.#rows.get(name);
       const why = `${this.#obstacle(name, permits, row)}; timed out waiting for ${permits}`;
-      effects.settle(session, lane, refusal('LOCK_TIMEOUT', why, { name, free: free(row) }));
+      effects.settle(session, lane, rejection('LOCK_TIMEOUT', why, { name, free: free(row) }));
       this.#serve(name, effects);
     }
   }
@@ -177,7 +177,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
     return this.#waiters.deadline();
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     const { semaphores_max, semaphore_holders_max, semaphore_waiters_max } = this.#limits;
     return {
       semaphores: { held: this.#rows.size, limit: semaphores_max },
@@ -188,11 +188,11 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
 
   #set([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
     const problem = lockNameProblem(name);
-    if (problem !== undefined) return refusal('INVALID', problem);
+    if (problem !== undefined) return rejection('INVALID', problem);
     const row = this.#rows.get(name) ?? { limit: 0, held: 0 };
     const { semaphores_max } = this.#limits;
     if (this.#rows.get(name) === undefined && limit > 0 && this.#rows.size >= semaphores_max)
-      return refusal('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
+      return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
     // Put first, because the table allows changes of a row only after that.
     this.#rows.put(name, row);
     row.limit = limit;
@@ -206,17 +206,17 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
     const [owner, name, permits, wait_ms] = argument;
     const row = this.#rows.get(name);
     if (row === undefined) return noSuch(name);
-    if (permits === 0) return refusal('INVALID', 'the number of permits to acquire must be at least 1');
+    if (permits === 0) return rejection('INVALID', 'the number of permits to acquire must be at least 1');
     if (permits > row.limit) return tooMany(name, permits, row.limit);
     if (this.#waiters.lengthOf(name) === 0 && permits <= free(row)) {
       if (this.#isFull(session, owner, name)) return this.#full();
       return this.#granted(this.#give(name, session, owner, permits), row);
     }
-    if (wait_ms === 0) return refusal('WOULD_BLOCK', this.#obstacle(name, permits, row), { name, free: free(row) });
-    if (!effects.mayWait(session)) return TOO_MANY_PENDING;
+    if (wait_ms === 0) return rejection('WOULD_BLOCK', this.#obstacle(name, permits, row), { name, free: free(row) });
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
-      return refusal('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
-    this.#waiters.add({ name, place: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
+      return rejection('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
+    this.#waiters.add({ name, logIndex: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
     return PENDING;
   }
 
@@ -240,10 +240,10 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   #release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
     const row = this.#rows.get(name);
     if (row === undefined) return noSuch(name);
-    if (permits === 0) return refusal('INVALID', 'the number of permits to release must be at least 1');
+    if (permits === 0) return rejection('INVALID', 'the number of permits to release must be at least 1');
     const has = this.#permits.get([session, owner, name]) ?? 0;
     if (has < permits)
-      return refusal(
+      return rejection(
         'NOT_HOLDER',
         `cannot release ${permits} of the permits of semaphore ${name}: this owner holds ${has}`,
         { name, held: has },
@@ -257,7 +257,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   #serve(name: string, effects: Effects): void {
     const row = this.#rows.get(name);
     if (row === undefined) return;
-    for (const wait of this.#waiters.in(name)) {
+    for (const wait of this.#waiters.waitersFor(name)) {
       if (wait.permits > free(row)) return;
       this.#waiters.remove(wait);
       effects.settle(wait.session, wait.lane, this.#served(wait, row, effects));
@@ -266,14 +266,14 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   }
 
   #served({ name, session, owner, permits }: PermitWait, row: Semaphore, effects: Effects): Outcome {
-    if (!effects.hasRoom(session)) return NO_ROOM;
+    if (!effects.hasCapacity(session)) return TOO_MANY_UNCONFIRMED;
     if (this.#isFull(session, owner, name)) return this.#full();
     return this.#granted(this.#give(name, session, owner, permits), row);
   }
 
   /** Refuses waiting commands that ask for more permits than there are now. */
   #refuseTooMany(name: string, limit: number, effects: Effects): void {
-    for (const wait of this.#waiters.in(name)) {
+    for (const wait of this.#waiters.waitersFor(name)) {
       if (wait.permits <= limit) continue;
       this.#waiters.remove(wait);
       effects.settle(wait.session, wait.lane, tooMany(name, wait.permits, limit));
@@ -303,7 +303,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   }
 
   #full(): Outcome {
-    return refusal(
+    return rejection(
       'LOCK_LIMIT',
       `limit of semaphore holders reached (${this.#limits.semaphore_holders_max} per cluster)`,
     );
@@ -325,8 +325,8 @@ export function openPermits(tables: Tables): Table<BySession, number> {
 }
 
 /** The commands in line for permits. */
-export function openPermitLines(tables: Tables): Waiters<PermitWait> {
-  return new Waiters(tables, 'semaphores.lines', WAIT_ROW);
+export function openPermitLines(tables: Tables): WaitQueues<PermitWait> {
+  return new WaitQueues(tables, 'semaphores.lines', WAIT_ROW);
 }
 
 function free(row: Semaphore | undefined): number {
@@ -334,11 +334,11 @@ function free(row: Semaphore | undefined): number {
 }
 
 function noSuch(name: string): Outcome {
-  return refusal('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { name });
+  return rejection('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { name });
 }
 
 function tooMany(name: string, permits: number, limit: number): Outcome {
-  return refusal('INVALID', `cannot acquire ${permits} permits: semaphore ${name} has a limit of ${limit}`, {
+  return rejection('INVALID', `cannot acquire ${permits} permits: semaphore ${name} has a limit of ${limit}`, {
     name,
     limit,
   });

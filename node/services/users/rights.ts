@@ -1,6 +1,6 @@
 /** Whether rights allow what is needed: by names, and never by what a request says of itself. */
 import type { AccessRequirement, Permission } from '../../../protocol/rights.js';
-import { fitsGlob } from '../glob.js';
+import { matchesGlob } from '../glob.js';
 
 /** The first need that is not met; undefined when all are. `owns`: the session is the user's. */
 export function missingOf(
@@ -19,5 +19,5 @@ function allows({ level, kind, names }: Permission, need: Exclude<AccessRequirem
   if (need.kind === 'all' || kind !== need.kind) return false;
   if (need.name === null) return true;
   // Matching a pattern as if it were a name would let `a?` cover `a*`.
-  return need.isPattern ? names === need.name || names === '*' : fitsGlob(need.name, names);
+  return need.isPattern ? names === need.name || names === '*' : matchesGlob(need.name, names);
 }

@@ -20,18 +20,18 @@ import type { Revocation } from '../entry.js';
 import { stringKey } from '../keys.js';
 import {
   type Handlers,
-  type Holdings,
   type Outcome,
   type Position,
-  refusal,
+  type ResourceUsage,
+  rejection,
   result,
   type Service,
 } from '../machine.js';
-import { malformed } from '../operations.js';
-import { Page } from '../paging.js';
+import { rejectMalformed } from '../operations.js';
+import { ResponsePage } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
-import type { Sessions } from '../sessions.js';
-import type { RowForm } from '../stored-table.js';
+import type { SessionService } from '../sessions.js';
+import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
@@ -65,7 +65,7 @@ const END: Field<number> = {
   check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
 };
 const ROW = tuple(PERMISSION_LIST, list(bytes(SECRET_HASH_BYTES), USER_SERVICE.limits.secrets_max.value), END);
-const USER_ROW: RowForm<string, User> = {
+const USER_ROW: RowCodec<string, User> = {
   since: 4,
   // Only `user.secret` records an authority, so the fourth item (rows version 5) never appears before the switch.
   pack: ({ rights, secrets, ends, authorities }) => [
@@ -94,7 +94,7 @@ export class Users implements Service<typeof USER_SERVICE> {
   readonly declaration = USER_SERVICE;
   readonly #table: Table<string, User>;
   readonly #limits: UserLimits;
-  readonly #sessions: Sessions;
+  readonly #sessions: SessionService;
   readonly #changed: OnUserChange;
   /** Told from the rows: when the first of them ends. */
   #next = Number.POSITIVE_INFINITY;
@@ -112,7 +112,7 @@ export class Users implements Service<typeof USER_SERVICE> {
 
   constructor(
     tables: Tables,
-    sessions: Sessions,
+    sessions: SessionService,
     limits: UserLimits = toLimitValues(USER_SERVICE.limits),
     changed: OnUserChange = () => {},
   ) {
@@ -122,7 +122,7 @@ export class Users implements Service<typeof USER_SERVICE> {
     this.#limits = limits;
   }
 
-  restored(): void {
+  onRestored(): void {
     this.#next = Number.POSITIVE_INFINITY;
     for (const [, { ends }] of this.#table.scan()) if (ends > 0) this.#next = Math.min(this.#next, ends);
   }
@@ -150,17 +150,17 @@ export class Users implements Service<typeof USER_SERVICE> {
   #remove(name: string, at: Position): Outcome {
     const isGone = this.#table.delete(name);
     this.#dismissSessions(name, at);
-    this.restored();
+    this.onRestored();
     return result(encode(isGone ? name : null));
   }
 
   #dismissSessions(user: string, at: Position): void {
-    this.#changed({ user, revocation: { rights: [], sessions: this.#sessions.ofUser(user) } });
-    if (at.rules >= RULES_V4) this.#sessions.dismiss(user, at);
+    this.#changed({ user, revocation: { rights: [], sessions: this.#sessions.sessionsOf(user) } });
+    if (at.rules >= RULES_V4) this.#sessions.stopRenewals(user, at);
   }
 
-  #list([after, most]: ArgumentOf<'user.list'>, time: number): Page {
-    const page = new Page(Math.min(most, this.#limits.user_rows_max));
+  #list([after, most]: ArgumentOf<'user.list'>, time: number): ResponsePage {
+    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
     for (const [name, { rights, secrets, ends }] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, packPermissions(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
@@ -176,49 +176,49 @@ export class Users implements Service<typeof USER_SERVICE> {
       this.#table.delete(name);
       this.#dismissSessions(name, at);
     }
-    this.restored();
+    this.onRestored();
   }
 
   deadline(): number {
     return this.#next;
   }
 
-  holdings(): Holdings {
+  resourceUsage(): ResourceUsage {
     return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
   #set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
-    if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return malformed('user.set');
+    if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return rejectMalformed('user.set');
     const known = this.#table.get(name);
-    if (!USER_NAME_PATTERN.test(name)) return refusal('INVALID', `a user name must be ${USER_NAME_RULE}`);
+    if (!USER_NAME_PATTERN.test(name)) return rejection('INVALID', `a user name must be ${USER_NAME_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES)
-      return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
+      return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     const rights = packed === null ? known?.rights : unpackPermissions(packed);
-    if (rights === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
+    if (rights === undefined) return rejection('NO_SUCH_USER', `user ${name} does not exist`, { name });
     if (!rights.every(({ names }) => isPrintable(names)))
-      return refusal('INVALID', 'the names in a permission must not contain control characters');
+      return rejection('INVALID', 'the names in a permission must not contain control characters');
     if (known === undefined && this.#table.size >= this.#limits.users_max)
-      return refusal('USER_LIMIT', `user limit reached (${this.#limits.users_max} per cluster): remove a user first`);
+      return rejection('USER_LIMIT', `user limit reached (${this.#limits.users_max} per cluster): remove a user first`);
     const kept = known === undefined ? [] : secretsOf(known).slice(0, stay);
     const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.#limits.secrets_max);
     this.#table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
     // A new user must not inherit the sessions of a removed user with the same name.
     if (known === undefined) this.#dismissSessions(name, at);
     else {
-      const revocation = keepsAll(known.rights, rights) ? null : { rights, sessions: this.#sessions.ofUser(name) };
+      const revocation = keepsAll(known.rights, rights) ? null : { rights, sessions: this.#sessions.sessionsOf(name) };
       this.#changed({ user: name, revocation });
     }
-    this.restored();
+    this.onRestored();
     return result(encode([packPermissions(rights), secrets.length]));
   }
 
   #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
-    if (hash.length !== SECRET_HASH_BYTES) return refusal('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
+    if (hash.length !== SECRET_HASH_BYTES) return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     if (authority.length !== AUTHORITY_ID_BYTES)
-      return refusal('INVALID', 'the ID of a certificate authority must be 16 bytes long');
+      return rejection('INVALID', 'the ID of a certificate authority must be 16 bytes long');
     const user = this.#table.get(name);
-    if (user === undefined) return refusal('NO_SUCH_USER', `user ${name} does not exist`, { name });
+    if (user === undefined) return rejection('NO_SUCH_USER', `user ${name} does not exist`, { name });
     const previous = secretsOf(user);
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
     const kept = others.length > 0 ? others : previous;
@@ -229,7 +229,7 @@ export class Users implements Service<typeof USER_SERVICE> {
   }
 
   #listAuthorities([after, most]: ArgumentOf<'user.authorities'>): Outcome {
-    const page = new Page(Math.min(most, this.#limits.user_rows_max));
+    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
     for (const [name, user] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;

@@ -2,7 +2,7 @@
 import { decodeEntry } from '../../../node/services/entry.js';
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import type { Outcome } from '../../../node/services/machine.js';
-import { coordinationMachine, type MachineLimits, shardMachine } from '../../../node/services/machines.js';
+import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../../node/services/machines.js';
 import { decode } from '../../../protocol/codec.js';
 import type { Envelope } from '../../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../../protocol/groups.js';
@@ -50,8 +50,8 @@ export function replayAnswers(
 ): Answer[] {
   const machine =
     group === COORDINATION_GROUP
-      ? coordinationMachine(undefined, limits).machine
-      : shardMachine(group, undefined, limits);
+      ? createCoordinationMachine(undefined, limits).machine
+      : createShardMachine(group, undefined, limits);
   const commands = new Map<string, Envelope>();
   const answered = new Set<string>();
   const all: Answer[] = [];
@@ -59,7 +59,7 @@ export function replayAnswers(
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, position);
     const { index, time } = position;
-    const at = { index, time, date: machine.dates.at(time), made, rules: machine.rules.version };
+    const at = { index, time, date: machine.timeline.dateAt(time), made, rules: machine.rules.version };
     const decoded = decodeEntry(entry);
     const own = `${applied.session}/${applied.lane}`;
     // A `lane.void` reuses the sequence number of the command that it cancels, and can return that command's result.

@@ -34,7 +34,7 @@ export class CronRuns {
 
   /** `machine` has applied an entry that added `jobs` jobs to the queue. @throws BrokenPromise */
   applied(jobs: number, index: number, machine: GroupMachine): void {
-    const wall = machine.dates.wallAt(machine.time);
+    const wall = machine.timeline.wallAt(machine.time);
     const broken = (what: string) => new BrokenPromise(`Schedules: ${this.#queue} ${what} (entry ${index})`);
     let expected = 0;
     for (const [name, one] of this.#watched) {
@@ -57,7 +57,7 @@ export class CronRuns {
     const before = this.#watched;
     this.#watched = new Map();
     this.#isCounted = true;
-    const now = { time: 0, date: 0, dated: true, rules: machine.rules.version };
+    const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
     for (const [name, schedule] of machine.service(Queues)?.schedules.of(this.#queue, '', now) ?? []) {
       const { cron, made, skips, due, wall, byWall } = schedule;
       if (byWall === undefined && due !== 0) {
