@@ -8,7 +8,7 @@
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/messages.js';
 import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/services/cache.js';
 import type { Replica } from '../replicas/replica.js';
-import { Lines } from '../services/cache/lines.js';
+import { CoherenceService } from '../services/cache/lines.js';
 import type { SessionsProvider } from '../services/sessions.js';
 
 /** Age of a recall from which its holder is overdue, ms. With the TTL and the commits that follow, the total is below 3 s. */
@@ -67,7 +67,7 @@ export class RecallLimit {
   }
 
   #checkShard(shard: Replica, overdue: Set<number>): void {
-    const lines = shard.machine.service(Lines);
+    const lines = shard.machine.service(CoherenceService);
     if (lines === undefined) return;
     for (const [session, recalledAt] of lines.oldestRecalls()) {
       const ttl_ms = this.#ttlOfClient(session);

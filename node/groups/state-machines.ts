@@ -1,7 +1,7 @@
 /** Creates the state machines of a node's Raft groups, and connects them to the state store. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupId } from '../raft/types.js';
-import { VALUES_TABLE, Values } from '../services/cache/entries.js';
+import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
 import { keyPrefixOf } from '../services/cut.js';
 import type { Version } from '../services/files/rows.js';
 import type { GroupMachine } from '../services/group-machine.js';
@@ -63,7 +63,7 @@ export class StateMachines {
     const rowsOf = (table: string) => new GroupRows(this.#host, id, keyPrefixOf(table), this.#readBudget);
     const readerOf = (rows: GroupRows) => (key: Buffer) => rows.get(key);
     const messages = new Messages(readerOf(rowsOf(MESSAGES_TABLE)));
-    const values = new Values(readerOf(rowsOf(VALUES_TABLE)));
+    const values = new ValueStore(readerOf(rowsOf(VALUES_TABLE)));
     this.messageStores.set(id, [messages, values]);
     return createShardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
   }

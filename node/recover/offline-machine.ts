@@ -3,7 +3,7 @@ import { decode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
-import { VALUES_TABLE, Values } from '../services/cache/entries.js';
+import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
 import { keyPrefixOf } from '../services/cut.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { createCoordinationMachine, createShardMachine } from '../services/machines.js';
@@ -42,7 +42,7 @@ export class OfflineMachine {
     const rowsOf = (table: string) => new GroupRows(reads, group, keyPrefixOf(table), budget);
     const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
     const messages = new Messages((key) => messageRows.get(key));
-    const values = new Values((key) => valueRows.get(key));
+    const values = new ValueStore((key) => valueRows.get(key));
     this.#bodyCaches = [messages, values];
     this.#tables = new Tables(undefined, rowsOf);
     this.machine = createShardMachine(group, this.#tables, {}, messages, values);

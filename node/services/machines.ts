@@ -1,7 +1,7 @@
 /** Builds the state machines from their services: the one of `c`, and the one of a shard. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { Values } from './cache/entries.js';
-import { LineCounts, type LineLimits, Lines } from './cache/lines.js';
+import { ValueStore } from './cache/entries.js';
+import { CacheLineCounts, type CacheLineLimits, CoherenceService } from './cache/lines.js';
 import { ClusterMap } from './cluster/cluster-map.js';
 import type { MemberLimits } from './cluster/members.js';
 import { FencingTokens } from './fences.js';
@@ -30,7 +30,7 @@ export interface MachineLimits {
   readonly locks?: LockLimits;
   readonly semaphores?: SemaphoreLimits;
   readonly members?: MemberLimits;
-  readonly lines?: LineLimits;
+  readonly lines?: CacheLineLimits;
   readonly files?: FileLimits;
   readonly users?: UserLimits;
 }
@@ -38,7 +38,7 @@ export interface MachineLimits {
 /** Counters of the services since the node was started, for metrics. They survive a snapshot. */
 export class ServiceCounts {
   readonly locks = new LockCounts();
-  readonly lines = new LineCounts();
+  readonly lines = new CacheLineCounts();
   readonly queues = new QueueCounts();
 }
 
@@ -87,11 +87,11 @@ export function createShardMachine(
   tables = new Tables(),
   limits: MachineLimits = {},
   messages = new Messages(),
-  values = new Values(),
+  values = new ValueStore(),
   counts = new ServiceCounts(),
 ): GroupMachine {
   const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new Queues(tables, messages, limits.queue, counts.queues);
-  const lines = new Lines(tables, values, limits.lines, counts.lines);
+  const lines = new CoherenceService(tables, values, limits.lines, counts.lines);
   return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
 }

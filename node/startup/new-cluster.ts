@@ -4,7 +4,7 @@
  */
 import { decode, encode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { ENTRY_ROW, VERSION_ROW } from '../services/cache/rows.js';
+import { KEY_ROW, VERSION_ROW } from '../services/cache/rows.js';
 import { FACTS_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
@@ -106,7 +106,7 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
     floor: leap,
     'queues.ids': leapBy,
     'cache.versions': changed(numberKey, VERSION_ROW, (version) => version + LEAP),
-    'cache.keys': changed(stringKey, ENTRY_ROW, (entry) => ({ ...entry, version: entry.version + LEAP })),
+    'cache.keys': changed(stringKey, KEY_ROW, (entry) => ({ ...entry, version: entry.version + LEAP })),
   };
   return (key, value) => {
     const end = key.indexOf(0);

@@ -1,4 +1,4 @@
-import { LINE_LIMITS } from '../../node/services/cache/lines.js';
+import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
 import { FILE_LIMITS } from '../../node/services/files/files.js';
 import { LANE_LIMITS } from '../../node/services/lanes.js';
 import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
@@ -21,7 +21,7 @@ export function lowLimits(dice: Dice): MachineLimits {
     queue: lower(QUEUE_LIMITS),
     locks: lower(LOCK_LIMITS),
     semaphores: lower(SEMAPHORE_LIMITS),
-    lines: lower(LINE_LIMITS),
+    lines: lower(CACHE_LINE_LIMITS),
     files: lower(FILE_LIMITS),
     fence_marks_max: dice.pick([1, 1000]),
   };

@@ -1,6 +1,6 @@
 /** The state machine of one group on a simulated state store, wired as in a node (node/groups/state-machines.ts). */
 import { GroupRows } from '../../node/groups/group-rows.js';
-import { VALUES_TABLE, Values } from '../../node/services/cache/entries.js';
+import { VALUES_TABLE, ValueStore } from '../../node/services/cache/entries.js';
 import { type CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
 import type { TableHashes } from '../../node/services/digest.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
@@ -31,7 +31,7 @@ interface State {
   readonly machine: GroupMachine;
   readonly tables: Tables;
   readonly messages: Messages;
-  readonly values: Values;
+  readonly values: ValueStore;
 }
 
 export class Replica {
@@ -128,7 +128,7 @@ export class Replica {
     const [group, store] = [this.#group, this.#store];
     const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));
     const messages = new Messages(reader(MESSAGES_TABLE));
-    const values = new Values(reader(VALUES_TABLE));
+    const values = new ValueStore(reader(VALUES_TABLE));
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, keyPrefixOf(table)));
     const machine =
       group === COORDINATION_GROUP

@@ -1,6 +1,6 @@
 /** Finds lines that were opened as of their last flush, because owner and backup were lost together: only there may a cluster have lost writes. */
-import { Values } from '../../node/services/cache/entries.js';
-import { ENTRY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
+import { ValueStore } from '../../node/services/cache/entries.js';
+import { KEY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import { numberKey, stringKey } from '../../node/services/keys.js';
 import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
@@ -30,10 +30,10 @@ export interface Loss {
 /** The losses in a shard with these committed `entries`. */
 export function lossesIn(group: string, entries: readonly CommittedEntry[]): Loss[] {
   const tables = new Tables();
-  const values = new Values();
+  const values = new ValueStore();
   const counts = new ServiceCounts();
   const machine = createShardMachine(group, tables, {}, new Messages(), values, counts);
-  const rows = tables.open('cache.keys', stringKey, ENTRY_ROW);
+  const rows = tables.open('cache.keys', stringKey, KEY_ROW);
   const lines = tables.open('cache.lines', stringKey, LINE_ROW);
   const counters = tables.open('cache.versions', numberKey, numberRow);
   const losses: Loss[] = [];
@@ -43,9 +43,9 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
     // Only the end of sessions can cause a loss.
     if (decodeEntry(entry)?.kind === 'sweep')
       for (const [key, { owner, backup }] of lines.scan()) {
-        const { place = 0, version = 0 } = rows.get(key) ?? {};
+        const { position = 0, version = 0 } = rows.get(key) ?? {};
         if (owner > 0 && backup > 0)
-          owned.push({ key, index: at.index, value: valueAt(values, place), version, owner, backup });
+          owned.push({ key, index: at.index, value: valueAt(values, position), version, owner, backup });
       }
     const before = counts.lines.losses;
     machine.applyEntry(entry, at);
@@ -58,7 +58,7 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
 }
 
 /** Copies a value, because the store goes on changing. The body has the key before the value. */
-function valueAt(values: Values, place: number): Buffer | null {
+function valueAt(values: ValueStore, place: number): Buffer | null {
   const body = place === 0 ? undefined : values.find('')?.body(place);
   return body === undefined ? null : Buffer.from(body.subarray(2 + body.readUInt16BE()));
 }

@@ -1,7 +1,7 @@
 /** The shard's side of the coherent cache, as a cache meets it: lines are taken, recalled, given back, and outlive those who had them. */
 import { expect } from 'chai';
-import { Values } from '../../node/services/cache/entries.js';
-import { LINE_LIMITS } from '../../node/services/cache/lines.js';
+import { ValueStore } from '../../node/services/cache/entries.js';
+import { CACHE_LINE_LIMITS } from '../../node/services/cache/lines.js';
 import { encodeSweepEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
@@ -189,7 +189,7 @@ describe('cache lines in a shard', () => {
   });
 
   it('returns the value without a grant at the sharer limit, and rejects new keys at the key limit', () => {
-    const small = { ...LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
+    const small = { ...CACHE_LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
     shard = new Replica(createShardMachine('s0', new Tables(), { lines: small }));
     write('a');
     take(N1, 'S');
@@ -200,7 +200,9 @@ describe('cache lines in a shard', () => {
   });
 
   it('lets a sharer upgrade to write access even at the limit of holds', () => {
-    shard = new Replica(createShardMachine('s0', new Tables(), { lines: { ...LINE_LIMITS, cache_holds_max: 1 } }));
+    shard = new Replica(
+      createShardMachine('s0', new Tables(), { lines: { ...CACHE_LINE_LIMITS, cache_holds_max: 1 } }),
+    );
     take(N1, 'S');
     expect(answer(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
     expect(answer(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
@@ -231,7 +233,7 @@ describe('cache lines in a shard', () => {
   });
 
   it('compacts the value store by moving old values that lie among many overwritten values', () => {
-    const values = new Values();
+    const values = new ValueStore();
     shard = new Replica(createShardMachine('s0', new Tables(), {}, undefined, values));
     for (let i = 0; i < 6000; i++) write(i, null, 0, i % 100 === 0 ? `kept ${i}` : 'hot');
     const first = values.find('')?.first()?.id ?? 0;

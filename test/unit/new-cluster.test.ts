@@ -1,6 +1,6 @@
 /** What becomes of the rows of a backup when a new cluster begins with them. */
 import { expect } from 'chai';
-import { Entries, Values } from '../../node/services/cache/entries.js';
+import { KeyStore, ValueStore } from '../../node/services/cache/entries.js';
 import { FencingTokens } from '../../node/services/fences.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { MessageIds } from '../../node/services/message-ids.js';
@@ -67,13 +67,13 @@ describe('restoring a backup to a new cluster', () => {
 
   it('never reuses a key version, even for a deleted or new key', () => {
     const before = new Tables();
-    const values = new Values();
-    const keys = new Entries(before, values);
+    const values = new ValueStore();
+    const keys = new KeyStore(before, values);
     keys.write('known', { value: encode(1), version: 5, expires: 0, writers: [] });
     keys.write('gone', { value: null, version: 7, expires: 0, writers: [] });
-    keys.forget('gone');
+    keys.deleteIfEmpty('gone');
     const after = new Tables();
-    const next = new Entries(after, new Values());
+    const next = new KeyStore(after, new ValueStore());
     begun('s0', before, after);
     expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([LEAP + 5, LEAP + 7, LEAP]);
     expect(next.valueOf('known')).to.deep.equal(encode(1));

@@ -2,46 +2,53 @@
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/services/cache.js';
 import { readArgument } from '../values.js';
-import { EXPIRY, type Line, RECALL, type Request } from './rows.js';
+import { EXPIRY_OPERATION, type LineRow, RECALL, type WaitingRequest } from './rows.js';
 
-const WRITES = CACHE_SERVICE.operations['line.write'].number;
-const UPDATES = CACHE_SERVICE.operations['line.update'].number;
-const READS = CACHE_SERVICE.operations['line.read'].number;
+const LINE_WRITE = CACHE_SERVICE.operations['line.write'].number;
+const LINE_UPDATE = CACHE_SERVICE.operations['line.update'].number;
+const LINE_READ = CACHE_SERVICE.operations['line.read'].number;
 
 /** The argument of `line.write`. An `expire_ms` of null keeps the expiry of the key. */
-export type Write = readonly [value: Buffer | null, expire_ms: number | null, condition: ArgumentOf<'line.write'>[2]];
+export type KeyWrite = readonly [
+  value: Buffer | null,
+  expire_ms: number | null,
+  condition: ArgumentOf<'line.write'>[2],
+];
 
-export function writeOfUpdate([value, version]: ArgumentOf<'line.update'>): Write {
+export function updateToWrite([value, version]: ArgumentOf<'line.update'>): KeyWrite {
   return [value, null, ['version', version]];
 }
 
 /** What a command wants with a line. */
-export type Asked =
+export type LineRequest =
   | { readonly take: ArgumentOf<'line.take'> }
-  | { readonly write: Write }
+  | { readonly write: KeyWrite }
   | { readonly read: true }
   /** No session asks: the value has expired, but copies that were told too long a time to live have to come back first. */
   | { readonly expiry: true };
 
 /** Reads from a command what it wants with a line; undefined when the body does not fit the command. */
-export function readAsked({ operation, body }: Pick<Request, 'operation' | 'body'>): Asked | undefined {
-  if (operation === EXPIRY) return { expiry: true };
-  if (operation === WRITES) {
+export function decodeLineRequest({
+  operation,
+  body,
+}: Pick<WaitingRequest, 'operation' | 'body'>): LineRequest | undefined {
+  if (operation === EXPIRY_OPERATION) return { expiry: true };
+  if (operation === LINE_WRITE) {
     const write = readArgument('line.write', body);
     return write && { write };
   }
-  if (operation === UPDATES) {
+  if (operation === LINE_UPDATE) {
     const update = readArgument('line.update', body);
-    return update && { write: writeOfUpdate(update) };
+    return update && { write: updateToWrite(update) };
   }
-  if (operation === READS) return readArgument('line.read', body) && { read: true };
+  if (operation === LINE_READ) return readArgument('line.read', body) && { read: true };
   const take = readArgument('line.take', body);
   return take && { take };
 }
 
 /** What the caches that are in the way of a request have to give back. */
-export function wantedBy(asked: Asked): number {
-  return 'write' in asked || 'expiry' in asked || ('take' in asked && modeOf(asked.take) === TAKE_MODE.X)
+export function recallLevelOf(request: LineRequest): number {
+  return 'write' in request || 'expiry' in request || ('take' in request && modeOf(request.take) === TAKE_MODE.X)
     ? RECALL.give
     : RECALL.share;
 }
@@ -50,13 +57,13 @@ export function wantedBy(asked: Asked): number {
  * True when the cache of `session` has to give back something before the request of `by` can be served. Copies may stay beside each other. A write or read
  * through the log does not count as a use of the session's own copy: that copy is treated like all others.
  */
-export function hasToGive(line: Line, session: number, by: number, asked: Asked): boolean {
-  if ('take' in asked && session === by) return false;
-  return session === line.owner || wantedBy(asked) === RECALL.give;
+export function isConflicting(line: LineRow, session: number, requester: number, request: LineRequest): boolean {
+  if ('take' in request && session === requester) return false;
+  return session === line.owner || recallLevelOf(request) === RECALL.give;
 }
 
 /** What a cache may keep of a recalled line. */
-export function kept(recall: number): number {
+export function stateAfterRecall(recall: number): number {
   return recall === RECALL.share ? HOLD_STATE.S : HOLD_STATE.I;
 }
 

@@ -34,28 +34,37 @@ import { ListingScope } from '../scope.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import { writeInteger } from '../values.js';
-import { type Asked, hasToGive, kept, modeOf, readAsked, type Write, wantedBy, writeOfUpdate } from './asked.js';
-import { type Entries, Values, type Written } from './entries.js';
-import { Listing } from './listing.js';
-import { EXPIRY, holdOf, type Line, NO_WRITERS, RECALL, type Writers } from './rows.js';
-import { LineState } from './state.js';
+import {
+  decodeLineRequest,
+  isConflicting,
+  type KeyWrite,
+  type LineRequest,
+  modeOf,
+  recallLevelOf,
+  stateAfterRecall,
+  updateToWrite,
+} from './asked.js';
+import { type KeyStore, type KeyUpdate, ValueStore } from './entries.js';
+import { CacheLineQueries } from './listing.js';
+import { EXPIRY_OPERATION, holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL } from './rows.js';
+import { CoherenceDirectory } from './state.js';
 
 /** The limits for the lines of a shard. Tests may set lower ones. */
-export type LineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
+export type CacheLineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
 
-export const LINE_LIMITS: LineLimits = toLimitValues(CACHE_SERVICE.limits);
+export const CACHE_LINE_LIMITS: CacheLineLimits = toLimitValues(CACHE_SERVICE.limits);
 
 /** Versions that are skipped when owner and backup are lost: the owner may have written and acknowledged some of them. */
 const LOST_VERSIONS = 2 ** 32;
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BODY = Buffer.alloc(0);
 /** Most values that expire before one entry; the others expire before the next. */
-const EXPIRED_MAX = 1000;
+const EXPIRIES_PER_ENTRY_MAX = 1000;
 
 const { operations } = CACHE_SERVICE;
-const TAKES = operations['line.take'].number;
-const WRITES = operations['line.write'].number;
-const UPDATES = operations['line.update'].number;
-const READS = operations['line.read'].number;
+const LINE_TAKE = operations['line.take'].number;
+const LINE_WRITE = operations['line.write'].number;
+const LINE_UPDATE = operations['line.update'].number;
+const LINE_READ = operations['line.read'].number;
 
 const TOO_MANY_KEYS = rejection(
   'KEY_LIMIT',
@@ -66,97 +75,103 @@ const TOO_MANY_KEYS = rejection(
 type LineRecord = ArgumentOf<'line.recover'>[2][number][1];
 
 /** Counters since this process began, for all shards together. */
-export class LineCounts {
+export class CacheLineCounts {
   recalls = 0;
   /** Lines that were opened as of their last flush, although a backup may have had more. */
   losses = 0;
 }
 
-export class Lines implements Service<typeof CACHE_SERVICE> {
+export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   readonly declaration = CACHE_SERVICE;
-  readonly #counts: LineCounts;
-  readonly #limits: LineLimits;
-  readonly #state: LineState;
-  readonly #entries: Entries;
-  readonly #lines: Table<string, Line>;
-  readonly #listing: Listing;
+  readonly #counts: CacheLineCounts;
+  readonly #limits: CacheLineLimits;
+  readonly #directory: CoherenceDirectory;
+  readonly #keys: KeyStore;
+  readonly #lines: Table<string, LineRow>;
+  readonly #listing: CacheLineQueries;
   /** The argument of `line.find` has never been used. */
   readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
-    'line.take': (take, command, at, effects) => this.#ask({ take }, command, at, effects),
-    'line.write': (write, command, at, effects) => this.#ask({ write }, command, at, effects),
-    'line.update': (update, command, at, effects) => this.#ask({ write: writeOfUpdate(update) }, command, at, effects),
-    'line.read': (_, command, at, effects) => this.#ask({ read: true }, command, at, effects),
+    'line.take': (take, command, at, effects) => this.#handleRequest({ take }, command, at, effects),
+    'line.write': (write, command, at, effects) => this.#handleRequest({ write }, command, at, effects),
+    'line.update': (update, command, at, effects) =>
+      this.#handleRequest({ write: updateToWrite(update) }, command, at, effects),
+    'line.read': (_, command, at, effects) => this.#handleRequest({ read: true }, command, at, effects),
     'line.give': (lines, { session }, at, effects) =>
-      result(encode(lines.map((one) => this.#give(session, one, at, effects)))),
+      result(encode(lines.map((item) => this.#relinquish(session, item, at, effects)))),
     'line.recover': (argument, { session }, at, effects) => this.#recover(session, argument, at, effects),
-    'line.save': (argument, { session }, at) => this.#save(session, argument, at),
+    'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
     'line.reclaim': ([session, asBackup], _command, at, effects) =>
       result(writeInteger(asBackup ? this.#freeOrphans(session, at, effects) : this.#reclaim(session, at, effects))),
-    'line.watch': ([session]) => this.#listing.watch(session),
-    'line.find': (_, { name }, { date }) => this.#listing.find(name, date),
-    'line.list': (argument) => this.#listing.list(argument),
-    'line.keys': (argument, _asked, now) => this.#listing.keys(argument, now),
-    'line.list_scoped': ([patterns, argument]) => this.#listing.list(argument, new ListingScope(patterns)),
-    'line.keys_scoped': ([patterns, argument], _asked, now) =>
-      this.#listing.keys(argument, now, new ListingScope(patterns)),
+    'line.watch': ([session]) => this.#listing.watchRecalls(session),
+    'line.find': (_, { name }, { date }) => this.#listing.describeLine(name, date),
+    'line.list': (argument) => this.#listing.listLines(argument),
+    'line.keys': (argument, _request, now) => this.#listing.listKeys(argument, now),
+    'line.list_scoped': ([patterns, argument]) => this.#listing.listLines(argument, new ListingScope(patterns)),
+    'line.keys_scoped': ([patterns, argument], _request, now) =>
+      this.#listing.listKeys(argument, now, new ListingScope(patterns)),
   };
 
-  constructor(tables: Tables, values = new Values(), limits: LineLimits = LINE_LIMITS, counts = new LineCounts()) {
+  constructor(
+    tables: Tables,
+    values = new ValueStore(),
+    limits: CacheLineLimits = CACHE_LINE_LIMITS,
+    counts = new CacheLineCounts(),
+  ) {
     this.#counts = counts;
     this.#limits = limits;
-    this.#state = new LineState(tables, values);
-    this.#entries = this.#state.entries;
-    this.#lines = this.#state.lines;
-    this.#listing = new Listing(this.#state);
+    this.#directory = new CoherenceDirectory(tables, values);
+    this.#keys = this.#directory.keys;
+    this.#lines = this.#directory.lines;
+    this.#listing = new CacheLineQueries(this.#directory);
   }
 
   onRestored(time: number): void {
-    this.#state.restored(time);
+    this.#directory.onRestored(time);
   }
 
   // ---- commands
 
   /** A request for a line. It is served at once, or waits for earlier requests and for caches that have to give the line back. */
-  #ask(asked: Asked, command: Command, at: Position, effects: Effects): Outcome {
+  #handleRequest(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
     const { name, session, lane, operation } = command;
     // An expired value has to go before a new request is served.
     if (at.lastJump > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
-    if (line === undefined || (line.waiting.length === 0 && !this.#blocked(line, session, asked))) {
-      const outcome = this.#serve(name, session, asked, at, effects);
-      this.#state.rest(name);
+    if (line === undefined || (line.waiting.length === 0 && !this.#isBlocked(line, session, request))) {
+      const outcome = this.#serve(name, session, request, at, effects);
+      this.#directory.deleteIfUnused(name);
       return outcome;
     }
     const { key_waiters_max, cache_waiting_bytes_max } = this.#limits;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (
       line.waiting.length >= key_waiters_max ||
-      this.#state.waitingBytes + command.body.length > cache_waiting_bytes_max
+      this.#directory.waitingBytes + command.body.length > cache_waiting_bytes_max
     )
       return rejection('WAIT_LIMIT', `too many commands are waiting for key ${name}`);
-    this.#state.join(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
-    if (line.waiting.length === 1) this.#recall(name, line, session, asked, at, effects);
+    this.#directory.enqueue(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
+    if (line.waiting.length === 1) this.#sendRecalls(name, line, session, request, at, effects);
     return PENDING;
   }
 
-  #give(session: number, told: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
-    const [key, grant, keep, backup, record] = told;
+  #relinquish(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
+    const [key, grant, keep, backup, record] = item;
     const line = this.#lines.get(key);
     // The message is about an earlier grant, or the backup has already been asked.
-    if (line === undefined || holdOf(line, session)?.grant !== grant || line.orphan) return false;
+    if (line === undefined || holdOf(line, session)?.grant !== grant || line.isOrphaned) return false;
     const isOwner = line.owner === session;
     if (keep === HOLD_STATE.E && !isOwner) return false;
-    const isNews = record !== null && versionIn(record) > (this.#state.saved.get(key) ?? 0);
-    if (isOwner && isNews) this.#write(key, record, at);
+    const isNewer = record !== null && versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);
+    if (isOwner && isNewer) this.#writeRecord(key, record, at);
     this.#lines.touch(key);
     if (keep === HOLD_STATE.E) {
       line.backup = backup;
       return true;
     }
-    if (isOwner) this.#state.disown(key, line);
-    if (keep === HOLD_STATE.I) this.#state.release(key, line, session);
-    this.#serveAll(key, line, at, effects);
+    if (isOwner) this.#directory.clearOwner(key, line);
+    if (keep === HOLD_STATE.I) this.#directory.removeHold(key, line, session);
+    this.#serveWaiters(key, line, at, effects);
     return true;
   }
 
@@ -169,18 +184,18 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   ): Outcome {
     const written = this.#writeNewer(backup, owner, records, at);
     if (isLast) {
-      for (const key of this.#state.heldBy(owner)) {
+      for (const key of this.#directory.keysHeldBy(owner)) {
         const line = this.#lines.get(key);
-        if (line !== undefined && isKeptBy(line, backup, owner)) this.#free(key, line, at, effects);
+        if (line !== undefined && isBackedUpBy(line, backup, owner)) this.#evictOwner(key, line, at, effects);
       }
     }
     return result(writeInteger(written.length));
   }
 
   /** The backup writes what it has of an owner that it does not hear. The owner may be alive, and may go on with this or another backup. */
-  #save(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
+  #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
     const written = this.#writeNewer(backup, owner, records, at);
-    for (const key of written) this.#state.saved.put(key, this.#entries.versionOf(key));
+    for (const key of written) this.#directory.savedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));
   }
 
@@ -189,157 +204,170 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     const written: string[] = [];
     for (const [key, record] of records) {
       const line = this.#lines.get(key);
-      if (line === undefined || !isKeptBy(line, backup, owner) || versionIn(record) <= this.#entries.versionOf(key))
+      if (line === undefined || !isBackedUpBy(line, backup, owner) || versionOf(record) <= this.#keys.versionOf(key))
         continue;
-      this.#write(key, record, at);
+      this.#writeRecord(key, record, at);
       written.push(key);
     }
     return written;
   }
 
   /** Writes what the owner of the line, or its backup, knows about the key. */
-  #write(key: string, [value, version, left_ms, writers]: LineRecord, at: Position): void {
+  #writeRecord(key: string, [value, version, ttl_ms, writers]: LineRecord, at: Position): void {
     // A date that is computed again from the remaining time would move later with each change of owner.
     const keepsExpiry = at.rules >= RULES_V4 && isSameExpiry(writers);
-    const stored = keepsExpiry && value !== null ? (this.#entries.find(key)?.expires ?? 0) : 0;
-    const expires = stored > 0 ? stored : endOf(left_ms, at);
+    const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
+    const expires = stored > 0 ? stored : expiryOf(ttl_ms, at);
     const isEmpty = keepsExpiry || writers.length === 0;
-    this.#entries.write(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers });
-    this.#state.dated(key);
+    this.#keys.write(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers });
+    this.#directory.updateExpiry(key);
   }
 
   // ---- serving requests
 
   /** Serves the waiting requests in order, until a cache has to give something back first. */
-  #serveAll(key: string, line: Line, at: Position, effects: Effects): void {
+  #serveWaiters(key: string, line: LineRow, at: Position, effects: Effects): void {
     for (;;) {
-      const [request] = line.waiting;
-      if (request === undefined || line.orphan) break;
-      const { session, lane } = request;
-      const asked = readAsked(request);
-      if (asked !== undefined && this.#blocked(line, session, asked)) {
-        this.#recall(key, line, session, asked, at, effects);
+      const [waiter] = line.waiting;
+      if (waiter === undefined || line.isOrphaned) break;
+      const { session, lane } = waiter;
+      const request = decodeLineRequest(waiter);
+      if (request !== undefined && this.#isBlocked(line, session, request)) {
+        this.#sendRecalls(key, line, session, request, at, effects);
         break;
       }
-      this.#state.shift(key, line);
-      if (asked !== undefined && 'expiry' in asked) {
+      this.#directory.dequeue(key, line);
+      if (request !== undefined && 'expiry' in request) {
         this.#expireIfDue(key, at, effects);
-        this.#state.dated(key);
+        this.#directory.updateExpiry(key);
         continue;
       }
-      const isServed = asked !== undefined && effects.hasCapacity(session);
-      effects.settle(session, lane, isServed ? this.#serve(key, session, asked, at, effects) : TOO_MANY_UNCONFIRMED);
+      const isServed = request !== undefined && effects.hasCapacity(session);
+      effects.settle(session, lane, isServed ? this.#serve(key, session, request, at, effects) : TOO_MANY_UNCONFIRMED);
     }
-    this.#state.rest(key);
+    this.#directory.deleteIfUnused(key);
   }
 
   /** True while caches have to give something back before the request can be served. */
-  #blocked(line: Line, by: number, asked: Asked): boolean {
-    if (line.orphan) return true;
-    return line.holds.some(({ session }) => hasToGive(line, session, by, asked));
+  #isBlocked(line: LineRow, requester: number, request: LineRequest): boolean {
+    if (line.isOrphaned) return true;
+    return line.holds.some(({ session }) => isConflicting(line, session, requester, request));
   }
 
   /** Recalls the line from the caches that have to give something back, unless they were told already. */
-  #recall(key: string, line: Line, by: number, asked: Asked, at: Position, effects: Effects): void {
-    for (const notice of this.#recalls(key, line, by, asked)) {
+  #sendRecalls(
+    key: string,
+    line: LineRow,
+    requester: number,
+    request: LineRequest,
+    at: Position,
+    effects: Effects,
+  ): void {
+    for (const notice of this.#neededRecalls(key, line, requester, request)) {
       const hold = holdOf(line, notice.session);
-      if (hold !== undefined) this.#state.recall(key, hold, wantedBy(asked), at.time);
+      if (hold !== undefined) this.#directory.markRecalled(key, hold, recallLevelOf(request), at.time);
       this.#counts.recalls++;
       effects.notify(notice);
     }
   }
 
-  #recalls(key: string, line: Line, by: number, asked: Asked): CacheNotice[] {
-    if (line.orphan) return [];
-    const wanted = wantedBy(asked);
+  #neededRecalls(key: string, line: LineRow, requester: number, request: LineRequest): CacheNotice[] {
+    if (line.isOrphaned) return [];
+    const level = recallLevelOf(request);
     return line.holds
-      .filter(({ session, recall }) => wanted > recall && hasToGive(line, session, by, asked))
-      .map(({ session, grant }) => ({ session, recall: [key, grant, kept(wanted)] }));
+      .filter(({ session, recall }) => level > recall && isConflicting(line, session, requester, request))
+      .map(({ session, grant }) => ({ session, recall: [key, grant, stateAfterRecall(level)] }));
   }
 
   /** The recalls that a command will cause, so that caches can be told while the command is still being committed. */
   predictNotices(command: ProposedCommand): readonly CacheNotice[] {
     const { name, session, operation } = command;
-    if (operation !== TAKES && operation !== WRITES && operation !== UPDATES && operation !== READS) return [];
+    if (operation !== LINE_TAKE && operation !== LINE_WRITE && operation !== LINE_UPDATE && operation !== LINE_READ)
+      return [];
     const line = this.#lines.get(name);
     if (line === undefined || line.waiting.length > 0) return [];
-    const asked = readAsked(command);
-    return asked === undefined ? [] : this.#recalls(name, line, session, asked);
+    const request = decodeLineRequest(command);
+    return request === undefined ? [] : this.#neededRecalls(name, line, session, request);
   }
 
   /** Serves a request. */
-  #serve(key: string, session: number, asked: Asked, at: Position, effects: Effects): Outcome {
+  #serve(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
     this.#expireIfDue(key, at, effects);
-    if (at.rules >= RULES_V4) this.#entries.renumber(key);
-    if ('take' in asked) return this.#grant(key, session, asked.take, at);
-    if ('write' in asked) return this.#change(key, asked.write, at);
-    return result(encode([this.#entries.valueOf(key), this.#entries.versionOf(key)]));
+    if (at.rules >= RULES_V4) this.#keys.renumber(key);
+    if ('take' in request) return this.#grant(key, session, request.take, at);
+    if ('write' in request) return this.#applyWrite(key, request.write, at);
+    return result(encode([this.#keys.valueOf(key), this.#keys.versionOf(key)]));
   }
 
   #grant(key: string, session: number, [mode, backup]: ArgumentOf<'line.take'>, at: Position): Outcome {
     const { cache_keys_max, cache_holds_max, sharers_max } = this.#limits;
-    const known = this.#lines.get(key);
-    const isHeld = known !== undefined && holdOf(known, session) !== undefined;
-    const others = (known?.holds.length ?? 0) - (isHeld ? 1 : 0);
-    const isAlone = mode === TAKE_MODE.X || (mode === TAKE_MODE.E && others === 0);
+    const existing = this.#lines.get(key);
+    const isHeld = existing !== undefined && holdOf(existing, session) !== undefined;
+    const others = (existing?.holds.length ?? 0) - (isHeld ? 1 : 0);
+    const isExclusive = mode === TAKE_MODE.X || (mode === TAKE_MODE.E && others === 0);
     const isFull =
-      (!isHeld && this.#state.holdCount >= cache_holds_max) ||
-      (this.#entries.size >= cache_keys_max && this.#entries.find(key) === undefined);
+      (!isHeld && this.#directory.holdCount >= cache_holds_max) ||
+      (this.#keys.size >= cache_keys_max && this.#keys.find(key) === undefined);
     if (isFull && mode === TAKE_MODE.X) return TOO_MANY_KEYS;
-    if (isFull || (!isAlone && others >= sharers_max)) return this.#granted(key, 0, HOLD_STATE.S, 0, at);
-    const line = known ?? { holds: [], owner: 0, backup: 0, orphan: false, waiting: [] };
-    if (known === undefined) this.#lines.put(key, line);
+    if (isFull || (!isExclusive && others >= sharers_max)) return this.#grantResult(key, 0, HOLD_STATE.S, 0, at);
+    const line = existing ?? { holds: [], owner: 0, backup: 0, isOrphaned: false, waiting: [] };
+    if (existing === undefined) this.#lines.put(key, line);
     else this.#lines.touch(key);
-    this.#state.hold(key, line, { session, grant: at.index, recall: RECALL.none });
-    this.#entries.keep(key);
-    line.owner = isAlone ? session : 0;
-    line.backup = isAlone ? backup : 0;
-    this.#state.dated(key);
-    return this.#granted(key, at.index, isAlone ? HOLD_STATE.E : HOLD_STATE.S, line.backup, at);
+    this.#directory.addHold(key, line, { session, grant: at.index, recall: RECALL.none });
+    this.#keys.ensureRow(key);
+    line.owner = isExclusive ? session : 0;
+    line.backup = isExclusive ? backup : 0;
+    this.#directory.updateExpiry(key);
+    return this.#grantResult(key, at.index, isExclusive ? HOLD_STATE.E : HOLD_STATE.S, line.backup, at);
   }
 
-  #granted(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
-    const { expires = 0, writers = NO_WRITERS } = this.#entries.find(key) ?? {};
+  #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
+    const { expires = 0, writers = NO_WRITERS } = this.#keys.find(key) ?? {};
     // A value that has not expired has at least 1 ms left, because 0 means for ever.
-    const left_ms = expires === 0 ? 0 : Math.max(1, expires - at.date);
-    const record = [this.#entries.valueOf(key), this.#entries.versionOf(key), left_ms, writers];
+    const ttl_ms = expires === 0 ? 0 : Math.max(1, expires - at.date);
+    const record = [this.#keys.valueOf(key), this.#keys.versionOf(key), ttl_ms, writers];
     return result(encode([grant, state, record, backup]));
   }
 
-  #change(key: string, [value, expire_ms, condition]: Write, at: Position): Outcome {
-    const entry = this.#entries.find(key);
-    const before = entry === undefined ? null : this.#entries.valueOf(key, entry);
-    const version = entry?.version ?? this.#entries.versionOf(key);
-    const present = before === null ? 0 : version;
+  #applyWrite(key: string, [value, expire_ms, condition]: KeyWrite, at: Position): Outcome {
+    const entry = this.#keys.find(key);
+    const oldValue = entry === undefined ? null : this.#keys.valueOf(key, entry);
+    const version = entry?.version ?? this.#keys.versionOf(key);
+    const currentVersion = oldValue === null ? 0 : version;
     const [kind, expected] = condition ?? [];
-    const holds = kind === undefined || (kind === 'version' ? expected === present : isSame(expected, before));
-    if (!holds) {
-      const details = { version: present, value: before === null ? null : Buffer.from(before) };
-      return rejection('CONFLICT', `${key} has ${before === null ? 'no value' : 'another value or version'}`, details);
+    const isMet =
+      kind === undefined || (kind === 'version' ? expected === currentVersion : isSameValue(expected, oldValue));
+    if (!isMet) {
+      const details = { version: currentVersion, value: oldValue === null ? null : Buffer.from(oldValue) };
+      return rejection(
+        'CONFLICT',
+        `${key} has ${oldValue === null ? 'no value' : 'another value or version'}`,
+        details,
+      );
     }
-    if (value === null && before === null) return result(encode([version]));
-    if (entry === undefined && this.#entries.size >= this.#limits.cache_keys_max) return TOO_MANY_KEYS;
-    const storedExpiry = before === null ? 0 : (entry?.expires ?? 0);
-    const written: Written = {
+    if (value === null && oldValue === null) return result(encode([version]));
+    if (entry === undefined && this.#keys.size >= this.#limits.cache_keys_max) return TOO_MANY_KEYS;
+    const storedExpiry = oldValue === null ? 0 : (entry?.expires ?? 0);
+    const update: KeyUpdate = {
       value,
       version: version + 1,
-      expires: value === null ? 0 : expire_ms === null ? storedExpiry : endOf(expire_ms, at),
+      expires: value === null ? 0 : expire_ms === null ? storedExpiry : expiryOf(expire_ms, at),
       writers: entry?.writers ?? NO_WRITERS,
     };
-    this.#entries.write(key, written);
+    this.#keys.write(key, update);
     return result(encode([version + 1]));
   }
 
   // ---- holders that must give up their lines
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    const keys = new Set([...sessions].flatMap((session) => this.#state.waitedForBy(session)));
+    const keys = new Set([...sessions].flatMap((session) => this.#directory.keysAwaitedBy(session)));
     for (const key of keys)
-      for (const request of this.#lines.get(key)?.waiting ?? []) {
-        const { session, lane } = request;
-        const asked = sessions.has(session) ? readAsked(request) : undefined;
-        if (asked === undefined) continue;
-        const isWrite = 'write' in asked || ('take' in asked && modeOf(asked.take) !== TAKE_MODE.S);
+      for (const waiter of this.#lines.get(key)?.waiting ?? []) {
+        const { session, lane } = waiter;
+        const request = sessions.has(session) ? decodeLineRequest(waiter) : undefined;
+        if (request === undefined) continue;
+        const isWrite = 'write' in request || ('take' in request && modeOf(request.take) !== TAKE_MODE.S);
         yield { session, lane, need: isWrite ? writeAccess('key', key) : readAccess('key', key) };
       }
   }
@@ -350,9 +378,9 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
    */
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const key of this.#state.heldBy(session)) {
+      for (const key of this.#directory.keysHeldBy(session)) {
         const line = this.#lines.get(key);
-        if (line === undefined || line.orphan || holdOf(line, session)?.recall === RECALL.give) continue;
+        if (line === undefined || line.isOrphaned || holdOf(line, session)?.recall === RECALL.give) continue;
         const need = line.owner === session ? writeAccess('key', key) : readAccess('key', key);
         yield { session, need, end: (at, effects) => this.#recallHold(key, session, at, effects) };
       }
@@ -363,41 +391,44 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
     const hold = line && holdOf(line, session);
     if (hold === undefined) return;
     this.#lines.touch(key);
-    this.#state.recall(key, hold, RECALL.give, at.time);
+    this.#directory.markRecalled(key, hold, RECALL.give, at.time);
     this.#counts.recalls++;
     effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
   }
 
   /** Each session that has a recalled hold, with the cluster time of its oldest recall in ms. */
   oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
-    return this.#state.oldestRecalls();
+    return this.#directory.oldestRecalls();
   }
 
   /** Also takes lines that were not recalled, because each of them would delay its next user by the full time limit. */
   #reclaim(session: number, at: Position, effects: Effects): number {
-    const most = this.#limits.lines_per_command_max;
-    const keys = new Set([...this.#state.recalledFrom(session, most), ...this.#state.heldBy(session, most)]);
+    const count_max = this.#limits.lines_per_command_max;
+    const keys = new Set([
+      ...this.#directory.keysRecalledFrom(session, count_max),
+      ...this.#directory.keysHeldBy(session, count_max),
+    ]);
     let count = 0;
-    for (const key of [...keys].slice(0, most)) {
+    for (const key of [...keys].slice(0, count_max)) {
       const line = this.#lines.get(key);
       const hold = line && holdOf(line, session);
-      if (line === undefined || hold === undefined || line.orphan) continue;
+      if (line === undefined || hold === undefined || line.isOrphaned) continue;
       count++;
       effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
       this.#lines.touch(key);
-      if (line.owner === session) this.#state.disown(key, line);
-      this.#state.release(key, line, session);
-      this.#serveAll(key, line, at, effects);
+      if (line.owner === session) this.#directory.clearOwner(key, line);
+      this.#directory.removeHold(key, line, session);
+      this.#serveWaiters(key, line, at, effects);
     }
     return count;
   }
 
   /** Leaves the backup's own holds alone: an owner can name any session as its backup, without that session's consent. */
   #freeOrphans(backup: number, at: Position, effects: Effects): number {
-    const keys = this.#state.orphansOf(backup, this.#limits.lines_per_command_max);
+    const keys = this.#directory.orphansOf(backup, this.#limits.lines_per_command_max);
     for (const key of keys) {
       const line = this.#lines.get(key);
-      if (line !== undefined) this.#free(key, line, at, effects);
+      if (line !== undefined) this.#evictOwner(key, line, at, effects);
     }
     return keys.length;
   }
@@ -405,84 +436,87 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   // ---- lost owners
 
   /** Takes a line from its owner, which is gone. */
-  #free(key: string, line: Line, at: Position, effects: Effects): void {
+  #evictOwner(key: string, line: LineRow, at: Position, effects: Effects): void {
     const { owner } = line;
     this.#lines.touch(key);
-    this.#state.disown(key, line);
-    this.#state.release(key, line, owner);
-    this.#serveAll(key, line, at, effects);
+    this.#directory.clearOwner(key, line);
+    this.#directory.removeHold(key, line, owner);
+    this.#serveWaiters(key, line, at, effects);
   }
 
   /** Owner and backup are gone: the line opens as of its last flush. */
-  #lose(key: string, line: Line, at: Position, effects: Effects): void {
+  #resetLostLine(key: string, line: LineRow, at: Position, effects: Effects): void {
     this.#counts.losses++;
-    this.#entries.skip(key, LOST_VERSIONS);
-    this.#free(key, line, at, effects);
+    this.#keys.skipVersions(key, LOST_VERSIONS);
+    this.#evictOwner(key, line, at, effects);
   }
 
   // ---- sessions and time
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
-    const left = new Map<string, Line>();
+    const changed = new Map<string, LineRow>();
     for (const { session, lane } of commands)
-      for (const key of this.#state.waitedForBy(session)) {
+      for (const key of this.#directory.keysAwaitedBy(session)) {
         const line = this.#lines.get(key);
-        if (line !== undefined && this.#state.leave(key, line, (one) => one.session === session && one.lane === lane))
-          left.set(key, line);
+        if (
+          line !== undefined &&
+          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === lane)
+        )
+          changed.set(key, line);
       }
-    for (const [key, line] of left) this.#serveAll(key, line, at, effects);
+    for (const [key, line] of changed) this.#serveWaiters(key, line, at, effects);
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const ended = new Set(sessions);
-    const changed = new Map<string, Line>();
+    const changed = new Map<string, LineRow>();
     for (const session of ended) {
-      for (const key of this.#state.waitedForBy(session)) {
+      for (const key of this.#directory.keysAwaitedBy(session)) {
         const line = this.#lines.get(key);
-        if (line !== undefined && this.#state.leave(key, line, (one) => one.session === session))
+        if (line !== undefined && this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session))
           changed.set(key, line);
       }
-      for (const key of this.#state.heldBy(session)) {
+      for (const key of this.#directory.keysHeldBy(session)) {
         const line = this.#lines.get(key);
         if (line === undefined) continue;
         changed.set(key, line);
         this.#lines.touch(key);
-        if (line.owner !== session) this.#state.release(key, line, session);
+        if (line.owner !== session) this.#directory.removeHold(key, line, session);
         else if (line.backup === 0) {
-          this.#state.disown(key, line);
-          this.#state.release(key, line, session);
-        } else if (!line.orphan) {
-          this.#state.orphan(key, line);
+          this.#directory.clearOwner(key, line);
+          this.#directory.removeHold(key, line, session);
+        } else if (!line.isOrphaned) {
+          this.#directory.markOrphaned(key, line);
           if (!ended.has(line.backup)) effects.notify({ session: line.backup, orphan: [session, key] });
         }
       }
     }
-    for (const [key, line] of changed) this.#serveAll(key, line, at, effects);
+    for (const [key, line] of changed) this.#serveWaiters(key, line, at, effects);
     for (const session of ended)
-      for (const key of this.#state.orphansOf(session)) {
+      for (const key of this.#directory.orphansOf(session)) {
         const line = this.#lines.get(key);
-        if (line !== undefined) this.#lose(key, line, at, effects);
+        if (line !== undefined) this.#resetLostLine(key, line, at, effects);
       }
   }
 
   /** Sessions of backups that are asked for the records of their owners: when such a session has ended too, nobody answers. */
   watchedSessions(): IterableIterator<number> {
-    return this.#state.backups();
+    return this.#directory.recoveringBackups();
   }
 
   advance(at: Position, effects: Effects): void {
-    for (let i = 0; i < EXPIRED_MAX; i++) {
-      const next = this.#entries.next();
+    for (let i = 0; i < EXPIRIES_PER_ENTRY_MAX; i++) {
+      const next = this.#keys.nextToExpire();
       if (next === undefined) return;
       const [date, key] = next;
       if (date > at.date) return;
       this.#expireIfDue(key, at, effects);
-      this.#state.rest(key);
+      this.#directory.deleteIfUnused(key);
     }
   }
 
   dateDeadline(): number {
-    return this.#entries.nextExpiry;
+    return this.#keys.nextExpiry;
   }
 
   /**
@@ -490,17 +524,23 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
    * time as it passed for them. So copies that were granted before the dates were set forward have to come back first, as for a write.
    */
   #expireIfDue(key: string, at: Position, effects: Effects): void {
-    const entry = this.#entries.find(key);
+    const entry = this.#keys.find(key);
     if (entry === undefined || entry.expires === 0 || entry.expires > at.date) return;
     const line = this.#lines.get(key);
-    if ((line?.owner ?? 0) > 0 || this.#state.isExpiring(key)) return;
+    if ((line?.owner ?? 0) > 0 || this.#directory.isExpiring(key)) return;
     if (line?.holds.some(({ grant }) => grant < at.lastJump)) {
-      this.#state.join(key, line, { index: at.index, session: 0, lane: 0, operation: EXPIRY, body: NOTHING });
-      this.#state.dated(key);
-      if (line.waiting.length === 1) this.#recall(key, line, 0, { expiry: true }, at, effects);
+      this.#directory.enqueue(key, line, {
+        index: at.index,
+        session: 0,
+        lane: 0,
+        operation: EXPIRY_OPERATION,
+        body: EMPTY_BODY,
+      });
+      this.#directory.updateExpiry(key);
+      if (line.waiting.length === 1) this.#sendRecalls(key, line, 0, { expiry: true }, at, effects);
       return;
     }
-    this.#entries.write(key, { value: null, version: entry.version + 1, expires: 0, writers: entry.writers });
+    this.#keys.write(key, { value: null, version: entry.version + 1, expires: 0, writers: entry.writers });
   }
 
   // ---- listing
@@ -510,37 +550,37 @@ export class Lines implements Service<typeof CACHE_SERVICE> {
   }
 
   blockedRequests(): IterableIterator<readonly [session: number, requests: number]> {
-    return this.#listing.waitedFor();
+    return this.#listing.blockedRequests();
   }
 
   resourceUsage(): ResourceUsage {
     const { cache_keys_max, cache_holds_max, cache_waiting_bytes_max } = this.#limits;
     return {
-      cache_keys: { held: this.#state.entries.size, limit: cache_keys_max },
-      cache_holds: { held: this.#state.holdCount, limit: cache_holds_max },
-      cache_orphans: { held: this.#state.orphanCount, limit: cache_holds_max },
-      cache_waiting_bytes: { held: this.#state.waitingBytes, limit: cache_waiting_bytes_max },
+      cache_keys: { held: this.#directory.keys.size, limit: cache_keys_max },
+      cache_holds: { held: this.#directory.holdCount, limit: cache_holds_max },
+      cache_orphans: { held: this.#directory.orphanCount, limit: cache_holds_max },
+      cache_waiting_bytes: { held: this.#directory.waitingBytes, limit: cache_waiting_bytes_max },
     };
   }
 }
 
-function isSameExpiry(writers: Writers): boolean {
+function isSameExpiry(writers: LastWrites): boolean {
   return writers.length === 1 && SAME_EXPIRY.every((number, i) => writers[0]?.[i] === number);
 }
 
-function isKeptBy(line: Line, backup: number, owner: number): boolean {
+function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {
   return line.owner === owner && line.backup === backup;
 }
 
 /** The date at which a value with that time to live expires; 0: never. The result fits the rows. */
-function endOf(left_ms: number, { date }: Position): number {
-  return left_ms === 0 ? 0 : Math.min(date + left_ms, Number.MAX_SAFE_INTEGER);
+function expiryOf(ttl_ms: number, { date }: Position): number {
+  return ttl_ms === 0 ? 0 : Math.min(date + ttl_ms, Number.MAX_SAFE_INTEGER);
 }
 
-function isSame(one: Buffer | null, other: Buffer | null): boolean {
-  return one === null || other === null ? one === other : one.equals(other);
+function isSameValue(a: Buffer | null, b: Buffer | null): boolean {
+  return a === null || b === null ? a === b : a.equals(b);
 }
 
-function versionIn([, version]: LineRecord): number {
+function versionOf([, version]: LineRecord): number {
   return version;
 }
