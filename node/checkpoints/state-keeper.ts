@@ -340,7 +340,7 @@ export class StateStorage {
 
   #listRemovedMembers(): NodeId[] {
     const { clusterMap, coordination } = this.#groups;
-    return coordination.suspended ? [] : clusterMap.removed();
+    return coordination.suspended ? [] : clusterMap.removedIds();
   }
 
   // A stopped replica may stay suspended indefinitely, and a snapshot is what ends that.

@@ -44,7 +44,7 @@ export class AddressReporter {
     const member = clusterMap.member(this.#settings.id);
     const address = this.#advertisedAddress();
     // A map that is still being replayed can have any former address.
-    if (member === undefined || member.state === 'removed' || clusterMap.changed < members.identity.asOf) return;
+    if (member === undefined || member.state === 'removed' || clusterMap.changedIndex < members.identity.asOf) return;
     if (member.address === address || members.features.findOutdated(MEMBER_MOVE.since) !== '') return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     this.#session.runCommand(MEMBER_MOVE.number, encode([member.id, address, members.identity.incarnation]), () => {

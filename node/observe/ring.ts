@@ -20,9 +20,9 @@ export type RingReport =
 
 /** About the queue or key of that name, or about all members when it is ''. @throws ConcordError NOT_FOUNDED */
 export function buildRingReport(map: ClusterMap, name: string): RingReport {
-  const { facts } = map;
-  if (facts === undefined) throw new ConcordError('NOT_FOUNDED');
-  const placements = shardGroupNames(facts.shards).flatMap((group) => map.placement(group) ?? []);
+  const { info } = map;
+  if (info === undefined) throw new ConcordError('NOT_FOUNDED');
+  const placements = shardGroupNames(info.shards).flatMap((group) => map.placement(group) ?? []);
   const members = [...map.members()];
   if (name === '') {
     const totalReplicas = placements.reduce((sum, { replicas }) => sum + replicas.length, 0);

@@ -126,7 +126,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     })),
     responsive: leadsCoordination ? members.map(([id]) => id).filter(isResponsive) : [],
     shards: network.members.identity.shards,
-    ...(groups.clusterMap.facts && { replicas: groups.clusterMap.replicas }),
+    ...(groups.clusterMap.info && { replicas: groups.clusterMap.replicas }),
     groups: states,
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,

@@ -104,7 +104,7 @@ export class ShardMover {
   }
 
   #balanceLeaders(map: ClusterMap, led: readonly { replica: Replica; placement: Placement }[], now: number): void {
-    const { shards = 0 } = map.facts ?? {};
+    const { shards = 0 } = map.info ?? {};
     const members = [...map.members()];
     const eligibleCount = members.filter(({ id }) => this.#host.canLead(id)).length;
     // No event tells that a member can lead again.

@@ -113,15 +113,15 @@ export class PlacementManager {
 
   #applyMapChanges(): boolean {
     const { clusterMap, coordination } = this.#groups;
-    if (coordination.suspended || clusterMap.changed === this.#lastMapIndex) return false;
-    this.#lastMapIndex = clusterMap.changed;
+    if (coordination.suspended || clusterMap.changedIndex === this.#lastMapIndex) return false;
+    this.#lastMapIndex = clusterMap.changedIndex;
     this.#zoneReporter.requestCheck();
     this.requestCheck();
     const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
     const ownAddress = clusterMap.member(this.#self)?.address;
     return this.#network.members.updateMembers(
       new Map(others.map((member) => [member.id, member])),
-      clusterMap.changed,
+      clusterMap.changedIndex,
       ownAddress,
     );
   }

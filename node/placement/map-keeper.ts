@@ -88,8 +88,8 @@ export class PlacementController {
     if (now < this.#nextCheckAt || readableIndex < raft.commit) return;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     const map = this.#host.map();
-    if (map.facts !== undefined) {
-      this.#reconcile(map, map.facts.copies, now);
+    if (map.info !== undefined) {
+      this.#reconcile(map, map.info.copies, now);
       return;
     }
     const { shards, copies } = this.#settings;

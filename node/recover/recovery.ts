@@ -64,12 +64,12 @@ export class ClusterRecovery {
       this.#chunkReaders.push(await ChunkReader.open(`${directory}/files`));
     }
     const map = (await this.#recoverGroup(COORDINATION_GROUP, () => true))?.machine.service(ClusterMap);
-    if (map?.facts === undefined)
+    if (map?.info === undefined)
       throw new ConcordError(
         'INVALID',
         'no directory has an intact replica of Raft group c, which holds the cluster map, the users and the file names: add the directory of another node, or restore a backup',
       );
-    for (const shard of shardGroupNames(map.facts.shards)) {
+    for (const shard of shardGroupNames(map.info.shards)) {
       const isCurrent = ({ survivor, configuration }: SurvivingReplica) =>
         isCurrentReplica(survivor.identity.node, configuration, map.placement(shard));
       if ((await this.#recoverGroup(shard, isCurrent)) === null) this.missingShards.push(shard);

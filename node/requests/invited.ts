@@ -45,7 +45,7 @@ export class InvitationHandler {
     const { reach, id } = argument;
     if (certificate === undefined)
       done(new ConcordError('INVALID', 'cannot invite a node: this cluster has no TLS certificate'), null);
-    else if (typeof id === 'string' && this.#host.groups.clusterMap.names().includes(id))
+    else if (typeof id === 'string' && this.#host.groups.clusterMap.allIds().includes(id))
       done(
         new ConcordError('NAME_TAKEN', `${id} is or was a member, and ids are never reused: choose another --id`),
         null,
@@ -59,7 +59,7 @@ export class InvitationHandler {
   #createGrant({ files, name }: NonNullable<World['certificate']>): JoinGrant {
     const cluster = clusterName(this.#host.options.identity.cluster);
     const nodes = this.#host.redirects.members().map(([, address]) => address);
-    const numbers = this.#host.groups.clusterMap.names().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
+    const numbers = this.#host.groups.clusterMap.allIds().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
     this.#lastNodeNumber = Math.max(this.#lastNodeNumber, ...numbers) + 1;
     return { ...files, tls_name: name, cluster, id: `n${this.#lastNodeNumber}`, nodes };
   }

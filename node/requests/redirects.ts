@@ -33,7 +33,7 @@ export class Redirects {
     const { clusterMap, coordination } = this.#groups;
     return coordination.suspended || coordination.applied < this.#network.members.identity.asOf
       ? 0
-      : clusterMap.changed;
+      : clusterMap.changedIndex;
   }
 
   /** For clients: pushed to each that comes, and whenever it changes. */

@@ -5,7 +5,7 @@
 import { decode, encode } from '../../protocol/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { KEY_ROW, VERSION_ROW } from '../services/cache/rows.js';
-import { FACTS_ROW } from '../services/cluster/cluster-map.js';
+import { CLUSTER_INFO_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
 import { keyPrefixOf } from '../services/cut.js';
@@ -77,11 +77,11 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
   const leap = changed(stringKey, numberRow, (number) => number + LEAP);
   const leapBy = changed(numberKey, numberRow, (number) => number + LEAP);
   const changes: Readonly<Record<string, Change>> = {
-    cluster: changed(stringKey, FACTS_ROW, (facts) => ({
+    cluster: changed(stringKey, CLUSTER_INFO_ROW, (facts) => ({
       ...facts,
       cluster: cluster.cluster,
-      firstMembers: [node],
-      changed: index,
+      initialMembers: [node],
+      changedIndex: index,
     })),
     'cluster.members': () => null,
     // Each node of the new cluster reports its own zone. The replication factor is in the facts, and stays.

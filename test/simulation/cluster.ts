@@ -69,7 +69,7 @@ export class SimulatedCluster extends SimulatedNodes {
   /** The newest map of the cluster that any running node has applied; undefined before there is one. */
   get map(): ClusterMap | undefined {
     const maps = this.#nodes().map(({ node }) => node.groups.clusterMap);
-    return maps.filter(({ changed }) => changed > 0).sort((a, b) => b.changed - a.changed)[0];
+    return maps.filter(({ changedIndex }) => changedIndex > 0).sort((a, b) => b.changedIndex - a.changedIndex)[0];
   }
 
   /** Names of the nodes that lead `group` now. */

@@ -23,25 +23,25 @@ import { feedRows, rowsOf } from './strict-tables.js';
 describe('cluster map', () => {
   it('is empty until the cluster is bootstrapped, and ignores a second bootstrap', () => {
     const c = new MapGroup();
-    expect([c.map.facts, c.map.changed, [...c.map.placements()]]).to.deep.equal([undefined, 0, []]);
+    expect([c.map.info, c.map.changedIndex, [...c.map.placements()]]).to.deep.equal([undefined, 0, []]);
     c.found(32, 3);
-    const { facts } = c.map;
-    expect(facts).to.deep.equal({
+    const { info } = c.map;
+    expect(info).to.deep.equal({
       cluster: 'test#1',
       shards: 32,
       copies: 3,
-      firstMembers: FIRST_MEMBERS,
-      changed: c.index,
+      initialMembers: FIRST_MEMBERS,
+      changedIndex: c.index,
     });
     c.found(8, 2, ['n4']);
-    expect(c.map.facts).to.deep.equal(facts);
+    expect(c.map.info).to.deep.equal(info);
     expect(c.states()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
   });
 
   it('ignores a bootstrap with no members, shards or replicas, or with more than 64 shards', () => {
     const c = new MapGroup();
     c.found(0).found(65).found(4, 0).found(4, 3, []);
-    expect([c.map.facts, c.states(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
+    expect([c.map.info, c.states(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
     expect([...c.found(64).map.placements()]).to.have.length(64);
   });
 
@@ -57,11 +57,11 @@ describe('cluster map', () => {
     ];
     for (const change of changes) {
       change();
-      expect(c.map.changed).to.equal(c.index);
+      expect(c.map.changedIndex).to.equal(c.index);
       c.group.wait(1);
-      expect(c.map.changed).to.equal(c.index - 1);
+      expect(c.map.changedIndex).to.equal(c.index - 1);
     }
-    expect(reborn(c.group.tables).cluster.changed).to.equal(c.map.changed);
+    expect(reborn(c.group.tables).cluster.changedIndex).to.equal(c.map.changedIndex);
   });
 
   it('rejects a read sent as a command, a command sent as a read, and malformed arguments', () => {
@@ -100,11 +100,13 @@ describe('cluster map', () => {
         const incarnations = new Map<string, string>();
         let before = looks(cluster);
         mapEntries(steps).forEach((entry, i) => {
-          const seen = cluster.changed;
+          const seen = cluster.changedIndex;
           machine.applyEntry(entry, { index: i + 1, term: 1, time: 0 });
           const now = looks(cluster);
           const same = JSON.stringify(now) === JSON.stringify(before);
-          expect(cluster.changed, 'the change index advances only if the map changed').to.equal(same ? seen : i + 1);
+          expect(cluster.changedIndex, 'the change index advances only if the map changed').to.equal(
+            same ? seen : i + 1,
+          );
           const inForce = now.members.map(({ id }) => id);
           for (const { id, incarnation } of now.members) {
             expect(incarnations.get(id) ?? incarnation).to.equal(incarnation);

@@ -39,11 +39,11 @@ describe('cluster membership', () => {
 
   it('treats a repeated join or leave as idempotent', () => {
     const joined = c.join('n4').now as unknown[];
-    const { changed } = c.map;
+    const { changedIndex } = c.map;
     expect(c.join('n4').now).to.deep.equal([...joined.slice(0, -1), c.index]);
-    expect(c.map.changed).to.equal(changed);
+    expect(c.map.changedIndex).to.equal(changedIndex);
     expect([c.leave('n4').now, c.leave('n4').now]).to.deep.equal(['leaving', 'leaving']);
-    expect(c.map.changed).to.equal(changed + 2);
+    expect(c.map.changedIndex).to.equal(changedIndex + 2);
     c.gone('n4');
     expect(c.leave('n4').now).to.equal('removed');
   });
@@ -60,7 +60,7 @@ describe('cluster membership', () => {
     const before = c.map.member('n2');
     c.join('n2', '[::1]:9000');
     expect(c.map.member('n2')).to.deep.equal({ ...before, address: '[::1]:9000' });
-    expect(c.map.changed).to.equal(c.index);
+    expect(c.map.changedIndex).to.equal(c.index);
   });
 
   it('rejects a join with a known node ID but another incarnation, even if that member is leaving or removed', () => {

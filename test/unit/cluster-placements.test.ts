@@ -43,10 +43,10 @@ describe('shard placement', () => {
   });
 
   it('ignores a change that equals the current placement', () => {
-    const { changed } = c.map;
+    const { changedIndex } = c.map;
     c.place(['s1', 1, ['n1', 'n2', 'n3'], '']).settle('s1', 1);
     expect(c.shard('s1')).to.equal('n1 n2 n3, epoch 1, settled');
-    expect(c.map.changed).to.equal(changed);
+    expect(c.map.changedIndex).to.equal(changedIndex);
   });
 
   it('ignores a change that includes a leaving, removed or unknown node', () => {

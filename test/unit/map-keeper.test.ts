@@ -123,7 +123,7 @@ class Keeping {
 describe("placement controller on the coordination group's leader", () => {
   it('bootstraps the cluster map with the configured number of replicas per shard', () => {
     const keeping = new Keeping(1).pass(10_000);
-    expect([keeping.c.map.facts?.copies, keeping.copies]).to.deep.equal([1, [1]]);
+    expect([keeping.c.map.info?.copies, keeping.copies]).to.deep.equal([1, [1]]);
   });
 
   it('uses the replica count in the cluster map instead of its own configuration', () => {

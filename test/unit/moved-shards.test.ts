@@ -45,7 +45,7 @@ describe('moving the replicas of a shard', () => {
     };
     world.until(() => ['c', 's0'].every((group) => leaderOf(group) !== ''));
     enter(encodeBootstrapEntry('test#1', 1, 3, IDS.map(newcomer)));
-    world.until(() => IDS.every((id) => world.node(id).clusterMap.facts !== undefined));
+    world.until(() => IDS.every((id) => world.node(id).clusterMap.info !== undefined));
   });
 
   /** It is wanted on these nodes, and gets there. */

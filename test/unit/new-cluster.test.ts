@@ -48,7 +48,7 @@ describe('restoring a backup to a new cluster', () => {
     begun('c', before, after);
     next.onRestored(0);
     expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
-    expect(cluster.facts).to.include({ cluster: 'shop#2', shards: 2, changed: INDEX });
+    expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: INDEX });
     expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
     expect([...left.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
   });

@@ -9,7 +9,7 @@ describe('member list that a node reports to clients', () => {
   function toldAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
     const clusterMap =
-      applied < 30 ? { changed: 20, members: () => old } : { changed: 30, members: () => old.slice(1) };
+      applied < 30 ? { changedIndex: 20, members: () => old } : { changedIndex: 30, members: () => old.slice(1) };
     const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
     const members = { identity: { asOf: 30 }, allIds: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
     const redirects = new Redirects('n2', groups as unknown as Groups, { members, shards: 1 } as unknown as Network);

@@ -29,11 +29,11 @@ import { fillPage, listAllOrReject } from '../paging.js';
 import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
-import { type Member, type MemberLimits, Members } from './members.js';
-import { type Placement, Placements } from './placements.js';
+import { type Member, type MemberLimits, MemberTable } from './members.js';
+import { type Placement, PlacementTable } from './placements.js';
 
 /** The settings of the cluster as a whole. */
-export interface ClusterFacts {
+export interface ClusterInfo {
   /** The name of the cluster, with a part that distinguishes it from others of that name. */
   readonly cluster: string;
   /** Number of shards. It never changes. */
@@ -41,17 +41,23 @@ export interface ClusterFacts {
   /** The replication factor: replicas of each shard, if there are as many members. `shard.replicas` changes it. */
   readonly copies: number;
   /** Ids of the first members: the configuration with which the log of every group begins. */
-  readonly firstMembers: readonly string[];
+  readonly initialMembers: readonly string[];
   /** Index of the last entry that changed anything on the map. */
-  readonly changed: number;
+  readonly changedIndex: number;
 }
 
-const FACTS = tuple(text(LIMITS.name_length_max), u32, u32, list(text(LIMITS.id_length_max), LIMITS.members_max), u53);
-export const FACTS_ROW: RowCodec<unknown, ClusterFacts> = {
-  pack: ({ cluster, shards, copies, firstMembers, changed }) => [cluster, shards, copies, firstMembers, changed],
+const INFO = tuple(text(LIMITS.name_length_max), u32, u32, list(text(LIMITS.id_length_max), LIMITS.members_max), u53);
+export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = {
+  pack: ({ cluster, shards, copies, initialMembers, changedIndex }) => [
+    cluster,
+    shards,
+    copies,
+    initialMembers,
+    changedIndex,
+  ],
   unpack(packed) {
-    const [cluster, shards, copies, firstMembers, changed] = FACTS.check(packed);
-    return { cluster, shards, copies, firstMembers, changed };
+    const [cluster, shards, copies, initialMembers, changedIndex] = INFO.check(packed);
+    return { cluster, shards, copies, initialMembers, changedIndex };
   },
 };
 const ZONE_NAME = text(ZONE_LENGTH_MAX);
@@ -61,64 +67,64 @@ const ZONE_ROW: RowCodec<string, string> = {
   unpack: (packed) => ZONE_NAME.check(packed),
 };
 /** The key of the only row of the table. */
-const ONLY = 'cluster';
+const ROW_KEY = 'cluster';
 
 /** The map. Empty until the cluster is founded. */
 export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   readonly declaration = CLUSTER_SERVICE;
-  readonly #rows: Table<string, ClusterFacts>;
-  readonly #membership: Members;
-  readonly #shards: Placements;
+  readonly #rows: Table<string, ClusterInfo>;
+  readonly #membership: MemberTable;
+  readonly #shards: PlacementTable;
   /** The zone of each member that has one. */
   readonly #zones: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
-      if (this.facts === undefined) return rejection('NOT_FOUNDED');
-      return this.#membership.join(argument, index) ?? result(encode(this.#welcome(this.facts, index)));
+      if (this.info === undefined) return rejection('NOT_FOUNDED');
+      return this.#membership.join(argument, index) ?? result(encode(this.#joinResponse(this.info, index)));
     },
-    'member.move': (argument, _command, { index }) => this.#membership.move(argument, index),
+    'member.move': (argument, _command, { index }) => this.#membership.changeAddress(argument, index),
     'member.leave': ([id], _command, { index }) =>
       this.#membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
     'member.list': () =>
-      listAllOrReject([...this.#membership.all()].map(listed), Number.POSITIVE_INFINITY, 'use member.page'),
-    'member.page': ([after, most]) => {
+      listAllOrReject([...this.#membership.all()].map(toMemberTuple), Number.POSITIVE_INFINITY, 'use member.page'),
+    'member.page': ([after, rows_max]) => {
       const members = [...this.#membership.all()].filter(({ id }) => id > after);
-      const { rows, hasMore } = fillPage(members.map(listed), most);
+      const { rows, hasMore } = fillPage(members.map(toMemberTuple), rows_max);
       return result(encode([rows, hasMore]));
     },
     'member.zone': ([id, zone], _command, { index }) => this.#setZone(id, zone, index),
     'shard.replicas': ([replicas], _command, { index }) => this.#setReplicas(replicas, index),
-    'shard.map': () => result(encode([...this.placements()].map(mapped))),
+    'shard.map': () => result(encode([...this.placements()].map(toPlacementTuple))),
   };
 
   constructor(tables: Tables, limits?: MemberLimits) {
-    const changed = (index: number): void => this.#markChanged(index);
-    this.#rows = tables.open('cluster', stringKey, FACTS_ROW);
+    const onChange = (index: number): void => this.#markChanged(index);
+    this.#rows = tables.open('cluster', stringKey, CLUSTER_INFO_ROW);
     this.#zones = tables.open('cluster.zones', stringKey, ZONE_ROW);
-    this.#membership = new Members(tables, changed, limits);
-    this.#shards = new Placements(tables, changed);
+    this.#membership = new MemberTable(tables, onChange, limits);
+    this.#shards = new PlacementTable(tables, onChange);
   }
 
   onRestored(): void {
-    this.#membership.restored();
+    this.#membership.onRestored();
   }
 
   /** Undefined until the cluster is founded. */
-  get facts(): ClusterFacts | undefined {
-    return this.#rows.get(ONLY);
+  get info(): ClusterInfo | undefined {
+    return this.#rows.get(ROW_KEY);
   }
 
   /**
    * Index of the last entry that changed a member or a placement; 0 before the cluster is founded. Whoever has seen the map at this number has seen all
    * changes. It is the same on all replicas, and stored with the rows; 0 while the rows are still being read back.
    */
-  get changed(): number {
-    return this.facts?.changed ?? 0;
+  get changedIndex(): number {
+    return this.info?.changedIndex ?? 0;
   }
 
   /** The replication factor. */
   get replicas(): number {
-    return this.facts?.copies ?? REPLICAS_DEFAULT;
+    return this.info?.copies ?? REPLICAS_DEFAULT;
   }
 
   readonly zoneOf: ZoneLookup = (id) => this.#zones.get(id) ?? '';
@@ -134,12 +140,12 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 
   /** Ids of all present and former members. */
-  names(): string[] {
+  allIds(): string[] {
     return [...this.#membership.all()].map(({ id }) => id);
   }
 
   /** Ids of former members. */
-  removed(): string[] {
+  removedIds(): string[] {
     return [...this.#membership.all()].filter(({ state }) => state === 'removed').map(({ id }) => id);
   }
 
@@ -156,18 +162,18 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   applyInternalEntry(entry: InternalEntry, { index }: Position): boolean {
     switch (entry.kind) {
       case 'found':
-        this.#found(entry, index);
+        this.#bootstrap(entry, index);
         return true;
       case 'place': {
-        const mayTake = (id: string): boolean => this.member(id)?.state === 'member';
-        for (const move of entry.moves) this.#shards.place(move, mayTake, index);
+        const canHost = (id: string): boolean => this.member(id)?.state === 'member';
+        for (const move of entry.moves) this.#shards.place(move, canHost, index);
         return true;
       }
       case 'settled':
         for (const [group, epoch] of entry.shards) this.#shards.settle(group, epoch, index);
         return true;
       case 'gone':
-        for (const [id, since] of entry.members) if (!this.#shards.wants(id)) this.#remove(id, since, index);
+        for (const [id, since] of entry.members) if (!this.#shards.hasReplicaOn(id)) this.#remove(id, since, index);
         return true;
       default:
         return false;
@@ -175,11 +181,11 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 
   resourceUsage(): ResourceUsage {
-    return this.#membership.holdings();
+    return this.#membership.resourceUsage();
   }
 
   #markChanged(index: number): void {
-    if (this.facts !== undefined) this.#rows.put(ONLY, { ...this.facts, changed: index });
+    if (this.info !== undefined) this.#rows.put(ROW_KEY, { ...this.info, changedIndex: index });
   }
 
   #remove(id: string, since: number, index: number): void {
@@ -199,39 +205,39 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 
   #setReplicas(replicas: number, index: number): Outcome {
-    const { facts } = this;
-    if (facts === undefined) return rejection('NOT_FOUNDED');
+    const { info } = this;
+    if (info === undefined) return rejection('NOT_FOUNDED');
     if (replicas < 1 || replicas > REPLICAS_MAX)
       return rejection('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
-    if (replicas !== facts.copies) this.#rows.put(ONLY, { ...facts, copies: replicas, changed: index });
-    return result(encode(facts.copies));
+    if (replicas !== info.copies) this.#rows.put(ROW_KEY, { ...info, copies: replicas, changedIndex: index });
+    return result(encode(info.copies));
   }
 
-  #found({ cluster, shards, copies, members }: InternalEntry & { kind: 'found' }, index: number): void {
-    if (this.facts !== undefined || members.length === 0) return;
+  #bootstrap({ cluster, shards, copies, members }: InternalEntry & { kind: 'found' }, index: number): void {
+    if (this.info !== undefined || members.length === 0) return;
     if (shards === 0 || shards > LIMITS.shards_max || copies === 0) return;
-    this.#membership.found(members, index);
-    const firstMembers = [...this.members()].map(({ id }) => id);
-    this.#rows.put(ONLY, { cluster, shards, copies, firstMembers, changed: index });
-    this.#shards.found(shards, firstMembers, index);
+    this.#membership.bootstrap(members, index);
+    const initialMembers = [...this.members()].map(({ id }) => id);
+    this.#rows.put(ROW_KEY, { cluster, shards, copies, initialMembers, changedIndex: index });
+    this.#shards.bootstrap(shards, initialMembers, index);
   }
 
   /** What a node has to know to take part, as of that index. If the reply is lost, the same one is given again later. */
-  #welcome({ cluster, shards, firstMembers }: ClusterFacts, index: number): unknown {
+  #joinResponse({ cluster, shards, initialMembers }: ClusterInfo, index: number): unknown {
     return [
       cluster,
       shards,
-      firstMembers,
+      initialMembers,
       [...this.members()].map(({ id, address, incarnation }) => [id, address, incarnation]),
       index,
     ];
   }
 }
 
-function listed({ id, address, incarnation, state, since }: Member): unknown {
+function toMemberTuple({ id, address, incarnation, state, since }: Member): unknown {
   return [id, address, incarnation, state, since];
 }
 
-function mapped({ group, replicas, leader, epoch, settled }: Placement): unknown {
+function toPlacementTuple({ group, replicas, leader, epoch, settled }: Placement): unknown {
   return [group, replicas, leader, epoch, settled];
 }

@@ -51,28 +51,28 @@ const MEMBER = tuple(
 export const MEMBER_ROW: RowCodec<string, Member> = {
   pack: (member) => [member.address, member.incarnation, member.state, member.since],
   unpack(packed, id) {
-    const [address, incarnation, now, since] = MEMBER.check(packed);
-    return { id, address, incarnation, state: now, since };
+    const [address, incarnation, state, since] = MEMBER.check(packed);
+    return { id, address, incarnation, state, since };
   },
 };
 
-export class Members {
+export class MemberTable {
   readonly #rows: Table<string, Member>;
   /** Derived from the rows: the present members. */
-  readonly #inForce: SortedIndex<string, Member> = createIndex(compareStrings);
-  readonly #changed: (index: number) => void;
+  readonly #active: SortedIndex<string, Member> = createIndex(compareStrings);
+  readonly #onChange: (index: number) => void;
   readonly #limits: MemberLimits;
 
   /** `changed` is called with the index of each entry that changes a member. */
-  constructor(tables: Tables, changed: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
+  constructor(tables: Tables, onChange: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
     this.#rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
-    this.#changed = changed;
+    this.#onChange = onChange;
     this.#limits = limits;
   }
 
   /** Rebuilds the index after the rows were read back. */
-  restored(): void {
-    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#inForce.put(id, member);
+  onRestored(): void {
+    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#active.put(id, member);
   }
 
   /** The member with that name, even if it was removed. */
@@ -82,7 +82,7 @@ export class Members {
 
   /** The present members by id, including those that are leaving. */
   *current(): IterableIterator<Member> {
-    for (const [, member] of this.#inForce.scan()) yield member;
+    for (const [, member] of this.#active.scan()) yield member;
   }
 
   /** All present and former members. */
@@ -91,29 +91,29 @@ export class Members {
   }
 
   /** Adds the first members to an empty cluster. */
-  found(newcomers: readonly JoiningNode[], index: number): void {
-    for (const newcomer of newcomers) this.#admit(newcomer, index);
+  bootstrap(nodes: readonly JoiningNode[], index: number): void {
+    for (const node of nodes) this.#admit(node, index);
   }
 
   /** Makes a node a member, keeps a leaving one, or changes its address. Returns a refusal, or undefined when it is done. */
-  join(newcomer: JoiningNode, index: number): Outcome | undefined {
-    const [id, address] = newcomer;
-    const known = this.#rows.get(id);
-    const refused = this.#whyNot(newcomer, known);
-    if (refused !== undefined) return refused;
-    if (known?.state !== 'member') this.#admit(newcomer, index);
-    else if (known.address !== address) this.#put({ ...known, address }, index);
+  join(node: JoiningNode, index: number): Outcome | undefined {
+    const [id, address] = node;
+    const existing = this.#rows.get(id);
+    const rejected = this.#checkJoin(node, existing);
+    if (rejected !== undefined) return rejected;
+    if (existing?.state !== 'member') this.#admit(node, index);
+    else if (existing.address !== address) this.#put({ ...existing, address }, index);
     return undefined;
   }
 
   /** Records the new address of a member, even of a leaving one. The result is false for any other node. */
-  move(newcomer: JoiningNode, index: number): Outcome {
-    const [id, address] = newcomer;
-    const known = this.#rows.get(id);
-    if (known === undefined || known.state === 'removed') return result(encode(false));
-    const refused = this.#whyNot(newcomer, known);
-    if (refused !== undefined) return refused;
-    if (known.address !== address) this.#put({ ...known, address }, index);
+  changeAddress(node: JoiningNode, index: number): Outcome {
+    const [id, address] = node;
+    const existing = this.#rows.get(id);
+    if (existing === undefined || existing.state === 'removed') return result(encode(false));
+    const rejected = this.#checkJoin(node, existing);
+    if (rejected !== undefined) return rejected;
+    if (existing.address !== address) this.#put({ ...existing, address }, index);
     return result(encode(true));
   }
 
@@ -122,47 +122,48 @@ export class Members {
    * not tell which nodes are up, and its replicas move away by changes of configuration, each of which needs a majority anyway.
    */
   leave(id: string, index: number): Outcome | undefined {
-    const known = this.#rows.get(id);
-    if (known === undefined)
+    const existing = this.#rows.get(id);
+    if (existing === undefined)
       return rejection('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`, { id });
-    if (known.state !== 'member') return undefined;
-    const others = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
-    if (!others) return rejection('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
-    this.#put({ ...known, state: 'leaving' }, index);
+    if (existing.state !== 'member') return undefined;
+    const hasOthers = [...this.current()].some((member) => member.state === 'member' && member.id !== id);
+    if (!hasOthers)
+      return rejection('LAST_MEMBER', `cannot remove ${id}: it is the last member of the cluster`, { id });
+    this.#put({ ...existing, state: 'leaving' }, index);
     return undefined;
   }
 
   /** Removes a leaving member. `since` has to be the entry that made it a member. */
   remove(id: string, since: number, index: number): void {
-    const known = this.#rows.get(id);
-    if (known?.state === 'leaving' && known.since === since)
-      this.#put({ ...known, address: '', state: 'removed' }, index);
+    const existing = this.#rows.get(id);
+    if (existing?.state === 'leaving' && existing.since === since)
+      this.#put({ ...existing, address: '', state: 'removed' }, index);
   }
 
-  holdings(): ResourceUsage {
+  resourceUsage(): ResourceUsage {
     const { members_max, names_max } = this.#limits;
     return {
-      members: { held: this.#inForce.size, limit: members_max },
+      members: { held: this.#active.size, limit: members_max },
       member_names: { held: this.#rows.size, limit: names_max },
     };
   }
 
-  #whyNot([id, address, incarnation]: JoiningNode, known: Member | undefined): Outcome | undefined {
+  #checkJoin([id, address, incarnation]: JoiningNode, existing: Member | undefined): Outcome | undefined {
     const { members_max, names_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
       return rejection('INVALID', 'a node address must have the form host:port');
     if (!isPrintableAscii(incarnation) || incarnation === '')
       return rejection('INVALID', 'a joining node must send a valid incarnation ID');
-    if (known !== undefined && known.incarnation !== incarnation)
+    if (existing !== undefined && existing.incarnation !== incarnation)
       return rejection(
         'NAME_TAKEN',
         `the node ID ${id} belongs to another data directory, and IDs are never reused: choose another ID`,
         { id },
       );
-    if (known === undefined && this.#rows.size >= names_max)
+    if (existing === undefined && this.#rows.size >= names_max)
       return rejection('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
-    if ((known === undefined || known.state === 'removed') && this.#inForce.size >= members_max)
+    if ((existing === undefined || existing.state === 'removed') && this.#active.size >= members_max)
       return rejection('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;
   }
@@ -173,8 +174,8 @@ export class Members {
 
   #put(member: Member, index: number): void {
     this.#rows.put(member.id, member);
-    if (member.state === 'removed') this.#inForce.delete(member.id);
-    else this.#inForce.put(member.id, member);
-    this.#changed(index);
+    if (member.state === 'removed') this.#active.delete(member.id);
+    else this.#active.put(member.id, member);
+    this.#onChange(index);
   }
 }

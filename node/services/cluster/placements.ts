@@ -34,14 +34,14 @@ export const PLACEMENT_ROW: RowCodec<string, Placement> = {
   },
 };
 
-export class Placements {
+export class PlacementTable {
   readonly #rows: Table<string, Placement>;
-  readonly #changed: (index: number) => void;
+  readonly #onChange: (index: number) => void;
 
   /** `changed` is called with the index of each entry that changes a placement. */
-  constructor(tables: Tables, changed: (index: number) => void) {
+  constructor(tables: Tables, onChange: (index: number) => void) {
     this.#rows = tables.open('cluster.shards', stringKey, PLACEMENT_ROW);
-    this.#changed = changed;
+    this.#onChange = onChange;
   }
 
   /** The placement of a shard; undefined when there is no such shard. */
@@ -55,37 +55,37 @@ export class Placements {
   }
 
   /** True while some shard should have a replica on that node. */
-  wants(node: string): boolean {
+  hasReplicaOn(node: string): boolean {
     return [...this.all()].some(({ replicas }) => replicas.includes(node));
   }
 
   /** Places all shards on the first members. */
-  found(shards: number, replicas: readonly string[], index: number): void {
+  bootstrap(shards: number, replicas: readonly string[], index: number): void {
     for (const group of shardGroupNames(shards))
       this.#put({ group, replicas, leader: '', epoch: 1, settled: true }, index);
   }
 
   /** Changes where a shard should be, if the move was planned for the present epoch. `mayTake`: true for nodes that may get a new replica. */
-  place([group, epoch, nodes, leader]: ShardMove, mayTake: (node: string) => boolean, index: number): void {
-    const now = this.#rows.get(group);
-    if (now?.epoch !== epoch) return;
+  place([group, epoch, nodes, leader]: ShardMove, canHost: (node: string) => boolean, index: number): void {
+    const current = this.#rows.get(group);
+    if (current?.epoch !== epoch) return;
     const replicas = [...new Set(nodes)].sort(compareStrings);
-    const isKept = (node: string): boolean => now.replicas.includes(node);
-    if (replicas.length === 0 || !replicas.every((node) => isKept(node) || mayTake(node))) return;
+    const isCurrent = (node: string): boolean => current.replicas.includes(node);
+    if (replicas.length === 0 || !replicas.every((node) => isCurrent(node) || canHost(node))) return;
     if (leader !== '' && !replicas.includes(leader)) return;
-    const stays = replicas.length === now.replicas.length && replicas.every(isKept);
-    if (stays && leader === now.leader) return;
-    this.#put({ group, replicas, leader, epoch: epoch + 1, settled: stays && now.settled }, index);
+    const hasSameReplicas = replicas.length === current.replicas.length && replicas.every(isCurrent);
+    if (hasSameReplicas && leader === current.leader) return;
+    this.#put({ group, replicas, leader, epoch: epoch + 1, settled: hasSameReplicas && current.settled }, index);
   }
 
   /** The shard has the replicas that were wanted at that epoch. */
   settle(group: string, epoch: number, index: number): void {
-    const now = this.#rows.get(group);
-    if (now?.epoch === epoch && !now.settled) this.#put({ ...now, settled: true }, index);
+    const current = this.#rows.get(group);
+    if (current?.epoch === epoch && !current.settled) this.#put({ ...current, settled: true }, index);
   }
 
   #put(placement: Placement, index: number): void {
     this.#rows.put(placement.group, placement);
-    this.#changed(index);
+    this.#onChange(index);
   }
 }
