@@ -8,7 +8,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { GroupId } from '../raft/types.js';
 import { isContainable } from '../replicas/stop.js';
 import { keyPrefixOf } from '../services/cut.js';
-import { FILE_ROW, hashBytes } from '../services/files/rows.js';
+import { FILE_ROW, hashToBuffer } from '../services/files/rows.js';
 import { stringKey } from '../services/keys.js';
 import { Chunks } from '../snapshots/chunks.js';
 import { encodeHead } from '../storage/checkpoint-head.js';
@@ -156,7 +156,7 @@ function readFileRoots(reader: RowReader): (readonly [Buffer, number])[] {
     if (rows.length === 0) break;
     for (const { key, value } of rows) {
       const { versions } = FILE_ROW.unpack(decode(value), stringKey.decode(key.subarray(FILES_PREFIX.length)));
-      for (const { root, size } of versions) roots.push([hashBytes(root), size]);
+      for (const { root, size } of versions) roots.push([hashToBuffer(root), size]);
     }
   }
   return roots;

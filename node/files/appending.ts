@@ -6,7 +6,7 @@ import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LruCache } from '../../protocol/maps.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
-import { hashBytes, hashText, type Version } from '../services/files/rows.js';
+import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { CHUNK_BYTES, type ChunkHash, hashChunk, hasIndex, splitChunkHashes } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';
 import type { IncrementalHashes } from './growing.js';
@@ -54,7 +54,7 @@ export class Appender {
   }
 
   /** The file with `data` appended to `version`; undefined: there is no file yet. */
-  append(version: Version | undefined, data: Buffer, done: AppendCallback): void {
+  append(version: VersionRow | undefined, data: Buffer, done: AppendCallback): void {
     this.#loadPrevious(version, (error, previous) => {
       if (previous === null) return done(error, null);
       const size = previous.size + data.length;
@@ -77,7 +77,7 @@ export class Appender {
   }
 
   #loadPrevious(
-    version: Version | undefined,
+    version: VersionRow | undefined,
     done: (error: ConcordError | null, previous: PreviousVersion | null) => void,
   ): void {
     const { root, size, hashState } = version ?? { root: '', size: 0, hashState: '' };
@@ -89,11 +89,11 @@ export class Appender {
         hashState,
         tailBytes: size % CHUNK_BYTES,
         fullChunkHashes,
-        tailChunk: hashText(chunkHashes.subarray(fullChunkHashes.length)),
+        tailChunk: hashToString(chunkHashes.subarray(fullChunkHashes.length)),
       });
     };
     if (size === 0) finish(Buffer.alloc(0));
-    else if (!hasIndex(size)) finish(hashBytes(root));
+    else if (!hasIndex(size)) finish(hashToBuffer(root));
     else
       this.#fetcher.read(root, (error, index) => {
         if (index === null) done(error, null);
@@ -118,7 +118,9 @@ export class Appender {
     if (cached !== undefined) done(null, cached.copy());
     else if (isMultiChunk && hashState === '') done(null, null);
     else {
-      const hash = isMultiChunk ? new ResumableSha256(hashBytes(hashState), size - tailBytes) : new ResumableSha256();
+      const hash = isMultiChunk
+        ? new ResumableSha256(hashToBuffer(hashState), size - tailBytes)
+        : new ResumableSha256();
       const unhashedChunk = isMultiChunk ? tailChunk : root;
       if (unhashedChunk === '') done(null, hash);
       else
@@ -138,11 +140,11 @@ export class Appender {
     [first, second]: readonly [Buffer, Buffer],
   ): AppendResult {
     // The stored hash state covers the full chunks only.
-    let hashState = previous.tailBytes === 0 ? hashText(hash.state) : previous.hashState;
+    let hashState = previous.tailBytes === 0 ? hashToString(hash.state) : previous.hashState;
     hash.add(first);
-    if (previous.tailBytes + first.length === CHUNK_BYTES) hashState = hashText(hash.state);
+    if (previous.tailBytes + first.length === CHUNK_BYTES) hashState = hashToString(hash.state);
     hash.add(second);
-    const tailHashes = Buffer.concat(tailChunks.map(({ chunk }) => hashBytes(chunk)));
+    const tailHashes = Buffer.concat(tailChunks.map(({ chunk }) => hashToBuffer(chunk)));
     const index = Buffer.concat([previous.fullChunkHashes, tailHashes]);
     const root = hashChunk(index);
     const prefix = hasIndex(previous.size)
@@ -152,7 +154,7 @@ export class Appender {
     return {
       root,
       size,
-      sha256: hashText(hash.digest()),
+      sha256: hashToString(hash.digest()),
       hashState,
       chunks: [root, ...splitChunkHashes(index)],
       newChunks: [...tailChunks, { chunk: root, data: prefix === null ? index : tailHashes, prefix }],

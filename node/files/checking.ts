@@ -1,7 +1,7 @@
 /** Checks whether the chunks of files are here and undamaged, and fetches missing or damaged ones from other nodes. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
-import type { Files } from '../services/files/files.js';
-import type { Version } from '../services/files/rows.js';
+import type { FileService } from '../services/files/files.js';
+import type { VersionRow } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';
@@ -46,7 +46,7 @@ export class Scrubber {
 
   /** Checks all files, one after the other, and waits while their names are being replaced. `pause` runs between chunks. */
   scrubAll(
-    metadata: () => Files | null,
+    metadata: () => FileService | null,
     options: ScrubOptions,
     findings: ScrubFindings,
     throttle: Throttle,
@@ -67,14 +67,14 @@ export class Scrubber {
 
   /** Checks the versions of one file. A chunk that several versions share is checked once. */
   scrubFile(
-    versions: readonly Version[],
+    versions: readonly VersionRow[],
     options: ScrubOptions,
     findings: ScrubFindings,
     throttle: Throttle,
     done: () => void,
   ): void {
     const checkedChunks = new Map<ChunkHash, boolean>();
-    const checkVersion = ({ number, root, size }: Version, onChecked: () => void) => {
+    const checkVersion = ({ number, root, size }: VersionRow, onChecked: () => void) => {
       let isIntact = true;
       const finish = () => {
         if (!isIntact && options.repair) this.#onVersionLost(number);

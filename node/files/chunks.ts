@@ -1,12 +1,12 @@
 /** Names of chunks, and which chunks a file is made of. The name of a chunk is the SHA-256 of its bytes, in the form that rows of files use. */
 import { createHash } from 'node:crypto';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
-import { hashBytes } from '../services/files/rows.js';
+import { hashToBuffer } from '../services/files/rows.js';
 
 export type ChunkHash = string;
 
 /** The name in hex, for messages to people. */
-export const formatChunkHash = (chunk: ChunkHash): string => hashBytes(chunk).toString('hex');
+export const formatChunkHash = (chunk: ChunkHash): string => hashToBuffer(chunk).toString('hex');
 
 export function hashChunk(data: Buffer): ChunkHash {
   return createHash('sha256').update(data).digest('binary');

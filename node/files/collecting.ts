@@ -3,8 +3,8 @@
  * noted too. A version made after that consists of noted chunks, or of chunks that were sent a short time ago: those are kept anyway, provided the round ends
  * in time.
  */
-import type { Files } from '../services/files/files.js';
-import type { Version } from '../services/files/rows.js';
+import type { FileService } from '../services/files/files.js';
+import type { VersionRow } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import { hasIndex, parseChunkIndex } from './chunks.js';
 import { BloomFilter } from './hash-filter.js';
@@ -21,7 +21,7 @@ const FILTER_BITS_MIN = 1 << 16;
 const FILTER_BITS_MAX = 2 ** 28;
 
 export interface GarbageCollectorHost {
-  metadata(): Files | null;
+  metadata(): FileService | null;
   /** Cluster time as of the last entry that was applied here, ms. */
   clusterTime(): number;
   defer(task: () => void): void;
@@ -59,16 +59,16 @@ export class GarbageCollector {
 
   /** Notes the chunks of all versions; null when an index cannot be read. */
   #mark(done: (marked: BloomFilter | null) => void): void {
-    const chunkCount = this.#host.metadata()?.chunks ?? 0;
+    const chunkCount = this.#host.metadata()?.totalChunks ?? 0;
     const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
     const marked = new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8);
     const runBatch = (from: number) => {
       const metadata = this.#host.metadata();
       if (metadata === null) return done(null);
-      const multiChunk: Version[] = [];
+      const multiChunk: VersionRow[] = [];
       let last = from;
       let count = 0;
-      for (const version of metadata.behind(from)) {
+      for (const version of metadata.versionsAfter(from)) {
         marked.add(version.root);
         if (hasIndex(version.size)) multiChunk.push(version);
         last = version.number;
@@ -89,7 +89,7 @@ export class GarbageCollector {
   }
 
   #markIndexedChunks(
-    { root, size, number }: Version,
+    { root, size, number }: VersionRow,
     marked: BloomFilter,
     done: (error: 'no index' | null) => void,
   ): void {
@@ -97,7 +97,7 @@ export class GarbageCollector {
       const chunks = index && parseChunkIndex(index, size);
       for (const chunk of chunks ?? []) marked.add(chunk);
       // An unreadable index does not matter if its version was forgotten meanwhile.
-      done(chunks === null && this.#host.metadata()?.version(number) !== undefined ? 'no index' : null);
+      done(chunks === null && this.#host.metadata()?.findVersion(number) !== undefined ? 'no index' : null);
     });
   }
 

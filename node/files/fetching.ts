@@ -1,6 +1,6 @@
 /** Fetches chunks that are missing or have rotted here from another node, stores them, and hands them to the callers that asked. */
 import { ConcordError } from '../../protocol/errors.js';
-import { hashBytes, hashText } from '../services/files/rows.js';
+import { hashToBuffer, hashToString } from '../services/files/rows.js';
 import { type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
 import type { IncrementalHashes } from './growing.js';
 import type { PeerChunks } from './others.js';
@@ -84,7 +84,7 @@ export class ChunkFetcher {
   /** The bytes that a node has on its disk under the name of a chunk. */
   #fetchPiece(node: string, chunk: ChunkHash, done: (bytes: ChunkData | null) => void): void {
     const createRequest = (correlation: number) =>
-      ({ kind: 'chunk_piece', correlation, hash: hashBytes(chunk) }) as const;
+      ({ kind: 'chunk_piece', correlation, hash: hashToBuffer(chunk) }) as const;
     this.#peers.request(node, createRequest, (error, value) => {
       const [before, kept, data] = Array.isArray(value) ? value : [];
       if (error !== null || !Buffer.isBuffer(data)) done(null);
@@ -92,7 +92,7 @@ export class ChunkFetcher {
         done({
           chunk,
           data,
-          prefix: Buffer.isBuffer(before) ? { parent: hashText(before), parentBytes: Number(kept) } : null,
+          prefix: Buffer.isBuffer(before) ? { parent: hashToString(before), parentBytes: Number(kept) } : null,
         });
     });
   }
@@ -115,7 +115,7 @@ export class ChunkFetcher {
       return;
     }
     const createRequest = (correlation: number, deadline_ms: number) =>
-      ({ kind: 'chunk_read', correlation, deadline_ms, hash: hashBytes(chunk), fetch: false }) as const;
+      ({ kind: 'chunk_read', correlation, deadline_ms, hash: hashToBuffer(chunk), fetch: false }) as const;
     this.#peers.request(node, createRequest, (error, value) => {
       if (error !== null || !Buffer.isBuffer(value) || !matchesChunkHash(chunk, value)) {
         this.#fetchFromAny(chunk, remaining);

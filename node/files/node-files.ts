@@ -8,7 +8,7 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import { findOperation } from '../../protocol/operations.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { type Client, sendFailure } from '../network/client.js';
-import { hashBytes, hashText, type Version } from '../services/files/rows.js';
+import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import type { Files as Disk } from '../world/world.js';
 import { Appender } from './appending.js';
 import { Scrubber } from './checking.js';
@@ -73,7 +73,7 @@ export class NodeFiles {
   readonly #collector: GarbageCollector;
   readonly #maintenance: MaintenanceScheduler;
   /** Removed versions whose chunks may still be read for a while. */
-  readonly #removedVersions: Version[] = [];
+  readonly #removedVersions: VersionRow[] = [];
   /**
    * Bytes that are being written. Those that also go to other nodes are counted apart: they wait for nodes that may in turn wait for this one, so they must
    * never keep the rest out.
@@ -149,7 +149,7 @@ export class NodeFiles {
     const declared = findOperation(operation)?.operation;
     if (declared?.staged === undefined) return false;
     const { path, root: hash, size, nodes } = declared.staged(decode(body));
-    const root = hashText(hash);
+    const root = hashToString(hash);
     if (size === 0 || (!hasIndex(size) && this.store.isStoredOrPending(root))) return false;
     const members = this.#host.members().filter((id) => nodes.includes(id));
     const check = (chunks: readonly ChunkHash[]) =>
@@ -169,7 +169,7 @@ export class NodeFiles {
   }
 
   /** A version was removed. Clients that are reading it may go on for a while. */
-  onVersionRemoved(version: Version): void {
+  onVersionRemoved(version: VersionRow): void {
     this.#maintenance.markGarbagePossible();
     if (this.#removedVersions.length === REMOVED_VERSIONS_MAX) return;
     this.#removedVersions.push(version);
@@ -223,7 +223,7 @@ export class NodeFiles {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     switch (message.kind) {
       case 'chunks_have':
-        this.#local.checkPresence(message.hashes.map(hashText), (time, flags) => respond([time, flags]));
+        this.#local.checkPresence(message.hashes.map(hashToString), (time, flags) => respond([time, flags]));
         return;
       case 'chunk_write':
         this.#serveWrite(message, respond, reject);
@@ -231,7 +231,7 @@ export class NodeFiles {
       case 'chunk_read':
         client.queueLargeResponse((finish) =>
           this.#serveRead(message, (error, data) => {
-            if (data === null) reject(error ?? noCopyError(hashText(message.hash)));
+            if (data === null) reject(error ?? noCopyError(hashToString(message.hash)));
             else respond(data);
             finish();
           }),
@@ -245,11 +245,11 @@ export class NodeFiles {
         return;
       case 'chunk_piece':
         client.queueLargeResponse((finish) =>
-          this.#local.readOwnPiece(hashText(message.hash), (bytes) => {
-            if (bytes === null) reject(noCopyError(hashText(message.hash)));
+          this.#local.readOwnPiece(hashToString(message.hash), (bytes) => {
+            if (bytes === null) reject(noCopyError(hashToString(message.hash)));
             else {
               const { prefix, data } = bytes;
-              respond([prefix === null ? null : hashBytes(prefix.parent), prefix?.parentBytes ?? 0, data]);
+              respond([prefix === null ? null : hashToBuffer(prefix.parent), prefix?.parentBytes ?? 0, data]);
             }
             finish();
           }),
@@ -268,7 +268,7 @@ export class NodeFiles {
     respond: RespondCallback,
     reject: RejectCallback,
   ): void {
-    const chunk = hashText(hash);
+    const chunk = hashToString(hash);
     this.#admitData(data, spread ? 'spread' : 'here', respond, reject, (finish) => {
       if (!matchesChunkHash(chunk, data)) finish(hashMismatchError(chunk));
       else if (spread) this.#replicator.write(chunk, data, (error) => finish(error, this.#host.clusterTime()));
@@ -281,8 +281,8 @@ export class NodeFiles {
     respond: RespondCallback,
     reject: RejectCallback,
   ): void {
-    const chunk = hashText(hash);
-    const prefix = { parent: hashText(before), parentBytes };
+    const chunk = hashToString(hash);
+    const prefix = { parent: hashToString(before), parentBytes };
     this.#admitData(data, 'here', respond, reject, (finish) =>
       this.#hashes.hashAppended(prefix, data, (actualHash) => {
         if (actualHash === null) finish(noCopyError(prefix.parent));
@@ -319,11 +319,11 @@ export class NodeFiles {
 
   /** The bytes of a chunk, from this node or another one. */
   readChunk(hash: Buffer, done: ChunkCallback): void {
-    this.#fetcher.read(hashText(hash), done);
+    this.#fetcher.read(hashToString(hash), done);
   }
 
   #serveRead({ hash, fetch }: MessageOf<'chunk_read'>, done: ChunkCallback): void {
-    const chunk = hashText(hash);
+    const chunk = hashToString(hash);
     if (fetch) this.#fetcher.read(chunk, done);
     else this.#local.read(chunk, (data) => done(null, data));
   }
@@ -334,7 +334,7 @@ export class NodeFiles {
     reject: RejectCallback,
   ): void {
     this.#runWithDeadline(deadline_ms, respond, reject, ({ finish }) =>
-      this.#listChunks(hashText(root), size, (error, chunks) => {
+      this.#listChunks(hashToString(root), size, (error, chunks) => {
         if (error !== null) finish(error);
         else
           this.#replicator.replicate(chunks, wanted, (replicationError, nodes, staged_at) =>
@@ -365,7 +365,7 @@ export class NodeFiles {
         finish(error, value);
       };
       if (isFinished()) finishAppend(null);
-      else if (metadata === null || metadata.last < least)
+      else if (metadata === null || metadata.lastChange < least)
         finishAppend(
           new ConcordError('RETRY', 'this node has not yet applied the latest changes to the file: retry shortly'),
         );
@@ -375,8 +375,8 @@ export class NodeFiles {
           if (result === null) finishAppend(error, null);
           else {
             const { root, size, sha256, hashState, chunks, newChunks } = result;
-            const hashes = [sha256, hashState].map((hash) => (hash === '' ? null : hashBytes(hash)));
-            const versionFields = [version?.number ?? 0, hashBytes(root), size, ...hashes];
+            const hashes = [sha256, hashState].map((hash) => (hash === '' ? null : hashToBuffer(hash)));
+            const versionFields = [version?.number ?? 0, hashToBuffer(root), size, ...hashes];
             this.#replicator.replicate(
               chunks,
               wanted,
@@ -426,7 +426,7 @@ export class NodeFiles {
   }
 
   /** The chunks of a version, as far as this node can tell. */
-  #listLocalChunks({ root, size }: Version, done: (chunks: readonly ChunkHash[]) => void): void {
+  #listLocalChunks({ root, size }: VersionRow, done: (chunks: readonly ChunkHash[]) => void): void {
     if (!hasIndex(size)) done(size === 0 ? [] : [root]);
     else this.#local.read(root, (index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
   }

@@ -11,7 +11,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { getOrInsert } from '../../protocol/maps.js';
 import type { Message } from '../../protocol/messages.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/services/files.js';
-import { hashBytes } from '../services/files/rows.js';
+import { hashToBuffer } from '../services/files/rows.js';
 import type { ChunkData } from './pack.js';
 
 /** Most bytes of chunks on their way to one node, and most that wait for it. A node that is slower gets the other chunks later, when it asks for them. */
@@ -103,11 +103,18 @@ export class PeerChunks implements LinksWatcher {
   write(node: string, { chunk, data, prefix }: ChunkData, done: PeerResponseCallback): void {
     const queue = getOrInsert(this.#sendQueues, node, () => ({ in_flight_bytes: 0, queued_bytes: 0, queued: [] }));
     const bytes = data.length;
-    const hash = hashBytes(chunk);
+    const hash = hashToBuffer(chunk);
     const createRequest = (correlation: number): Message =>
       prefix === null
         ? { kind: 'chunk_write', correlation, hash, data, spread: false }
-        : { kind: 'chunk_grow', correlation, hash, before: hashBytes(prefix.parent), kept: prefix.parentBytes, data };
+        : {
+            kind: 'chunk_grow',
+            correlation,
+            hash,
+            before: hashToBuffer(prefix.parent),
+            kept: prefix.parentBytes,
+            data,
+          };
     const send = () => {
       queue.in_flight_bytes += bytes;
       this.request(node, createRequest, (error, value) => {

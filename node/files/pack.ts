@@ -12,7 +12,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { HASH_BYTES } from '../../protocol/services/files.js';
-import { hashBytes, hashText } from '../services/files/rows.js';
+import { hashToBuffer, hashToString } from '../services/files/rows.js';
 import { type ChunkHash, matchesChunkHash } from './chunks.js';
 
 const MAGIC_V1 = Buffer.from('CPK1');
@@ -22,7 +22,7 @@ const ENTRIES_OFFSET = COUNT_OFFSET + 4;
 const ENTRY_BYTES_V1 = HASH_BYTES + 4;
 const ENTRY_BYTES_V2 = ENTRY_BYTES_V1 + HASH_BYTES + 4 + 4;
 const CRC_BYTES = 4;
-const NO_PARENT: ChunkHash = hashText(Buffer.alloc(HASH_BYTES));
+const NO_PARENT: ChunkHash = hashToString(Buffer.alloc(HASH_BYTES));
 
 /** Bytes at the beginning of a pack that tell how long its head is. */
 export const PACK_PREAMBLE_BYTES = ENTRIES_OFFSET;
@@ -67,10 +67,10 @@ export function encodePackHeader(chunks: readonly ChunkData[]): Buffer {
   (isV2 ? MAGIC_V2 : MAGIC_V1).copy(header);
   let position = header.writeUInt32BE(chunks.length, COUNT_OFFSET);
   for (const { chunk, data, prefix } of chunks) {
-    position += hashBytes(chunk).copy(header, position);
+    position += hashToBuffer(chunk).copy(header, position);
     position = header.writeUInt32BE(data.length, position);
     if (!isV2) continue;
-    position += hashBytes(prefix?.parent ?? NO_PARENT).copy(header, position);
+    position += hashToBuffer(prefix?.parent ?? NO_PARENT).copy(header, position);
     position = header.writeUInt32BE(prefix?.parentBytes ?? 0, position);
     position = header.writeUInt32BE(crc32(data), position);
   }
@@ -89,14 +89,14 @@ export function decodePackHeader(header: Buffer): PackEntry[] | null {
   for (let position = ENTRIES_OFFSET; position < end; position += isV2 ? ENTRY_BYTES_V2 : ENTRY_BYTES_V1) {
     const length = header.readUInt32BE(position + HASH_BYTES);
     const prefix = isV2 ? decodePrefix(header, position + ENTRY_BYTES_V1) : null;
-    entries.push({ chunk: hashText(header.subarray(position, position + HASH_BYTES)), offset, length, prefix });
+    entries.push({ chunk: hashToString(header.subarray(position, position + HASH_BYTES)), offset, length, prefix });
     offset += length;
   }
   return entries;
 }
 
 function decodePrefix(header: Buffer, position: number): PackEntry['prefix'] {
-  const parent = hashText(header.subarray(position, position + HASH_BYTES));
+  const parent = hashToString(header.subarray(position, position + HASH_BYTES));
   if (parent === NO_PARENT) return null;
   const parentBytes = header.readUInt32BE(position + HASH_BYTES);
   return { parent, parentBytes, crc: header.readUInt32BE(position + HASH_BYTES + 4) };

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
-import { hashBytes } from '../services/files/rows.js';
+import { hashToBuffer } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkHolders } from './copies.js';
@@ -268,7 +268,7 @@ export class ChunkReplicator {
       return;
     }
     const createRequest = (correlation: number) =>
-      ({ kind: 'chunks_have', correlation, hashes: chunks.map(hashBytes) }) as const;
+      ({ kind: 'chunks_have', correlation, hashes: chunks.map(hashToBuffer) }) as const;
     this.#peers.request(node, createRequest, (error, value) => {
       const [time, present] = Array.isArray(value) ? value : [];
       if (error !== null || !Array.isArray(present)) done(error ?? new ConcordError('INTERNAL'), 0, []);

@@ -5,8 +5,8 @@
 import { CallbackTimer, UNSET_SLOT } from '../../protocol/alarms.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
-import type { Files } from '../services/files/files.js';
-import type { Version } from '../services/files/rows.js';
+import type { FileService } from '../services/files/files.js';
+import type { VersionRow } from '../services/files/rows.js';
 import { someAtATime } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
 import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
@@ -32,7 +32,7 @@ const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
 export interface VersionSyncHost {
   readonly self: string;
   /** Names and versions as applied here; null while a snapshot replaces them. */
-  metadata(): Files | null;
+  metadata(): FileService | null;
   /** Records in `c` which versions this node has. `done` hears whether that succeeded. */
   reportVersions(upTo: number, missing: readonly number[], done: (isReported: boolean) => void): void;
 }
@@ -79,7 +79,7 @@ export class VersionSync {
     const metadata = this.#host.metadata();
     if (metadata === null) return;
     if (this.#checkedUpTo === null) this.#resume(metadata);
-    if ((this.#checkedUpTo ?? 0) < metadata.last) this.#run();
+    if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#run();
   }
 
   /** Tries the missing versions again: another node may have their chunks by now. */
@@ -97,8 +97,8 @@ export class VersionSync {
   }
 
   /** Goes on from what this node told the others before it was restarted. */
-  #resume(metadata: Files): void {
-    const { upTo = 0, missing = [] } = metadata.holder(this.#host.self) ?? {};
+  #resume(metadata: FileService): void {
+    const { upTo = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
     this.#checkedUpTo = upTo;
     this.#reportedUpTo = upTo;
     for (const number of missing) this.#missingVersions.set(number, false);
@@ -122,20 +122,20 @@ export class VersionSync {
     if (metadata === null || this.#isDiskFull || this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX) return false;
     const retryNumber = this.#retryQueue.shift();
     if (retryNumber !== undefined) {
-      const version = metadata.version(retryNumber);
+      const version = metadata.findVersion(retryNumber);
       if (version === undefined) this.#markComplete(retryNumber, true);
       else if (this.#missingVersions.get(retryNumber) === false) this.#syncVersion(version);
       return true;
     }
     if (this.#missingVersions.size >= MISSING_MAX) return false;
-    const [version] = metadata.behind(this.#checkedUpTo ?? 0);
-    this.#checkedUpTo = version?.number ?? metadata.last;
+    const [version] = metadata.versionsAfter(this.#checkedUpTo ?? 0);
+    this.#checkedUpTo = version?.number ?? metadata.lastChange;
     if (version !== undefined) this.#syncVersion(version);
     else if (this.#checkedUpTo > this.#reportedUpTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
     return version !== undefined;
   }
 
-  #syncVersion({ number, root, size, nodes }: Version): void {
+  #syncVersion({ number, root, size, nodes }: VersionRow): void {
     const shouldReport = this.#missingVersions.has(number) || !nodes.split(' ').includes(this.#host.self);
     const bytes = Math.min(Math.max(size, VERSION_BYTES_MIN), CONCURRENT_CHUNKS_MAX * CHUNK_BYTES);
     this.#in_flight_bytes += bytes;

@@ -6,8 +6,8 @@ import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { flag, text } from '../../protocol/fields.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
-import type { Files } from '../services/files/files.js';
-import type { Version } from '../services/files/rows.js';
+import type { FileService } from '../services/files/files.js';
+import type { VersionRow } from '../services/files/rows.js';
 import { type Scrubber, ScrubFindings, type ScrubOptions } from './checking.js';
 import type { ChunkStore } from './chunk-store.js';
 
@@ -40,12 +40,12 @@ interface ScrubJob {
 export class FileAdmin {
   readonly #timers: TimerHeap;
   readonly #scrubber: Scrubber;
-  readonly #metadata: () => Files | null;
+  readonly #metadata: () => FileService | null;
   readonly #store: ChunkStore;
   /** By word and argument. */
   readonly #jobs = new Map<string, ScrubJob>();
 
-  constructor(timers: TimerHeap, scrubber: Scrubber, metadata: () => Files | null, store: ChunkStore) {
+  constructor(timers: TimerHeap, scrubber: Scrubber, metadata: () => FileService | null, store: ChunkStore) {
     this.#store = store;
     this.#timers = timers;
     this.#scrubber = scrubber;
@@ -111,7 +111,7 @@ export class FileAdmin {
   }
 
   /** @throws ConcordError NO_SUCH_FILE; RETRY while this node cannot tell whether the file exists */
-  #versionsOf(path: string): readonly [Version, ...Version[]] {
+  #versionsOf(path: string): readonly [VersionRow, ...VersionRow[]] {
     const metadata = this.#metadata();
     if (metadata === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');
     const [newest, ...older] = metadata.versionsOf(path) ?? [];

@@ -15,7 +15,7 @@ import type { GroupId, NodeId, OutgoingMessage, Role } from '../raft/types.js';
 import { Replica, type ReplicaHost } from '../replicas/replica.js';
 import type { SlowCommand } from '../replicas/slow-command.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import type { Files } from '../services/files/files.js';
+import type { FileService } from '../services/files/files.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { Locks } from '../services/locks/locks.js';
 import { type MachineLimits, ServiceCounts } from '../services/machines.js';
@@ -143,7 +143,7 @@ export class Groups {
   }
 
   /** Names and versions of files, as this node has applied them. */
-  get files(): Files {
+  get files(): FileService {
     return this.#machines.services.files;
   }
 

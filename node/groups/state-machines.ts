@@ -3,7 +3,7 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupId } from '../raft/types.js';
 import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
 import { keyPrefixOf } from '../services/cut.js';
-import type { Version } from '../services/files/rows.js';
+import type { VersionRow } from '../services/files/rows.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import {
   type CoordinationMachine,
@@ -23,7 +23,7 @@ const READ_CACHE_FRACTION = 1 / 16;
 
 export interface StateMachinesHost extends GroupRowSource {
   /** Called when a version of a file was removed. */
-  onFileVersionRemoved(version: Version): void;
+  onFileVersionRemoved(version: VersionRow): void;
 }
 
 export class StateMachines {

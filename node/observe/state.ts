@@ -136,7 +136,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     cache: cache.state,
     queues: busiestQueues(ledMachines, groups.sessions),
     locks: leadsCoordination ? recentLocks(groups) : [],
-    files: leadsCoordination ? groups.files.recent() : [],
+    files: leadsCoordination ? groups.files.recentFiles() : [],
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,

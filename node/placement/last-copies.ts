@@ -2,7 +2,7 @@
  * Keeps a leaving member in the cluster while it has one of the last copies of a file, until enough other members have one. The leader of `c` asks again and
  * again while a member leaves. Each check goes on behind the last version that does not need the member.
  */
-import type { Files } from '../services/files/files.js';
+import type { FileService } from '../services/files/files.js';
 
 /** Versions that are checked at a time, and the pause before the next ones, ms. */
 const VERSIONS_PER_CHECK_MAX = 1000;
@@ -11,11 +11,11 @@ const NEXT_CHECK_DELAY_MS = 20;
 const REPLICATION_POLL_MS = 1000;
 
 export class LastCopyGuard {
-  readonly #files: () => Files;
+  readonly #files: () => FileService;
   /** For each leaving member, the version up to which all files are safe without it, as long as the same other members stay. */
   readonly #progress = new Map<string, { readonly staying: string; readonly upTo: number }>();
 
-  constructor(files: () => Files) {
+  constructor(files: () => FileService) {
     this.#files = files;
   }
 
@@ -28,10 +28,10 @@ export class LastCopyGuard {
     let upTo = previous?.staying === key ? previous.upTo : 0;
     let budget = VERSIONS_PER_CHECK_MAX;
     let stay_ms = 0;
-    for (const version of files.behind(upTo)) {
-      const isSafe = () => quorum.isMetBy(staying.filter((id) => files.has(id, version)));
+    for (const version of files.versionsAfter(upTo)) {
+      const isSafe = () => quorum.isMetBy(staying.filter((id) => files.hasContents(id, version)));
       if (budget-- === 0) stay_ms = NEXT_CHECK_DELAY_MS;
-      else if (files.has(leaving, version) && !isSafe()) stay_ms = REPLICATION_POLL_MS;
+      else if (files.hasContents(leaving, version) && !isSafe()) stay_ms = REPLICATION_POLL_MS;
       if (stay_ms > 0) break;
       upTo = version.number;
     }

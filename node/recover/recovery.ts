@@ -10,7 +10,7 @@ import type { Configuration } from '../raft/types.js';
 import { errorText, isContainable } from '../replicas/stop.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
-import { hashText } from '../services/files/rows.js';
+import { hashToString } from '../services/files/rows.js';
 import type { LogPosition } from '../services/machine.js';
 import { Chunks } from '../snapshots/chunks.js';
 import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
@@ -140,7 +140,7 @@ export class ClusterRecovery {
 
   async #readChunk(hash: Buffer): Promise<Buffer | null> {
     for (const reader of this.#chunkReaders) {
-      const data = await reader.read(hashText(hash));
+      const data = await reader.read(hashToString(hash));
       if (data !== null) return data;
     }
     return null;

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { listFileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
-import { hashText } from '../services/files/rows.js';
+import { hashToString } from '../services/files/rows.js';
 import { required } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
@@ -65,7 +65,9 @@ async function countMissingChunks(store: StateStore, metadata: CheckpointHead, d
   const reader = await ChunkReader.open(directory);
   let missing = 0;
   try {
-    for await (const chunk of readChunks(listFileRoots(store, metadata.space), (hash) => reader.read(hashText(hash))))
+    for await (const chunk of readChunks(listFileRoots(store, metadata.space), (hash) =>
+      reader.read(hashToString(hash)),
+    ))
       if (chunk === null) missing++;
   } finally {
     await reader.close();

@@ -5,7 +5,7 @@ import { CacheLineCounts, type CacheLineLimits, CoherenceService } from './cache
 import { ClusterMap } from './cluster/cluster-map.js';
 import type { MemberLimits } from './cluster/members.js';
 import { FencingTokens } from './fences.js';
-import { type FileLimits, Files, type Forgotten } from './files/files.js';
+import { type FileLimits, FileService, type OnVersionDeleted } from './files/files.js';
 import { GroupMachine } from './group-machine.js';
 import type { LaneLimits } from './lanes.js';
 import { LastBackup } from './last-backup.js';
@@ -48,7 +48,7 @@ export interface CoordinationMachine {
   readonly sessions: SessionService;
   readonly locks: Locks;
   readonly cluster: ClusterMap;
-  readonly files: Files;
+  readonly files: FileService;
   readonly users: Users;
 }
 
@@ -60,7 +60,7 @@ export function createCoordinationMachine(
   tables = new Tables(),
   limits: MachineLimits = {},
   counts = new ServiceCounts(),
-  onVersionDeleted?: Forgotten,
+  onVersionDeleted?: OnVersionDeleted,
   onUserChange?: OnUserChange,
 ): CoordinationMachine {
   const sessions = new SessionService(tables, limits.sessions_max);
@@ -71,7 +71,7 @@ export function createCoordinationMachine(
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
-  const files = new Files(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
+  const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new Users(tables, sessions, limits.users, onUserChange);
   const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);

@@ -175,7 +175,7 @@ describe('an exception while a checkpoint is encoded', () => {
 describe('an exception in a status request', () => {
   it('fails only that request, with INTERNAL', async () => {
     const { cluster, client } = await SoftwareFaults.start();
-    cluster.node('n1').groups.files.recent = () => {
+    cluster.node('n1').groups.files.recentFiles = () => {
       throw new Error('a bug');
     };
     expect((await failure(cluster, client.admin('status', {}, { node: 'n1' }))).code).to.equal('INTERNAL');

@@ -1,6 +1,6 @@
 /** Files on simulated nodes: every node returns the newest version, byte for byte. */
 import { expect } from 'chai';
-import { hashText } from '../../node/services/files/rows.js';
+import { hashToString } from '../../node/services/files/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
@@ -139,7 +139,7 @@ describe('file storage', () => {
     await cluster.pass(1000);
     const [first = data, second = data] = cut(data).chunks;
     const damage = (chunk: Buffer) => {
-      const { file = '', offset = 0 } = cluster.node('n2').files.store.locate(hashText(sha256(chunk))) ?? {};
+      const { file = '', offset = 0 } = cluster.node('n2').files.store.locate(hashToString(sha256(chunk))) ?? {};
       cluster.disk('n2').flip(`/n2/files/${file}`, 8 * offset + 12_345);
     };
     damage(first);
@@ -160,7 +160,7 @@ describe('file storage', () => {
     const data = noise(100_000);
     await client.put('x', data, 'n1', 'all');
     for (const id of cluster.ids) {
-      const { file = '', offset = 0 } = cluster.node(id).files.store.locate(hashText(sha256(data))) ?? {};
+      const { file = '', offset = 0 } = cluster.node(id).files.store.locate(hashToString(sha256(data))) ?? {};
       cluster.disk(id).flip(`/${id}/files/${file}`, 8 * offset + 12_345);
     }
     const program = await cluster.result(cluster.client('program'));
@@ -176,7 +176,7 @@ describe('file storage', () => {
     const data = noise(LONG);
     await client.put('x', data, 'n1', 'all');
     // The others are told only once a minute what they know already.
-    await cluster.until(() => cluster.node('n2').groups.files.holder('n2')?.upTo === 1, 70_000);
+    await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upTo === 1, 70_000);
     const load = new Load(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
     const written = cluster.replica('n2', 'c')?.applied ?? 0;
     await until(async () => (cluster.machine('n2').checkpoint('c')?.index ?? 0) >= written);
@@ -202,7 +202,7 @@ describe('file storage', () => {
     await cluster.pass(1000);
     const program = await cluster.result(cluster.client('program'));
     const { on } = await cluster.result(program.files.put('y', data, { node: 'n1' }));
-    expect(cluster.node('n2').files.store.locate(hashText(sha256(data)))).not.to.equal(undefined);
+    expect(cluster.node('n2').files.store.locate(hashToString(sha256(data)))).not.to.equal(undefined);
     expect(on).to.deep.equal(['n1', 'n2']);
   });
 

@@ -6,7 +6,7 @@ import { ChunkStore } from '../../node/files/chunk-store.js';
 import { matchesChunkHash } from '../../node/files/chunks.js';
 import type { ChunkLocation } from '../../node/files/places.js';
 import { groupIntoRanges } from '../../node/files/stretches.js';
-import { hashText } from '../../node/services/files/rows.js';
+import { hashToString } from '../../node/services/files/rows.js';
 import { makeDurableFolder } from '../../node/storage/folder.js';
 import { sha256 } from '../simulation/file-client.js';
 import { SimulatedDisk } from '../simulation/files.js';
@@ -14,7 +14,7 @@ import { seeded, VirtualTime } from './virtual-time.js';
 
 const FOLDER = '/data/n1/files';
 
-const nameOf = (data: Buffer): string => hashText(sha256(data));
+const nameOf = (data: Buffer): string => hashToString(sha256(data));
 
 /** Bytes of their own for each number. */
 function chunk(number: number, length = 1000): { name: string; data: Buffer } {

@@ -5,7 +5,7 @@ import { Appender } from '../../node/files/appending.js';
 import { CHUNK_BYTES } from '../../node/files/chunks.js';
 import { IncrementalHashes } from '../../node/files/growing.js';
 import type { ChunkData } from '../../node/files/pack.js';
-import { hashText, type Version } from '../../node/services/files/rows.js';
+import { hashToString, type VersionRow } from '../../node/services/files/rows.js';
 import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
 import { cut, noise, sha256 } from '../simulation/file-client.js';
@@ -23,13 +23,13 @@ class Chunks {
   };
 
   add(data: Buffer): void {
-    for (const chunk of cut(data).chunks) this.all.set(hashText(sha256(chunk)), chunk);
+    for (const chunk of cut(data).chunks) this.all.set(hashToString(sha256(chunk)), chunk);
   }
 
   make({ chunk, data, prefix }: ChunkData): void {
     const before = prefix === null ? Buffer.alloc(0) : (this.all.get(prefix.parent) ?? Buffer.alloc(0));
     const all = Buffer.concat([before.subarray(0, prefix?.parentBytes ?? 0), data]);
-    expect(hashText(sha256(all))).to.equal(chunk);
+    expect(hashToString(sha256(all))).to.equal(chunk);
     this.all.set(chunk, all);
   }
 }
@@ -40,14 +40,14 @@ function appendingTo(chunks: Chunks): Appender {
 }
 
 /** A file as its row has it, put in one go, or by one who appends. */
-function versionOf(data: Buffer, hasState: boolean): Version {
+function versionOf(data: Buffer, hasState: boolean): VersionRow {
   const isLong = data.length > CHUNK_BYTES;
   const state = new ResumableSha256();
   state.add(data.subarray(0, data.length - (data.length % CHUNK_BYTES)));
   return {
-    ...{ number: 1, date: 0, nodes: '', size: data.length, root: hashText(cut(data).root) },
-    sha256: isLong ? hashText(sha256(data)) : '',
-    hashState: isLong && hasState ? hashText(state.state) : '',
+    ...{ number: 1, createdAt: 0, nodes: '', size: data.length, root: hashToString(cut(data).root) },
+    sha256: isLong ? hashToString(sha256(data)) : '',
+    hashState: isLong && hasState ? hashToString(state.state) : '',
   };
 }
 
@@ -78,7 +78,7 @@ describe('server-side file append', () => {
             expect(error).to.equal(null);
             expect(appended).to.include({ root, size, sha256: whole, hashState });
             for (const bytes of appended?.newChunks ?? []) chunks.make(bytes);
-            const names = cut(data).chunks.map((chunk) => hashText(sha256(chunk)));
+            const names = cut(data).chunks.map((chunk) => hashToString(sha256(chunk)));
             expect(new Set(appended?.chunks)).to.deep.equal(new Set(names));
             for (const name of names) expect(chunks.all.has(name)).to.equal(true);
           });

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { Scrubber } from '../../node/files/checking.js';
 import { FileAdmin, type ScrubProgress } from '../../node/files/words.js';
-import type { Files } from '../../node/services/files/files.js';
+import type { FileService } from '../../node/services/files/files.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { VirtualTime } from './virtual-time.js';
 
@@ -18,9 +18,9 @@ function node() {
       return path === undefined ? undefined : [path, { versions: [{ number: 1, root: path, size: 5 }] }];
     },
     versionsOf: (path: string) => (paths.includes(path) ? [{ number: 1, root: path, size: 5 }] : undefined),
-  } as unknown as Files;
+  } as unknown as FileService;
   const own = { read: (_: string, done: (data: Buffer) => void) => clock.defer(() => done(Buffer.from('hello'))) };
-  const it = { names: all as Files | null, all, clock };
+  const it = { names: all as FileService | null, all, clock };
   const checking = new Scrubber(own as never, {} as never, () => {}, alarms);
   const words = new FileAdmin(alarms, checking, () => it.names, {} as never);
   const ask = (word: string, path?: string) => {

@@ -34,7 +34,7 @@ describe('file metadata', () => {
     for (const path of ['a', 'b', 'c']) c.put(path, path);
     c.put('a', 'again', { on: ['n1', 'n2'] });
     c.remove('c');
-    expect(c.files.recent()).to.deep.equal([
+    expect(c.files.recentFiles()).to.deep.equal([
       { path: 'a', version: 4, size: 5, on: ['n1', 'n2'], missing: ['n3'] },
       { path: 'b', version: 2, size: 1, on: ['n1', 'n2', 'n3'], missing: [] },
     ]);
@@ -158,7 +158,7 @@ describe('file metadata', () => {
       'version 2 of 3 bytes on n1 n2 n3',
     ]);
     expect([c.holds('n4', 1), c.holds('n3', 3)]).to.deep.equal([false, false]);
-    expect([...c.files.behind(1)].map(({ number }) => number)).to.deep.equal([2]);
+    expect([...c.files.versionsAfter(1)].map(({ number }) => number)).to.deep.equal([2]);
   });
 
   it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
@@ -236,8 +236,8 @@ describe('file metadata', () => {
           const told = ({ machine, files }: typeof plain) => [
             machine.fingerprint(),
             machine.deadline(),
-            files.chunks,
-            files.recent(),
+            files.totalChunks,
+            files.recentFiles(),
           ];
           for (const one of [stirred, restarted]) expect(told(one)).to.deep.equal(told(plain));
         },

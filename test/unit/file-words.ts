@@ -1,6 +1,6 @@
 /** Words for tests of files: group `c` of three nodes, and a client that puts what it has staged on all of them. */
 import { createHash } from 'node:crypto';
-import type { Files } from '../../node/services/files/files.js';
+import type { FileService } from '../../node/services/files/files.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { FIRST_MEMBERS, MapGroup } from './map-words.js';
@@ -29,7 +29,7 @@ export class FileGroup {
     this.#client = this.map.group.session();
   }
 
-  get files(): Files {
+  get files(): FileService {
     return this.map.group.coordination.files;
   }
 

@@ -2,11 +2,11 @@
 import { expect } from 'chai';
 import { BloomFilter } from '../../node/files/hash-filter.js';
 import { GracePeriods } from '../../node/files/touched.js';
-import { hashText } from '../../node/services/files/rows.js';
+import { hashToString } from '../../node/services/files/rows.js';
 import { hashOfText } from './file-words.js';
 
 const chunks = (from: number, to: number) =>
-  Array.from({ length: to - from }, (_, i) => hashText(hashOfText(`${from + i}`)));
+  Array.from({ length: to - from }, (_, i) => hashToString(hashOfText(`${from + i}`)));
 
 describe('Bloom filters of chunk hashes', () => {
   it('contains every added chunk and has few false positives, which differ between differently seeded filters', () => {

@@ -1,7 +1,7 @@
 /** Every metric of a node moves when what it counts happens: deeds in a small simulated cluster, and the metrics that grow by each. */
 import { expect } from 'chai';
 import { toProposal } from '../../node/replicas/replica.js';
-import { hashText } from '../../node/services/files/rows.js';
+import { hashToString } from '../../node/services/files/rows.js';
 import { encode } from '../../protocol/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/metrics.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -278,7 +278,10 @@ const DEEDS: Record<string, Deed> = {
       await client.put('x', data, 'n1');
       cluster.start('n3');
       await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_fetched_total`), SOON_MS);
-      const { file, offset } = cluster.node('n1').files.store.locate(hashText(sha256(data))) ?? { file: '', offset: 0 };
+      const { file, offset } = cluster.node('n1').files.store.locate(hashToString(sha256(data))) ?? {
+        file: '',
+        offset: 0,
+      };
       cluster.disk('n1').flip(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
       await client.stage(Buffer.from('of no file'), 'n1');

@@ -33,15 +33,15 @@ import { createIndex, earliest, type SortedIndex, type Table } from '../table.js
 import type { Tables } from '../tables.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../values.js';
 import {
+  CONTENTS_REPORT_ROW,
+  type ContentsReport,
   DESCRIPTION_ROW,
-  type Description,
   FILE_ROW,
+  type FileDescription,
   type FileRow,
-  HOLDER_ROW,
-  type Holder,
-  hashBytes,
-  hashText,
-  type Version,
+  hashToBuffer,
+  hashToString,
+  type VersionRow,
 } from './rows.js';
 
 /** Limits. Tests may set lower ones. */
@@ -67,25 +67,25 @@ export const FILE_LIMITS: FileLimits = {
 /** Bytes of paths and node names after which a `file.list` page ends. Fenced reads in old logs depend on it. */
 const LIST_BYTES_MAX = 700_000;
 /** An entry comes at least this often, as a share of the time in which a file has to be put. */
-const QUIET_SHARE = 1 / 4;
+const IDLE_FRACTION = 1 / 4;
 /** Most removed files that are forgotten before one entry; the others are forgotten before the next. */
-const FORGOTTEN_MAX = 1000;
+const PURGES_PER_ENTRY_MAX = 1000;
 
 /** Files that the dashboard shows, and the number of last changes among which they are looked for. */
-const RECENT_MAX = 8;
-const RECENT_CHANGES = 64;
+const RECENT_FILES_MAX = 8;
+const RECENT_CHANGES_MAX = 64;
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
-const NOT_DESCRIBED: Description = ['', []];
-const LAST = 'last';
+const NO_DESCRIPTION: FileDescription = ['', []];
+const LAST_CHANGE_KEY = 'last';
 
-const BY_DATE = tupleKey('number', 'string').compare;
+const BY_PURGE_TIME = tupleKey('number', 'string').compare;
 
 /** Called with each version that is forgotten. Its bytes need not be kept any more. */
-export type Forgotten = (version: Version) => void;
+export type OnVersionDeleted = (version: VersionRow) => void;
 
 /** The part of the cluster map that decides where the copies of a file must be. */
-export interface Replication {
+export interface ReplicationPolicy {
   readonly replicas: number;
   readonly zoneOf: ZoneLookup;
 }
@@ -98,25 +98,25 @@ export interface CopyQuorum {
   isMetBy(holders: readonly string[]): boolean;
 }
 
-export class Files implements Service<typeof FILE_SERVICE> {
+export class FileService implements Service<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
   readonly #rows: Table<string, FileRow>;
   /** `last` -> number of the last change. */
   readonly #changes: Table<string, number>;
   /** What each node has reported, by its name. */
-  readonly #holders: Table<string, Holder>;
+  readonly #reports: Table<string, ContentsReport>;
   /** By number of the version, of those that somebody has described. */
-  readonly #descriptions: Table<number, Description>;
+  readonly #descriptions: Table<number, FileDescription>;
   // The following fields are derived from the rows.
   /** Number of each version -> path of its file. */
-  readonly #paths: SortedIndex<number, string> = createIndex(compareNumbers);
+  readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** (date at which it is forgotten, path) of each removed file. */
-  readonly #removed: SortedIndex<readonly [number, string], null> = createIndex(BY_DATE);
+  readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(BY_PURGE_TIME);
   #chunkCount = 0;
   readonly #members: () => Iterable<Member>;
   readonly #limits: FileLimits;
-  readonly #forgotten: Forgotten;
-  readonly #replication: Replication;
+  readonly #onVersionDeleted: OnVersionDeleted;
+  readonly #replication: ReplicationPolicy;
   readonly handlers: Handlers<typeof FILE_SERVICE> = {
     'file.put': (argument, _command, at) => {
       const [, , , , , , , condition] = argument;
@@ -126,17 +126,17 @@ export class Files implements Service<typeof FILE_SERVICE> {
     'file.remove': (argument, _command, at) => this.#remove(argument, at),
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
-    'file.holds': (argument) => this.#hear(argument),
-    'file.find': (argument, _asked, { date }) => result(encode(this.#find(argument, date) ?? null)),
-    'file.look': (argument, _asked, { date }) => {
+    'file.holds': (argument) => this.#recordReport(argument),
+    'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
+    'file.look': (argument, _request, { date }) => {
       const found = this.#find(argument, date);
       const [number] = found ?? [];
       return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
     },
-    'file.list': (argument, _asked, { date }) => this.#list(argument, date),
-    'file.list_scoped': ([patterns, argument], _asked, { date }) =>
+    'file.list': (argument, _request, { date }) => this.#list(argument, date),
+    'file.list_scoped': ([patterns, argument], _request, { date }) =>
       this.#list(argument, date, new ListingScope(patterns)),
-    'file.versions': (argument, _asked, { date }) => this.#history(argument, date),
+    'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
   };
 
   /** `members`: the present members, including those that are leaving. */
@@ -144,50 +144,50 @@ export class Files implements Service<typeof FILE_SERVICE> {
     tables: Tables,
     members: () => Iterable<Member>,
     limits: FileLimits = FILE_LIMITS,
-    forgotten: Forgotten = () => {},
-    replication: Replication = { replicas: REPLICAS_DEFAULT, zoneOf: NO_ZONES },
+    onVersionDeleted: OnVersionDeleted = () => {},
+    replication: ReplicationPolicy = { replicas: REPLICAS_DEFAULT, zoneOf: NO_ZONES },
   ) {
     this.#replication = replication;
     const since = 3;
     this.#rows = tables.open('files', stringKey, FILE_ROW);
     this.#changes = tables.open('files.changes', stringKey, { ...numberRow, since });
-    this.#holders = tables.open('files.holders', stringKey, HOLDER_ROW);
+    this.#reports = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
     this.#descriptions = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
     this.#members = members;
     this.#limits = limits;
-    this.#forgotten = forgotten;
+    this.#onVersionDeleted = onVersionDeleted;
   }
 
   onRestored(): void {
     for (const [path, { versions, removed, removedAt }] of this.#rows.scan()) {
-      for (const version of versions) this.#remember(path, version);
-      if (removed > 0) this.#removed.put([removedAt + this.#limits.removed_ms, path], null);
+      for (const version of versions) this.#indexVersion(path, version);
+      if (removed > 0) this.#purgeQueue.put([removedAt + this.#limits.removed_ms, path], null);
     }
   }
 
   // ---- for the nodes that store the bytes
 
   /** Chunks of all versions. A chunk that several versions have counts several times. */
-  get chunks(): number {
+  get totalChunks(): number {
     return this.#chunkCount;
   }
 
   /** Number of the last change. */
-  get last(): number {
-    return this.#changes.get(LAST) ?? 0;
+  get lastChange(): number {
+    return this.#changes.get(LAST_CHANGE_KEY) ?? 0;
   }
 
   /** The stored versions with greater numbers than that, oldest first. */
-  *behind(number: number): IterableIterator<Version> {
-    for (const [next] of this.#paths.scan(number + 1)) {
-      const version = this.version(next);
+  *versionsAfter(number: number): IterableIterator<VersionRow> {
+    for (const [next] of this.#pathByVersion.scan(number + 1)) {
+      const version = this.findVersion(next);
       if (version !== undefined) yield version;
     }
   }
 
   /** The version with that number, if it is still stored. */
-  version(number: number): Version | undefined {
-    return this.#rows.get(this.#paths.get(number) ?? '')?.versions.find((one) => one.number === number);
+  findVersion(number: number): VersionRow | undefined {
+    return this.#rows.get(this.#pathByVersion.get(number) ?? '')?.versions.find((version) => version.number === number);
   }
 
   /** The next file behind that path, including files that were removed lately. */
@@ -197,31 +197,31 @@ export class Files implements Service<typeof FILE_SERVICE> {
   }
 
   /** The newest version of a file; undefined when there is none. */
-  newest(path: string): Version | undefined {
-    return this.#present(path)?.versions[0];
+  newest(path: string): VersionRow | undefined {
+    return this.#findExisting(path)?.versions[0];
   }
 
   /** The stored versions of a file, also of one that was removed lately; undefined when there is none. */
-  versionsOf(path: string): readonly Version[] | undefined {
+  versionsOf(path: string): readonly VersionRow[] | undefined {
     return this.#rows.get(path)?.versions;
   }
 
   /** What the node has reported last about its bytes. */
-  holder(node: string): Holder | undefined {
-    return this.#holders.get(node);
+  reportOf(node: string): ContentsReport | undefined {
+    return this.#reports.get(node);
   }
 
   /** True when the node has reported that it has all bytes of the version. */
-  has(node: string, { number, nodes }: Version): boolean {
-    const holder = this.#holders.get(node);
-    if (holder !== undefined && number <= holder.upTo) return !holder.missing.has(number);
+  hasContents(node: string, { number, nodes }: VersionRow): boolean {
+    const report = this.#reports.get(node);
+    if (report !== undefined && number <= report.upTo) return !report.missing.has(number);
     return nodes.split(' ').includes(node);
   }
 
   /** The members that have reported to have all bytes of a version. */
-  nodesWith(version: Version): string[] {
+  nodesWith(version: VersionRow): string[] {
     const nodes: string[] = [];
-    for (const { id } of this.#members()) if (this.has(id, version)) nodes.push(id);
+    for (const { id } of this.#members()) if (this.hasContents(id, version)) nodes.push(id);
     return nodes;
   }
 
@@ -234,99 +234,103 @@ export class Files implements Service<typeof FILE_SERVICE> {
   }
 
   /** The files that were changed last, newest first, for people who watch. */
-  recent(): RecentFile[] {
+  recentFiles(): RecentFile[] {
     const files: RecentFile[] = [];
-    const { last } = this;
-    for (let number = last; number > Math.max(0, last - RECENT_CHANGES) && files.length < RECENT_MAX; number--) {
-      const path = this.#paths.get(number);
+    const { lastChange } = this;
+    for (
+      let number = lastChange;
+      number > Math.max(0, lastChange - RECENT_CHANGES_MAX) && files.length < RECENT_FILES_MAX;
+      number--
+    ) {
+      const path = this.#pathByVersion.get(number);
       const newest = path === undefined ? undefined : this.newest(path);
       if (path === undefined || newest?.number !== number) continue;
       const on = this.nodesWith(newest);
-      files.push({ path, version: number, size: newest.size, on, missing: this.#without(on) });
+      files.push({ path, version: number, size: newest.size, on, missing: this.#membersExcept(on) });
     }
     return files;
   }
 
   // ---- commands
 
-  #put(argument: ArgumentOf<'file.put'>, at: Position, description: Description): Outcome {
+  #put(argument: ArgumentOf<'file.put'>, at: Position, description: FileDescription): Outcome {
     const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
-    const refused = this.#whyNot(path, condition);
-    if (refused !== undefined) return refused;
+    const rejected = this.#checkWritable(path, condition);
+    if (rejected !== undefined) return rejected;
     if (size > FILE_SERVICE.limits.file_bytes_max.value)
       return rejection(
         'TOO_BIG',
         `${path} is too large: ${size} bytes (maximum: ${FILE_SERVICE.limits.file_bytes_max.value})`,
       );
-    const isLong = size > CHUNK_BYTES;
-    if (isLong && sha256 === null)
-      return bad('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
+    const isMultiChunk = size > CHUNK_BYTES;
+    if (isMultiChunk && sha256 === null)
+      return rejectInvalid('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
     if (staged_at > at.time || at.time - staged_at > this.#limits.staged_ms)
       return rejection('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
-    const present = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
-    const staged = present.filter((id) => nodes.includes(id));
-    if (!this.quorumOf(present).isMetBy(staged))
+    const memberIds = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
+    const staged = memberIds.filter((id) => nodes.includes(id));
+    if (!this.quorumOf(memberIds).isMetBy(staged))
       return rejection(
         'RESTAGE',
-        `the contents of ${path} are on only ${staged.length} of ${present.length} members: upload the file again`,
+        `the contents of ${path} are on only ${staged.length} of ${memberIds.length} members: upload the file again`,
       );
     const { described_max } = this.#limits;
-    if (isSaid(description) && this.#descriptions.size >= described_max)
+    if (hasDescription(description) && this.#descriptions.size >= described_max)
       return rejection('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
-    const number = this.#next();
-    this.#describe(number, description);
-    return this.#write(path, {
+    const number = this.#nextChangeNumber();
+    this.#setDescription(number, description);
+    return this.#addVersion(path, {
       number,
       size,
-      date: at.date,
+      createdAt: at.date,
       nodes: staged.join(' '),
-      root: hashText(root),
-      sha256: isLong && sha256 !== null ? hashText(sha256) : '',
-      hashState: isLong && hashState !== null ? hashText(hashState) : '',
+      root: hashToString(root),
+      sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
+      hashState: isMultiChunk && hashState !== null ? hashToString(hashState) : '',
     });
   }
 
   #remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
-    const row = this.#present(path);
-    if (row === undefined) return noSuchFile(path);
-    return this.#conflict(path, condition) ?? versionResult(this.#bury(path, row, at));
+    const row = this.#findExisting(path);
+    if (row === undefined) return rejectMissingFile(path);
+    return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
   }
 
   #move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
-    const row = this.#present(from);
+    const row = this.#findExisting(from);
     const [newest] = row?.versions ?? [];
-    if (row === undefined || newest === undefined) return noSuchFile(from);
-    if (from === to) return bad(`cannot move ${from} to the same path`);
-    const refused = this.#whyNot(to, condition);
-    if (refused !== undefined) return refused;
-    this.#bury(from, row, at);
-    return this.#write(to, this.#again(newest, at));
+    if (row === undefined || newest === undefined) return rejectMissingFile(from);
+    if (from === to) return rejectInvalid(`cannot move ${from} to the same path`);
+    const rejected = this.#checkWritable(to, condition);
+    if (rejected !== undefined) return rejected;
+    this.#markDeleted(from, row, at);
+    return this.#addVersion(to, this.#copyVersion(newest, at));
   }
 
   #revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
     const row = this.#rows.get(path);
-    const wanted = row?.versions.find((one) => one.number === number);
-    if (wanted === undefined)
+    const target = row?.versions.find((version) => version.number === number);
+    if (target === undefined)
       return rejection('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
         path,
         number,
       });
-    return this.#write(path, this.#again(wanted, at));
+    return this.#addVersion(path, this.#copyVersion(target, at));
   }
 
-  #hear([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
+  #recordReport([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
     const members = new Set([...this.#members()].map(({ id }) => id));
-    for (const [id] of [...this.#holders.scan()]) if (!members.has(id)) this.#holders.delete(id);
-    if (!members.has(node) || upTo > this.last) return result(FALSE_VALUE);
-    this.#holders.put(node, { upTo, missing: new Set(missing) });
+    for (const [id] of [...this.#reports.scan()]) if (!members.has(id)) this.#reports.delete(id);
+    if (!members.has(node) || upTo > this.lastChange) return result(FALSE_VALUE);
+    this.#reports.put(node, { upTo, missing: new Set(missing) });
     return result(TRUE_VALUE);
   }
 
   /** Why nothing can be written to that path; undefined when it is possible. */
-  #whyNot(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+  #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
-    const conflict = this.#conflict(path, condition);
+    const conflict = this.#checkCondition(path, condition);
     if (conflict !== undefined) return conflict;
     const { files_max } = this.#limits;
     if (this.#rows.size < files_max || this.#rows.get(path) !== undefined) return undefined;
@@ -336,72 +340,73 @@ export class Files implements Service<typeof FILE_SERVICE> {
     );
   }
 
-  #conflict(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
-    const now = this.newest(path)?.number ?? 0;
-    if ((expectedVersion(condition) ?? now) === now) return undefined;
+  #checkCondition(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+    const current = this.newest(path)?.number ?? 0;
+    if ((expectedVersion(condition) ?? current) === current) return undefined;
     const message =
-      now === 0
+      current === 0
         ? `file ${path} does not exist`
-        : `${path} does not have the expected version (current version: ${now})`;
-    return rejection('CONFLICT', message, { version: now });
+        : `${path} does not have the expected version (current version: ${current})`;
+    return rejection('CONFLICT', message, { version: current });
   }
 
-  #write(path: string, newest: Version): Outcome {
-    const before = this.#rows.get(path);
+  #addVersion(path: string, newest: VersionRow): Outcome {
+    const previous = this.#rows.get(path);
     const { versions_max, removed_ms } = this.#limits;
-    const versions = [newest, ...(before?.versions ?? [])];
-    const gone = versions.splice(versions_max);
-    if (before !== undefined && before.removed > 0) this.#removed.delete([before.removedAt + removed_ms, path]);
+    const versions = [newest, ...(previous?.versions ?? [])];
+    const dropped = versions.splice(versions_max);
+    if (previous !== undefined && previous.removed > 0)
+      this.#purgeQueue.delete([previous.removedAt + removed_ms, path]);
     this.#rows.put(path, { versions, removed: 0, removedAt: 0 });
-    this.#remember(path, newest);
-    this.#forget(gone);
+    this.#indexVersion(path, newest);
+    this.#deleteVersions(dropped);
     return versionResult(newest.number);
   }
 
   /** Removes a file; its versions can still be read for a while. Returns the number of the removal. */
-  #bury(path: string, row: FileRow, { date }: Position): number {
-    const removed = this.#next();
+  #markDeleted(path: string, row: FileRow, { date }: Position): number {
+    const removed = this.#nextChangeNumber();
     this.#rows.put(path, { ...row, removed, removedAt: date });
-    this.#removed.put([date + this.#limits.removed_ms, path], null);
+    this.#purgeQueue.put([date + this.#limits.removed_ms, path], null);
     return removed;
   }
 
   /** A new version with the same bytes. */
-  #again(one: Version, { date }: Position): Version {
-    const number = this.#next();
-    this.#describe(number, this.#descriptionOf(one.number));
-    return { ...one, number, date, nodes: this.nodesWith(one).join(' ') };
+  #copyVersion(version: VersionRow, { date: createdAt }: Position): VersionRow {
+    const number = this.#nextChangeNumber();
+    this.#setDescription(number, this.#descriptionOf(version.number));
+    return { ...version, number, createdAt, nodes: this.nodesWith(version).join(' ') };
   }
 
-  #descriptionOf(number: number): Description {
-    return this.#descriptions.size === 0 ? NOT_DESCRIBED : (this.#descriptions.get(number) ?? NOT_DESCRIBED);
+  #descriptionOf(number: number): FileDescription {
+    return this.#descriptions.size === 0 ? NO_DESCRIPTION : (this.#descriptions.get(number) ?? NO_DESCRIPTION);
   }
 
-  #describe(number: number, description: Description): void {
-    if (isSaid(description)) this.#descriptions.put(number, description);
+  #setDescription(number: number, description: FileDescription): void {
+    if (hasDescription(description)) this.#descriptions.put(number, description);
   }
 
-  #remember(path: string, { number, size }: Version): void {
-    this.#paths.put(number, path);
-    this.#chunkCount += chunksOf(size);
+  #indexVersion(path: string, { number, size }: VersionRow): void {
+    this.#pathByVersion.put(number, path);
+    this.#chunkCount += countChunks(size);
   }
 
-  #forget(versions: readonly Version[]): void {
-    for (const one of versions) {
-      this.#paths.delete(one.number);
-      if (this.#descriptions.size > 0) this.#descriptions.delete(one.number);
-      this.#chunkCount -= chunksOf(one.size);
-      this.#forgotten(one);
+  #deleteVersions(versions: readonly VersionRow[]): void {
+    for (const version of versions) {
+      this.#pathByVersion.delete(version.number);
+      if (this.#descriptions.size > 0) this.#descriptions.delete(version.number);
+      this.#chunkCount -= countChunks(version.size);
+      this.#onVersionDeleted(version);
     }
   }
 
-  #next(): number {
-    const number = this.last + 1;
-    this.#changes.put(LAST, number);
+  #nextChangeNumber(): number {
+    const number = this.lastChange + 1;
+    this.#changes.put(LAST_CHANGE_KEY, number);
     return number;
   }
 
-  #present(path: string): FileRow | undefined {
+  #findExisting(path: string): FileRow | undefined {
     const row = this.#rows.get(path);
     return row === undefined || row.removed > 0 ? undefined : row;
   }
@@ -409,18 +414,18 @@ export class Files implements Service<typeof FILE_SERVICE> {
   // ---- reads
 
   #find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
-    const row = number === 0 ? this.#present(path) : this.#rows.get(path);
-    const found = number === 0 ? row?.versions[0] : row?.versions.find((one) => one.number === number);
+    const row = number === 0 ? this.#findExisting(path) : this.#rows.get(path);
+    const found = number === 0 ? row?.versions[0] : row?.versions.find((version) => version.number === number);
     if (found === undefined) return undefined;
     const { size, root, hashState } = found;
     const nodes = this.nodesWith(found);
-    const state = hashState === '' ? null : hashBytes(hashState);
-    const age_ms = ageOf(found.date, now);
-    return [found.number, hashBytes(root), size, sha256Of(found), state, age_ms, nodes, this.#without(nodes)];
+    const state = hashState === '' ? null : hashToBuffer(hashState);
+    const age_ms = ageOf(found.createdAt, now);
+    return [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, this.#membersExcept(nodes)];
   }
 
   /** The members that are not among `nodes`. */
-  #without(nodes: readonly string[]): string[] {
+  #membersExcept(nodes: readonly string[]): string[] {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
@@ -432,15 +437,20 @@ export class Files implements Service<typeof FILE_SERVICE> {
       const [newest] = versions;
       if (removed > 0 || newest === undefined) continue;
       const nodes = this.nodesWith(newest);
-      page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.date, now), nodes]);
+      page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes]);
       bytes += Buffer.byteLength(path) + nodes.join(' ').length;
     }
     return result(encode(page.rows));
   }
 
-  #history([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
+  #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
     const { versions, removed, removedAt } = this.#rows.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
-    const rows: unknown[] = versions.map((one) => [one.number, one.size, sha256Of(one), ageOf(one.date, now)]);
+    const rows: unknown[] = versions.map((version) => [
+      version.number,
+      version.size,
+      sha256Of(version),
+      ageOf(version.createdAt, now),
+    ]);
     if (removed > 0) rows.unshift([removed, 0, null, ageOf(removedAt, now)]);
     return result(encode(rows));
   }
@@ -448,25 +458,25 @@ export class Files implements Service<typeof FILE_SERVICE> {
   // ---- time
 
   advance({ date }: Position): void {
-    for (let i = 0; i < FORGOTTEN_MAX; i++) {
-      const [next] = this.#removed.first() ?? [];
+    for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
+      const [next] = this.#purgeQueue.first() ?? [];
       if (next === undefined) return;
       const [due, path] = next;
       if (due > date) return;
-      this.#removed.delete(next);
+      this.#purgeQueue.delete(next);
       const versions = this.#rows.get(path)?.versions ?? [];
       this.#rows.delete(path);
-      this.#forget(versions);
+      this.#deleteVersions(versions);
     }
   }
 
   /** Nodes date the bytes that they are sent by the last entry. Without entries for a long time, new bytes would look old. */
   get idle_ms_max(): number {
-    return this.#limits.staged_ms * QUIET_SHARE;
+    return this.#limits.staged_ms * IDLE_FRACTION;
   }
 
   dateDeadline(): number {
-    return earliest(this.#removed);
+    return earliest(this.#purgeQueue);
   }
 
   resourceUsage(): ResourceUsage {
@@ -475,31 +485,31 @@ export class Files implements Service<typeof FILE_SERVICE> {
 }
 
 /** Number of chunks of a file, its index among them. */
-function chunksOf(size: number): number {
+function countChunks(size: number): number {
   const chunks = Math.ceil(size / CHUNK_BYTES);
   return chunks > 1 ? chunks + 1 : chunks;
 }
 
-function sha256Of({ sha256, root }: Version): Buffer {
-  return hashBytes(sha256 === '' ? root : sha256);
+function sha256Of({ sha256, root }: VersionRow): Buffer {
+  return hashToBuffer(sha256 === '' ? root : sha256);
 }
 
-function isSaid([type, metadata]: Description): boolean {
+function hasDescription([type, metadata]: FileDescription): boolean {
   return type !== '' || metadata.length > 0;
 }
 
-function ageOf(then: number, now: number): number {
-  return Math.max(0, now - then);
+function ageOf(time: number, now: number): number {
+  return Math.max(0, now - time);
 }
 
 function versionResult(number: number): Outcome {
   return result(encode([number]));
 }
 
-function bad(message: string): Outcome {
+function rejectInvalid(message: string): Outcome {
   return rejection('INVALID', message);
 }
 
-function noSuchFile(path: string): Outcome {
+function rejectMissingFile(path: string): Outcome {
   return rejection('NO_SUCH_FILE', `file ${path} does not exist`, { path });
 }

@@ -5,12 +5,12 @@ import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/se
 import { plainRow, type RowCodec } from '../stored-table.js';
 
 /** A version of a file. Never changed in place. */
-export interface Version {
+export interface VersionRow {
   /** Number of the change that made the version. */
   readonly number: number;
   readonly size: number;
   /** Date at which the version was made, ms. */
-  readonly date: number;
+  readonly createdAt: number;
   /** Members that had all bytes when the version was made, separated by spaces. */
   readonly nodes: string;
   readonly root: string;
@@ -23,7 +23,7 @@ export interface Version {
 /** A file, or one that was removed lately. */
 export interface FileRow {
   /** Newest first. */
-  readonly versions: readonly Version[];
+  readonly versions: readonly VersionRow[];
   /** Number of the change that removed the file; 0: the file exists. */
   readonly removed: number;
   /** Date of the removal, ms. */
@@ -31,33 +31,33 @@ export interface FileRow {
 }
 
 /** What a node has reported about the bytes on its disk: it has those of all versions up to `upTo`, except the `missing` ones. */
-export interface Holder {
+export interface ContentsReport {
   readonly upTo: number;
   readonly missing: ReadonlySet<number>;
 }
 
 /** Converts a hash to the form that rows use. */
-export const hashText = (hash: Buffer): string => hash.toString('latin1');
+export const hashToString = (hash: Buffer): string => hash.toString('latin1');
 
 /** Converts it back. */
-export const hashBytes = (hash: string): Buffer => Buffer.from(hash, 'latin1');
+export const hashToBuffer = (hash: string): Buffer => Buffer.from(hash, 'latin1');
 
 const NODES = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
 const VERSION = tuple(u53, u53, u53, NODES, HASH_FIELD, orNull(HASH_FIELD), orNull(bytes(LIMITS.body_bytes_max)));
 const FILE = tuple(list(VERSION, LIMITS.items_max), u53, u53);
-const HOLDER = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
+const REPORT = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
 export const FILE_ROW: RowCodec<string, FileRow> = {
   since: 3,
   pack: ({ versions, removed, removedAt }) => [
-    versions.map(({ number, size, date, nodes, root, sha256, hashState }) => [
+    versions.map(({ number, size, createdAt, nodes, root, sha256, hashState }) => [
       number,
       size,
-      date,
+      createdAt,
       nodes,
-      hashBytes(root),
-      sha256 === '' ? null : hashBytes(sha256),
-      hashState === '' ? null : hashBytes(hashState),
+      hashToBuffer(root),
+      sha256 === '' ? null : hashToBuffer(sha256),
+      hashState === '' ? null : hashToBuffer(hashState),
     ]),
     removed,
     removedAt,
@@ -65,14 +65,14 @@ export const FILE_ROW: RowCodec<string, FileRow> = {
   unpack(packed) {
     const [versions, removed, removedAt] = FILE.check(packed);
     return {
-      versions: versions.map(([number, size, date, nodes, root, sha256, hashState]) => ({
+      versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState]) => ({
         number,
         size,
-        date,
+        createdAt,
         nodes,
-        root: hashText(root),
-        sha256: sha256 === null ? '' : hashText(sha256),
-        hashState: hashState === null ? '' : hashText(hashState),
+        root: hashToString(root),
+        sha256: sha256 === null ? '' : hashToString(sha256),
+        hashState: hashState === null ? '' : hashToString(hashState),
       })),
       removed,
       removedAt,
@@ -80,16 +80,16 @@ export const FILE_ROW: RowCodec<string, FileRow> = {
   },
 };
 
-export const HOLDER_ROW: RowCodec<string, Holder> = {
+export const CONTENTS_REPORT_ROW: RowCodec<string, ContentsReport> = {
   since: 3,
   pack: ({ upTo, missing }) => [upTo, [...missing]],
   unpack(packed) {
-    const [upTo, missing] = HOLDER.check(packed);
+    const [upTo, missing] = REPORT.check(packed);
     return { upTo, missing: new Set(missing) };
   },
 };
 
 /** Content type and metadata of a version. */
-export type Description = FieldValue<typeof FILE_DESCRIPTION>;
+export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
-export const DESCRIPTION_ROW: RowCodec<unknown, Description> = { ...plainRow(FILE_DESCRIPTION), since: 4 };
+export const DESCRIPTION_ROW: RowCodec<unknown, FileDescription> = { ...plainRow(FILE_DESCRIPTION), since: 4 };
