@@ -17,7 +17,7 @@ import type { SlowCommand } from '../replicas/slow-command.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { FileService } from '../services/files/files.js';
 import type { GroupMachine } from '../services/group-machine.js';
-import type { Locks } from '../services/locks/locks.js';
+import type { LockService } from '../services/locks/locks.js';
 import { type MachineLimits, ServiceCounts } from '../services/machines.js';
 import type { Messages } from '../services/messages/messages.js';
 import type { SessionService } from '../services/sessions.js';
@@ -128,7 +128,7 @@ export class Groups {
     return this.#machines.services.sessions;
   }
 
-  get locks(): Locks {
+  get locks(): LockService {
     return this.#machines.services.locks;
   }
 

@@ -10,17 +10,17 @@ export function addLockMetrics(metrics: MetricsRegistry, groups: Groups): void {
   for (const modeNumber of MODES) {
     const mode = lockModeName(modeNumber);
     for (const result of ACQUIRE_RESULTS)
-      metrics.add('lock_acquires_total', { mode, result }, () => counts.acquiresIn(modeNumber, result));
-    metrics.add('lock_held', { mode }, () => groups.locks.heldIn(modeNumber));
+      metrics.add('lock_acquires_total', { mode, result }, () => counts.acquireCount(modeNumber, result));
+    metrics.add('lock_held', { mode }, () => groups.locks.holdCountInMode(modeNumber));
   }
-  metrics.addHistogram('lock_wait_seconds', {}, counts.waits);
-  metrics.addHistogram('lock_hold_seconds', {}, counts.holds);
+  metrics.addHistogram('lock_wait_seconds', {}, counts.waitTimes);
+  metrics.addHistogram('lock_hold_seconds', {}, counts.holdTimes);
   metrics.add('lock_deadlocks_total', {}, () => counts.deadlocks);
   metrics.add('lock_timeouts_total', {}, () => counts.timeouts);
-  metrics.add('lock_revoked_total', {}, () => counts.revoked);
-  metrics.add('lock_held_too_long_total', {}, () => counts.heldTooLong);
-  metrics.add('lock_holders_lost_total', {}, () => counts.holdersLost);
-  const top = () => counts.contention.top();
+  metrics.add('lock_revoked_total', {}, () => counts.revokedHolds);
+  metrics.add('lock_held_too_long_total', {}, () => counts.expiredHolds);
+  metrics.add('lock_holders_lost_total', {}, () => counts.holdsLostWithSession);
+  const top = () => counts.contention.mostContended();
   metrics.addNamed('lock_contended_seconds', 'lock', () => top().map(({ lock, wait_ms }) => [wait_ms / 1000, lock]));
   metrics.addNamed('lock_contended_requests', 'lock', () => top().map(({ lock, waits }) => [waits, lock]));
 }

@@ -203,7 +203,7 @@ export function listSessions(groups: Groups, node: string, after = 0, addresses?
     const age = Math.max(0, now - openedAt);
     const listening = groups.locks.isListening(id) ? 1 : 0;
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pendingCount(id), -listening);
-    const locks = groups.locks.holdsOf(id);
+    const locks = groups.locks.holdCountOf(id);
     const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.addressOf(id) ?? null };
     rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
   }

@@ -7,7 +7,7 @@ import type { Envelope } from '../../protocol/envelope.js';
 import { findOperation, type OperationName } from '../../protocol/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { GroupMachine } from '../services/group-machine.js';
-import { Locks } from '../services/locks/locks.js';
+import { LockService } from '../services/locks/locks.js';
 import { Queues } from '../services/queues/queues.js';
 import { Semaphores } from '../services/semaphores/semaphores.js';
 import { readArgument } from '../services/values.js';
@@ -55,7 +55,7 @@ export function isReleasingOwnHold(
       const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
       const [owner, lock, mode] = argument;
-      return mode <= (machine.service(Locks)?.modeOf(session, owner, lock) ?? 0);
+      return mode <= (machine.service(LockService)?.heldModeOf(session, owner, lock) ?? 0);
     }
     case 'sem.release': {
       const argument = readArgument(operationName, body);

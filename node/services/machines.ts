@@ -10,7 +10,7 @@ import { GroupMachine } from './group-machine.js';
 import type { LaneLimits } from './lanes.js';
 import { LastBackup } from './last-backup.js';
 import { LockCounts } from './locks/counts.js';
-import { Locks } from './locks/locks.js';
+import { LockService } from './locks/locks.js';
 import type { LockLimits } from './locks/rows.js';
 import { Messages } from './messages/messages.js';
 import { QueueCounts } from './queues/counts.js';
@@ -46,7 +46,7 @@ export class ServiceCounts {
 export interface CoordinationMachine {
   readonly machine: GroupMachine;
   readonly sessions: SessionService;
-  readonly locks: Locks;
+  readonly locks: LockService;
   readonly cluster: ClusterMap;
   readonly files: FileService;
   readonly users: Users;
@@ -65,11 +65,11 @@ export function createCoordinationMachine(
 ): CoordinationMachine {
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
-  const locks = new Locks(tables, clientOf, limits.locks, counts.locks);
+  const locks = new LockService(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new Semaphores(tables, clientOf, limits.semaphores);
-  semaphores.onForbidden = (session, owner, name, effects) => locks.reportForbidden(session, owner, name, effects);
+  semaphores.onForbidden = (session, owner, name, effects) => locks.notifyPermitsRevoked(session, owner, name, effects);
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
-  const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.floor(index - 1));
+  const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new Users(tables, sessions, limits.users, onUserChange);

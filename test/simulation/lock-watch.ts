@@ -3,8 +3,8 @@
  * of the tables, and does not ask how they came about.
  */
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import { openNews } from '../../node/services/locks/news.js';
-import type { Hold, Item, Lock, Owner, Request } from '../../node/services/locks/rows.js';
+import { openLockEvents } from '../../node/services/locks/news.js';
+import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from '../../node/services/locks/rows.js';
 import { LockState } from '../../node/services/locks/state.js';
 import type { LogPosition, Outcome } from '../../node/services/machine.js';
 import type { SessionService } from '../../node/services/sessions.js';
@@ -36,8 +36,8 @@ interface Wish {
 /** The state after an entry. */
 interface Standing {
   /** Lock -> owner -> its hold. */
-  readonly held: ReadonlyMap<string, ReadonlyMap<Owner, Held>>;
-  readonly requests: readonly Request[];
+  readonly held: ReadonlyMap<string, ReadonlyMap<LockOwner, Held>>;
+  readonly requests: readonly LockRequest[];
   /** Owner -> its birth. */
   readonly births: ReadonlyMap<string, number>;
 }
@@ -50,7 +50,7 @@ export class LockWatch {
   /** The news for sessions about their holds. */
   readonly #news: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
   /** Requests for a stronger mode of a lock that the owner holds: they come before all others. */
-  readonly #conversions = new WeakSet<Item>();
+  readonly #conversions = new WeakSet<RequestItem>();
   #before: Standing = { held: new Map(), requests: [], births: new Map() };
   /** Lock -> its last token. */
   readonly #tokens = new Map<string, number>();
@@ -61,7 +61,7 @@ export class LockWatch {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#state = new LockState(tables);
-    this.#news = openNews(tables);
+    this.#news = openLockEvents(tables);
   }
 
   /** An entry has been applied. @throws BrokenPromise */
@@ -72,7 +72,7 @@ export class LockWatch {
     const now: Standing = {
       held: new Map(locks.map(({ name, holds }) => [name, new Map(holds.map((hold) => [hold.owner, heldOf(hold)]))])),
       requests,
-      births: new Map(owners.map((owner) => [nameOf(owner), owner.birth])),
+      births: new Map(owners.map((owner) => [nameOf(owner), owner.birthIndex])),
     };
     for (const request of requests)
       if (!this.#before.requests.includes(request))
@@ -96,10 +96,11 @@ export class LockWatch {
   #checkHolders({ name, holds }: Lock, { time }: LogPosition): void {
     const before = this.#before.held.get(name);
     for (const hold of holds) {
-      const { owner, mode, end } = hold;
+      const { owner, mode, expiresAt } = hold;
       const what = `${name} is held by ${nameOf(owner)}`;
       if (!this.#sessions.isOpen(owner.session)) throw new BrokenPromise(`${what}, whose session has ended`);
-      if (end > 0 && end <= time) throw new BrokenPromise(`${what} ${time - end} ms past its time limit`);
+      if (expiresAt > 0 && expiresAt <= time)
+        throw new BrokenPromise(`${what} ${time - expiresAt} ms past its time limit`);
       const other = holds.find((one) => one !== hold && !goTogether(one.mode, mode));
       if (other !== undefined) throw new BrokenPromise(`Exclusion: ${what} and by ${nameOf(other.owner)}`);
       const left = (this.#delays.get(name) ?? 0) - time;
@@ -130,7 +131,7 @@ export class LockWatch {
   }
 
   // A request must not be granted before an earlier one that still waits and conflicts with it.
-  #checkTurns({ name, holds }: Lock, requests: readonly Request[], { index }: LogPosition): void {
+  #checkTurns({ name, holds }: Lock, requests: readonly LockRequest[], { index }: LogPosition): void {
     const before = this.#before.held.get(name);
     for (const { owner, mode } of holds) {
       const had = before?.get(owner)?.mode ?? 0;
@@ -141,10 +142,12 @@ export class LockWatch {
         .flatMap((request) => request.items.filter((item) => item.lock.name === name))
         .map((item) => this.#orderOf(item));
       const order = Math.min(had > 0 ? index : BEHIND_CONVERSIONS + index, ...orders);
-      for (const { owner: other, items, place } of requests) {
+      for (const { owner: other, items, logIndex } of requests) {
         // Requests that became due were granted before the command of this entry.
-        if (place === index) continue;
-        const passed = items.find((item) => item.lock.name === name && !item.covered && this.#orderOf(item) < order);
+        if (logIndex === index) continue;
+        const passed = items.find(
+          (item) => item.lock.name === name && !item.alreadyHeld && this.#orderOf(item) < order,
+        );
         if (other === owner || passed === undefined || goTogether(passed.mode, mode)) continue;
         throw new BrokenPromise(
           `${nameOf(owner)} was granted ${name} before ${nameOf(other)}, which requested it earlier`,
@@ -154,18 +157,18 @@ export class LockWatch {
   }
 
   /** The place of an item in the queue. */
-  #orderOf(item: Item): number {
-    return (this.#conversions.has(item) ? 0 : BEHIND_CONVERSIONS) + item.request.place;
+  #orderOf(item: RequestItem): number {
+    return (this.#conversions.has(item) ? 0 : BEHIND_CONVERSIONS) + item.request.logIndex;
   }
 
-  #checkWaiting(request: Request, all: readonly Request[], { time }: LogPosition): void {
+  #checkWaiting(request: LockRequest, all: readonly LockRequest[], { time }: LogPosition): void {
     const { session, lane, owner, items, deadline } = request;
     const what = `${nameOf(owner)} waits for ${items.map(({ lock }) => lock.name)}`;
     if (!this.#sessions.isOpen(session)) throw new BrokenPromise(`${what}, but its session has ended`);
     if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
       throw new BrokenPromise(`${what}, but its command ${lane} has already completed`);
     if (deadline <= time) throw new BrokenPromise(`${what} ${time - deadline} ms past its deadline`);
-    if (items.every((item) => item.covered || this.#isFree(item, all)))
+    if (items.every((item) => item.alreadyHeld || this.#isFree(item, all)))
       throw new BrokenPromise(`${what} although nothing blocks it`);
   }
 
@@ -204,36 +207,37 @@ export class LockWatch {
   }
 
   /** True when nothing keeps the request from this lock, not even an earlier request of the same owner. */
-  #isFree(item: Item, all: readonly Request[]): boolean {
+  #isFree(item: RequestItem, all: readonly LockRequest[]): boolean {
     return item.lock.delayUntil === 0 && this.#against(item, all).length === 0;
   }
 
   /** The owners that keep a request from a lock: other holders, and conflicting requests before it. */
-  #against(item: Item, all: readonly Request[]): Owner[] {
+  #against(item: RequestItem, all: readonly LockRequest[]): LockOwner[] {
     const { request, lock, mode } = item;
     const order = this.#orderOf(item);
     const holders = lock.holds.filter((hold) => hold.owner !== request.owner && !goTogether(hold.mode, mode));
     const inFront = all.filter(({ items }) =>
       items.some(
-        (one) => one.lock === lock && !one.covered && this.#orderOf(one) < order && !goTogether(one.mode, mode),
+        (one) => one.lock === lock && !one.alreadyHeld && this.#orderOf(one) < order && !goTogether(one.mode, mode),
       ),
     );
     return [...holders, ...inFront].map(({ owner }) => owner);
   }
 
   // There must be no cycle of waiting owners.
-  #checkCircles(requests: readonly Request[]): void {
+  #checkCircles(requests: readonly LockRequest[]): void {
     if (requests.length < 2) return;
-    const waitsFor = new Map<Owner, Set<Owner>>();
+    const waitsFor = new Map<LockOwner, Set<LockOwner>>();
     for (const { owner, items } of requests) {
       const others = waitsFor.get(owner) ?? new Set();
       for (const item of items)
-        if (!item.covered) for (const other of this.#against(item, requests)) if (other !== owner) others.add(other);
+        if (!item.alreadyHeld)
+          for (const other of this.#against(item, requests)) if (other !== owner) others.add(other);
       waitsFor.set(owner, others);
     }
-    const over = new Set<Owner>();
-    const onTheWay = new Set<Owner>();
-    const visit = (owner: Owner): void => {
+    const over = new Set<LockOwner>();
+    const onTheWay = new Set<LockOwner>();
+    const visit = (owner: LockOwner): void => {
       if (over.has(owner)) return;
       if (onTheWay.has(owner))
         throw new BrokenPromise(`undetected deadlock: ${[...onTheWay].map(nameOf)} wait for each other`);
@@ -262,9 +266,9 @@ function goTogether(a: number, b: number): boolean {
 }
 
 function heldOf(hold: Hold): Held {
-  return { hold, mode: hold.mode, end: hold.end };
+  return { hold, mode: hold.mode, end: hold.expiresAt };
 }
 
-function nameOf({ session, number }: Owner): string {
+function nameOf({ session, number }: LockOwner): string {
   return `${session}/${number}`;
 }

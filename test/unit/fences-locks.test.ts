@@ -180,7 +180,7 @@ describe('token low-water mark computed by the lock service', () => {
           else if (what === 'convert') keeper.convert(session, lock, mode, 50);
           else if (what === 'wait') keeper.c.wait(30);
           else keeper.replace(session);
-          floors.push(keeper.group.locks.floor(keeper.c.index));
+          floors.push(keeper.group.locks.lowestHeldToken(keeper.c.index));
           // The shard hears of one of the last floors, not always of the newest.
           s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
           for (const [, name, token] of keeper.held()) {

@@ -172,7 +172,7 @@ describe('lock lifecycle', () => {
       expect([own.now, next.token]).to.deep.equal(['PENDING', group.c.index]);
       expect(holders('one')).to.deep.equal([`${c.session}/1 x`]);
       expect(group.lock('two')).to.equal(null);
-      expect(group.locks.counts.holdersLost).to.equal(2);
+      expect(group.locks.counts.holdsLostWithSession).to.equal(2);
     });
 
     it('releases the locks if the client closes the session', () => {

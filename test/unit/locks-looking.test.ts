@@ -1,6 +1,6 @@
 /** What locks tell whoever asks, and what they count. */
 import { expect } from 'chai';
-import { CONTENDED_TOLD_MAX, Contention } from '../../node/services/locks/contention.js';
+import { ContentionTracker, REPORTED_LOCKS_MAX } from '../../node/services/locks/contention.js';
 import { EXCLUSIVE, SHARED } from '../../node/services/locks/modes.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { threeParties } from './lock-words.js';
@@ -125,22 +125,22 @@ describe('lock queries', () => {
 
   it('reports the lowest held token, so that shards can discard older fences', () => {
     const { locks, c } = group;
-    expect(locks.floor(c.index)).to.equal(c.index + 1);
+    expect(locks.lowestHeldToken(c.index)).to.equal(c.index + 1);
     const first = a.acquire('one').token;
     const second = a.acquire('two:s').token;
     b.acquire('two:s');
-    expect(locks.floor(c.index)).to.equal(first);
+    expect(locks.lowestHeldToken(c.index)).to.equal(first);
     a.release('one');
-    expect(locks.floor(c.index)).to.equal(second);
+    expect(locks.lowestHeldToken(c.index)).to.equal(second);
     a.release('two');
-    expect(locks.floor(c.index), 'b shares it').to.equal(second);
+    expect(locks.lowestHeldToken(c.index), 'b shares it').to.equal(second);
     for (let i = 0; i < 3000; i++) {
       a.acquire('busy');
       a.release('busy');
     }
-    expect(locks.floor(c.index)).to.equal(second);
+    expect(locks.lowestHeldToken(c.index)).to.equal(second);
     b.convert('two');
-    expect(locks.floor(c.index)).to.equal(c.index);
+    expect(locks.lowestHeldToken(c.index)).to.equal(c.index);
   });
 
   it('returns INVALID for malformed arguments, a command sent as a query, or a query sent as a command', () => {
@@ -159,32 +159,32 @@ describe('lock queries', () => {
     b.acquire('k:s', { owner: 2, wait: 1000 });
     group.wait(100);
     group.wait(200);
-    expect(counts.acquiresIn(EXCLUSIVE, 'granted')).to.equal(1);
-    expect(counts.acquiresIn(SHARED, 'would_block')).to.equal(1);
-    expect(counts.acquiresIn(SHARED, 'timeout')).to.equal(1);
-    expect(counts.acquiresIn(SHARED, 'waited')).to.equal(1);
-    expect([counts.timeouts, counts.heldTooLong]).to.deep.equal([1, 1]);
-    expect([counts.waits.count, counts.waits.sum]).to.deep.equal([2, 0.4]);
-    expect([counts.holds.count, counts.holds.sum]).to.deep.equal([1, 0.3]);
-    expect(counts.contention.top()).to.deep.equal([{ lock: 'k', waits: 2, wait_ms: 400 }]);
-    expect([group.locks.heldIn(SHARED), group.locks.heldIn(EXCLUSIVE)]).to.deep.equal([1, 0]);
+    expect(counts.acquireCount(EXCLUSIVE, 'granted')).to.equal(1);
+    expect(counts.acquireCount(SHARED, 'would_block')).to.equal(1);
+    expect(counts.acquireCount(SHARED, 'timeout')).to.equal(1);
+    expect(counts.acquireCount(SHARED, 'waited')).to.equal(1);
+    expect([counts.timeouts, counts.expiredHolds]).to.deep.equal([1, 1]);
+    expect([counts.waitTimes.count, counts.waitTimes.sum]).to.deep.equal([2, 0.4]);
+    expect([counts.holdTimes.count, counts.holdTimes.sum]).to.deep.equal([1, 0.3]);
+    expect(counts.contention.mostContended()).to.deep.equal([{ lock: 'k', waits: 2, wait_ms: 400 }]);
+    expect([group.locks.holdCountInMode(SHARED), group.locks.holdCountInMode(EXCLUSIVE)]).to.deep.equal([1, 0]);
   });
 });
 
 describe('most contended locks', () => {
   it('finds the top locks among many others, and never underestimates their wait time', () => {
-    const contention = new Contention();
+    const contention = new ContentionTracker();
     const truth = new Map<string, number>();
     const wait = (lock: string, ms: number): void => {
-      contention.waited(lock, ms);
+      contention.recordWait(lock, ms);
       truth.set(lock, (truth.get(lock) ?? 0) + ms);
     };
     for (let i = 0; i < 10_000; i++) {
       wait(`rare${i}`, 1);
       if (i % 5 === 0) wait(`hot${i % 3}`, 100);
     }
-    const top = contention.top();
-    expect(top).to.have.length(CONTENDED_TOLD_MAX);
+    const top = contention.mostContended();
+    expect(top).to.have.length(REPORTED_LOCKS_MAX);
     expect(top.slice(0, 3).map(({ lock }) => lock)).to.have.members(['hot0', 'hot1', 'hot2']);
     for (const { lock, wait_ms } of top) expect(wait_ms).to.be.at.least(truth.get(lock) ?? 0);
   });

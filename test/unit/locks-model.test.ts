@@ -184,7 +184,7 @@ class Both {
     this.group.wait(1000);
     expect(this.group.kept()).to.deep.equal({});
     expect(this.group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
-    expect(this.group.locks.floor(500)).to.equal(501);
+    expect(this.group.locks.lowestHeldToken(500)).to.equal(501);
   }
 
   #party(i: number): Party {
@@ -215,7 +215,7 @@ class Both {
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
       expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
     }
-    expect(group.locks.floor(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
+    expect(group.locks.lowestHeldToken(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
     expect(model.hasCircle(), 'no deadlock remains').to.equal(false);
     expect(model.hasIdleWaiter(), 'no waiting request is grantable').to.equal(false);
   }

@@ -30,7 +30,7 @@ describe('replica determinism of locks and semaphores', () => {
           const applied = plain.machine.applyEntry(entry, at);
           expect(stirred.machine.applyEntry(entry, at)).to.deep.equal(applied);
           expect(restarted.machine.applyEntry(entry, at)).to.deep.equal(applied);
-          expect(restarted.locks.floor(at.index)).to.equal(plain.locks.floor(at.index));
+          expect(restarted.locks.lowestHeldToken(at.index)).to.equal(plain.locks.lowestHeldToken(at.index));
         });
         for (const other of [stirred, restarted]) {
           expect(other.machine.fingerprint()).to.equal(plain.machine.fingerprint());

@@ -9,7 +9,7 @@ function crowd(group: LockGroup, size: number): (i: number) => Party {
   return (i) => parties[i % size] as Party;
 }
 
-const steps = ({ locks }: LockGroup): number => locks.counts.looked + locks.counts.searched;
+const steps = ({ locks }: LockGroup): number => locks.counts.grantChecks + locks.counts.deadlockSearchSteps;
 
 describe('lock service with thousands of waiters', () => {
   it('grants exclusive waiters one at a time, and examines each waiter once', () => {

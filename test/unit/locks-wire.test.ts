@@ -2,8 +2,14 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { isMode, type Mode } from '../../node/services/locks/modes.js';
-import { type Item, newLock } from '../../node/services/locks/rows.js';
-import { readAcquire, readRelease, writeGrant, writeGrants, writeIntegers } from '../../node/services/locks/wire.js';
+import { newLock, type RequestItem } from '../../node/services/locks/rows.js';
+import {
+  decodeAcquire,
+  decodeRelease,
+  encodeGrant,
+  encodeGrants,
+  encodeIntegers,
+} from '../../node/services/locks/wire.js';
 import { readArgument } from '../../node/services/values.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -26,8 +32,8 @@ describe('fast-path decoding of lock arguments', () => {
   it('decodes and rejects the same inputs as the general codec', () => {
     fc.assert(
       fc.property(anyBody(fc.oneof(acquire, release)), (bytes) => {
-        expect(readAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
-        expect(readRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
+        expect(decodeAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
+        expect(decodeRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
       }),
       { numRuns: 1000 },
     );
@@ -40,11 +46,11 @@ describe('fast-path encoding of lock results', () => {
       fc.property(fc.array(fc.tuple(someText(255), u53), { minLength: 1, maxLength: 64 }), (list) => {
         const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));
         const values = items.map(({ lock, mode }) => [lock.name, mode, lock.token]);
-        expect(writeGrants(items as unknown as Item[], ({ mode }) => mode)).to.deep.equal(encode(values));
+        expect(encodeGrants(items as unknown as RequestItem[], ({ mode }) => mode)).to.deep.equal(encode(values));
         const [first] = items;
-        if (first !== undefined) expect(writeGrant(first.lock, first.mode)).to.deep.equal(encode(values[0]));
+        if (first !== undefined) expect(encodeGrant(first.lock, first.mode)).to.deep.equal(encode(values[0]));
         const tokens = list.map(([, token]) => token).slice(0, 3);
-        expect(writeIntegers(tokens)).to.deep.equal(encode(tokens));
+        expect(encodeIntegers(tokens)).to.deep.equal(encode(tokens));
       }),
     );
     expect([0, 1, 2, 3, 4].map(isMode)).to.deep.equal([false, true, true, true, false]);

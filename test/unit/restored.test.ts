@@ -13,7 +13,7 @@ import {
   encodeTickEntry,
 } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
-import type { Locks } from '../../node/services/locks/locks.js';
+import type { LockService } from '../../node/services/locks/locks.js';
 import type { ResourceUsage } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
 import { encode } from '../../protocol/codec.js';
@@ -61,7 +61,7 @@ const acts = fc.array(fc.tuple(fc.nat(120), act), { maxLength: 90, size: 'max' }
 class Node {
   tables = new StrictTables();
   machine: GroupMachine;
-  #locks: Locks | undefined;
+  #locks: LockService | undefined;
   readonly group: Group;
   /** The log, and what each entry brought about. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
@@ -146,7 +146,7 @@ class Node {
     const answers = READS[this.group].map(([name, argument]) => {
       return answer(machine.read(OPERATIONS[name].number, encode(argument)));
     });
-    if (this.#locks !== undefined) answers.push(this.#locks.floor(BEHIND_ALL));
+    if (this.#locks !== undefined) answers.push(this.#locks.lowestHeldToken(BEHIND_ALL));
     return {
       fingerprint: machine.fingerprint(),
       deadline: machine.deadline(),

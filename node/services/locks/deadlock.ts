@@ -11,78 +11,85 @@
  * by itself. If there is a cycle, the search forward finds a shortest one.
  */
 import { getOrInsert } from '../../../protocol/maps.js';
-import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
-import type { Hold, Item, Lock, Owner, Request } from './rows.js';
+import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
+import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './rows.js';
 
 /** The owner of `item` has to wait for the owner `to`, which holds the lock in mode `held`, or (0) is before it in the queue. */
-export interface Edge {
-  readonly item: Item;
-  readonly to: Owner;
-  readonly held: Mode | 0;
+export interface WaitEdge {
+  readonly item: RequestItem;
+  readonly blocker: LockOwner;
+  readonly heldMode: Mode | 0;
 }
 
 /** A cycle: each edge leads to the owner of the next edge's request. */
-export interface Cycle {
-  readonly edges: readonly Edge[];
+export interface DeadlockCycle {
+  readonly edges: readonly WaitEdge[];
   /** The waiting request of the youngest owner in the cycle. */
-  readonly victim: Request;
+  readonly victim: LockRequest;
 }
 
 /** A shortest cycle through the owner, if there is one. `step` is called for each step of the search. */
-export function findCycle(owner: Owner, step: () => void): Cycle | undefined {
+export function findCycle(owner: LockOwner, onStep: () => void): DeadlockCycle | undefined {
   if (!couldBeWaitedFor(owner)) return undefined;
-  const forward = search(owner, waitsFor, (edge) => edge.to);
-  const back = search(owner, isWaitedForBy, (edge) => edge.item.request.owner);
-  let backFound = false;
+  const forward = searchCycle(owner, outgoingEdges, (edge) => edge.blocker);
+  const backward = searchCycle(owner, incomingEdges, (edge) => edge.item.request.owner);
+  let isCycleCertain = false;
   for (;;) {
-    step();
-    const ahead = forward.next();
-    if (ahead.done)
-      return ahead.value === undefined ? undefined : { edges: ahead.value, victim: youngest(ahead.value) };
-    if (backFound) continue;
-    const behind = back.next();
-    if (behind.done && behind.value === undefined) return undefined;
-    backFound = behind.done === true;
+    onStep();
+    const forwardStep = forward.next();
+    if (forwardStep.done)
+      return forwardStep.value === undefined
+        ? undefined
+        : { edges: forwardStep.value, victim: chooseVictim(forwardStep.value) };
+    if (isCycleCertain) continue;
+    const backwardStep = backward.next();
+    if (backwardStep.done && backwardStep.value === undefined) return undefined;
+    isCycleCertain = backwardStep.done === true;
   }
 }
 
 /** False for an owner that holds nothing and is last in its queue, as most owners are that begin to wait. */
-function couldBeWaitedFor({ first, requests }: Owner): boolean {
-  return first !== undefined || requests.length > 1;
+function couldBeWaitedFor({ firstHold, requests }: LockOwner): boolean {
+  return firstHold !== undefined || requests.length > 1;
 }
 
 /** The request of the youngest owner. Several owners may have been given the same birth. */
-function youngest(edges: readonly Edge[]): Request {
+function chooseVictim(edges: readonly WaitEdge[]): LockRequest {
   const requests = edges.map(({ item }) => item.request);
   return requests.reduce((a, b) => {
-    const younger =
-      b.owner.birth - a.owner.birth || b.owner.session - a.owner.session || b.owner.number - a.owner.number;
-    return younger > 0 ? b : a;
+    const ageOrder =
+      b.owner.birthIndex - a.owner.birthIndex || b.owner.session - a.owner.session || b.owner.number - a.owner.number;
+    return ageOrder > 0 ? b : a;
   });
 }
 
-type EdgesOf = (owner: Owner, seen: Seen) => Generator<Edge | undefined>;
+type EdgeIterator = (owner: LockOwner, visited: VisitedSet) => Generator<WaitEdge | undefined>;
 
 /** Breadth-first search from `start`: the path back to `start`, or undefined. Yields at each step. */
-function* search(start: Owner, edgesOf: EdgesOf, far: (edge: Edge) => Owner): Generator<undefined, Edge[] | undefined> {
+function* searchCycle(
+  start: LockOwner,
+  edgesOf: EdgeIterator,
+  nextOwnerOf: (edge: WaitEdge) => LockOwner,
+): Generator<undefined, WaitEdge[] | undefined> {
   // An owner skips edges to itself. What `start` has looked at, other owners have to look at again: the edge back to `start` may be there.
-  const seenByStart = new Seen();
-  const seenByOthers = new Seen();
+  const visitedByStart = new VisitedSet();
+  const visitedByOthers = new VisitedSet();
   const owners = [start];
-  const found = new Map<Owner, { readonly edge: Edge; readonly from: Owner }>();
+  const predecessors = new Map<LockOwner, { readonly edge: WaitEdge; readonly from: LockOwner }>();
   for (let i = 0; i < owners.length; i++) {
-    const from = owners[i] as Owner;
-    for (const edge of edgesOf(from, from === start ? seenByStart : seenByOthers)) {
+    const from = owners[i] as LockOwner;
+    for (const edge of edgesOf(from, from === start ? visitedByStart : visitedByOthers)) {
       yield;
       if (edge === undefined) continue;
-      const owner = far(edge);
+      const owner = nextOwnerOf(edge);
       if (owner === start) {
-        const way = [edge];
-        for (let at = found.get(from); at !== undefined; at = found.get(at.from)) way.push(at.edge);
-        return way.reverse();
+        const path = [edge];
+        for (let link = predecessors.get(from); link !== undefined; link = predecessors.get(link.from))
+          path.push(link.edge);
+        return path.reverse();
       }
-      if (found.has(owner)) continue;
-      found.set(owner, { edge, from });
+      if (predecessors.has(owner)) continue;
+      predecessors.set(owner, { edge, from });
       owners.push(owner);
     }
   }
@@ -90,40 +97,40 @@ function* search(start: Owner, edgesOf: EdgesOf, far: (edge: Edge) => Owner): Ge
 }
 
 /** What a search has looked at already for each lock. */
-class Seen {
-  readonly #holders = new Set<Lock>();
-  readonly #lines = new Map<Lock, Record<Mode, number>>();
+class VisitedSet {
+  readonly #locksWithVisitedHolders = new Set<Lock>();
+  readonly #visitedWaiters = new Map<Lock, Record<Mode, number>>();
 
   /** True on the first call for a lock: its holders have not been looked at. */
-  isFirst(lock: Lock): boolean {
-    const { size } = this.#holders;
-    return this.#holders.add(lock).size > size;
+  visitHolders(lock: Lock): boolean {
+    const { size } = this.#locksWithVisitedHolders;
+    return this.#locksWithVisitedHolders.add(lock).size > size;
   }
 
   /** Returns how many items of one mode were looked at, from one end of the lock's queue, and notes that `count` of them are now. */
-  inLine(lock: Lock, mode: Mode, count: number): number {
-    const counts = getOrInsert(this.#lines, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
-    const before = counts[mode];
-    counts[mode] = Math.max(before, count);
-    return before;
+  visitWaiters(lock: Lock, mode: Mode, count: number): number {
+    const counts = getOrInsert(this.#visitedWaiters, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
+    const previous = counts[mode];
+    counts[mode] = Math.max(previous, count);
+    return previous;
   }
 }
 
 /** Edges to the owners that `owner` waits for, by request, lock, holder and place. Yields undefined for a step without an edge. */
-function* waitsFor(owner: Owner, seen: Seen): Generator<Edge | undefined> {
+function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
   for (const { items } of owner.requests) {
     for (const item of items) {
       yield undefined;
-      if (item.covered) continue;
+      if (item.alreadyHeld) continue;
       const { lock, mode, order } = item;
-      for (const { owner: to, mode: held } of holdersAgainst(lock, mode, seen)) {
-        yield to === owner ? undefined : { item, to, held };
+      for (const { owner: blocker, mode: heldMode } of unvisitedConflictingHolds(lock, mode, visited)) {
+        yield blocker === owner ? undefined : { item, blocker, heldMode };
       }
-      for (const other of CONFLICTS[mode]) {
-        const end = lock.queue?.aheadIn(other, order) ?? 0;
-        for (let place = seen.inLine(lock, other, end); place < end; place++) {
-          const to = lock.queue?.at(other, place)?.request.owner ?? owner;
-          yield to === owner ? undefined : { item, to, held: 0 };
+      for (const conflictingMode of CONFLICTING_MODES[mode]) {
+        const end = lock.queue?.countAheadInMode(conflictingMode, order) ?? 0;
+        for (let position = visited.visitWaiters(lock, conflictingMode, end); position < end; position++) {
+          const blocker = lock.queue?.itemInMode(conflictingMode, position)?.request.owner ?? owner;
+          yield blocker === owner ? undefined : { item, blocker, heldMode: 0 };
         }
       }
     }
@@ -131,43 +138,43 @@ function* waitsFor(owner: Owner, seen: Seen): Generator<Edge | undefined> {
 }
 
 /** Edges from the owners that wait for `to`. */
-function* isWaitedForBy(to: Owner, seen: Seen): Generator<Edge | undefined> {
-  for (let hold = to.first; hold !== undefined; hold = hold.next) {
+function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
+  for (let hold = blocker.firstHold; hold !== undefined; hold = hold.next) {
     yield undefined;
-    yield* edgesInto(to, hold.lock, hold.mode, hold.mode, -1, seen);
+    yield* edgesFromWaiters(blocker, hold.lock, hold.mode, hold.mode, -1, visited);
   }
-  for (const { items } of to.requests) {
-    for (const { lock, mode, order, covered } of items) {
+  for (const { items } of blocker.requests) {
+    for (const { lock, mode, order, alreadyHeld } of items) {
       yield undefined;
-      if (!covered) yield* edgesInto(to, lock, mode, 0, order, seen);
+      if (!alreadyHeld) yield* edgesFromWaiters(blocker, lock, mode, 0, order, visited);
     }
   }
 }
 
 /** Edges from owners behind `order` in the lock's queue whose request conflicts with that mode. */
-function* edgesInto(
-  to: Owner,
+function* edgesFromWaiters(
+  blocker: LockOwner,
   lock: Lock,
   mode: Mode,
-  held: Mode | 0,
+  heldMode: Mode | 0,
   order: number,
-  seen: Seen,
-): Generator<Edge | undefined> {
+  visited: VisitedSet,
+): Generator<WaitEdge | undefined> {
   const { queue } = lock;
   if (queue === undefined) return;
-  for (const other of CONFLICTS[mode]) {
-    const size = queue.sizeOf(other);
-    const start = queue.aheadIn(other, order + 1);
-    const end = size - seen.inLine(lock, other, size - start);
-    for (let place = start; place < end; place++) {
-      const item = queue.at(other, place);
-      yield item === undefined || item.request.owner === to ? undefined : { item, to, held };
+  for (const conflictingMode of CONFLICTING_MODES[mode]) {
+    const size = queue.sizeInMode(conflictingMode);
+    const start = queue.countAheadInMode(conflictingMode, order + 1);
+    const end = size - visited.visitWaiters(lock, conflictingMode, size - start);
+    for (let position = start; position < end; position++) {
+      const item = queue.itemInMode(conflictingMode, position);
+      yield item === undefined || item.request.owner === blocker ? undefined : { item, blocker, heldMode };
     }
   }
 }
 
-function holdersAgainst(lock: Lock, mode: Mode, seen: Seen): readonly Hold[] {
-  const { holds, strong } = lock;
-  if (mode === EXCLUSIVE) return seen.isFirst(lock) ? holds : [];
-  return strong !== undefined && CONFLICTS[mode].includes(strong.mode) ? [strong] : [];
+function unvisitedConflictingHolds(lock: Lock, mode: Mode, visited: VisitedSet): readonly Hold[] {
+  const { holds, strongHold } = lock;
+  if (mode === EXCLUSIVE) return visited.visitHolders(lock) ? holds : [];
+  return strongHold !== undefined && CONFLICTING_MODES[mode].includes(strongHold.mode) ? [strongHold] : [];
 }

@@ -3,124 +3,128 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/services/locks.js';
 import { type Command, type Outcome, rejection, result } from '../machine.js';
 import type { LockCounts } from './counts.js';
-import type { Granting, Moment } from './granting.js';
-import type { News } from './news.js';
-import type { Refusals } from './refusals.js';
-import { type Hold, holdOf } from './rows.js';
+import type { ApplyContext, GrantRules } from './granting.js';
+import type { LockEvents } from './news.js';
+import type { LockRejections } from './refusals.js';
+import { findHold, type Hold } from './rows.js';
 import type { LockState } from './state.js';
-import type { Due } from './timetable.js';
-import { writeIntegers } from './wire.js';
+import type { LockDeadline } from './timetable.js';
+import { encodeIntegers } from './wire.js';
 
-export class Ending {
+export class ReleaseHandler {
   readonly #state: LockState;
-  readonly #granting: Granting;
-  readonly #refusals: Refusals;
-  readonly #news: News;
+  readonly #grantRules: GrantRules;
+  readonly #rejections: LockRejections;
+  readonly #events: LockEvents;
   readonly #counts: LockCounts;
 
-  constructor(granting: Granting, refusals: Refusals, news: News, counts: LockCounts) {
-    this.#state = granting.state;
-    this.#granting = granting;
-    this.#refusals = refusals;
-    this.#news = news;
+  constructor(grantRules: GrantRules, rejections: LockRejections, events: LockEvents, counts: LockCounts) {
+    this.#state = grantRules.state;
+    this.#grantRules = grantRules;
+    this.#rejections = rejections;
+    this.#events = events;
     this.#counts = counts;
   }
 
   /** `lock.release`: releases one or several acquires of a lock, or all of them. Answers how many are left, with the token of the hold. */
-  release({ session }: Command, argument: ArgumentOf<'lock.release'>, now: Moment): Outcome {
-    const [number, name, token, times] = argument;
+  release({ session }: Command, argument: ArgumentOf<'lock.release'>, context: ApplyContext): Outcome {
+    const [ownerNumber, name, token, times] = argument;
     const lock = this.#state.locks.get(name);
-    const hold = lock && holdOf(lock, this.#state.owner(session, number, 0));
-    if (lock === undefined || hold === undefined) return this.#refusals.notHolder(name);
-    const { token: held } = lock;
-    if (token > 0 && token !== held) return this.#refusals.staleToken(name, held);
+    const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));
+    if (lock === undefined || hold === undefined) return this.#rejections.notHolder(name);
+    const { token: currentToken } = lock;
+    if (token > 0 && token !== currentToken) return this.#rejections.staleToken(name, currentToken);
     if (times > hold.count)
       return rejection('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
-    const left = times === 0 ? 0 : hold.count - times;
-    if (left > 0) {
-      this.#state.count(hold, left, hold.delay_ms);
+    const remaining = times === 0 ? 0 : hold.count - times;
+    if (remaining > 0) {
+      this.#state.updateHold(hold, remaining, hold.delay_ms);
     } else {
-      this.#granting.end(hold, now);
-      this.#granting.serve(now);
+      this.#grantRules.endHold(hold, context);
+      this.#grantRules.serveWaiters(context);
     }
-    return result(writeIntegers([hold.mode, left, held]));
+    return result(encodeIntegers([hold.mode, remaining, currentToken]));
   }
 
   /** `lock.revoke`: takes the lock from all its holders, at once or after a while. In the second case they are asked to release it first. */
-  revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, now: Moment): Outcome {
+  revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, context: ApplyContext): Outcome {
     const lock = this.#state.locks.get(name);
-    if (lock === undefined) return result(writeIntegers([0, 0]));
+    if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;
     const holds = [...lock.holds];
     for (const hold of holds) {
-      if (after_ms === 0) this.#take(hold, LOCK_EVENT_KINDS.revoked, now);
-      else this.#askFor(hold, after_ms, now);
+      if (after_ms === 0) this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+      else this.#requestRelease(hold, after_ms, context);
     }
-    this.#granting.serve(now);
-    return result(writeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
+    this.#grantRules.serveWaiters(context);
+    return result(encodeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
   }
 
   /** Revokes a hold whose user has lost the permission. Its delay applies, because the holder may still be at work. */
-  forbid(hold: Hold, now: Moment): void {
+  revokeUnauthorized(hold: Hold, context: ApplyContext): void {
     const { lock, owner, delay_ms } = hold;
-    this.#news.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
-    this.#take(hold, LOCK_EVENT_KINDS.revoked, now);
-    if (delay_ms > 0) this.#state.delay(lock, Math.max(lock.delayUntil, now.at.time + delay_ms));
-    this.#granting.serve(now);
-    this.#state.write();
-    this.#news.deliver(now.effects);
+    this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
+    this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
+    this.#grantRules.serveWaiters(context);
+    this.#state.flushRows();
+    this.#events.deliver(context.effects);
   }
 
   /** Handles what has become due by the passing of time. */
-  comeDue(due: Due, now: Moment): void {
-    switch (due.what) {
+  handleDeadline(due: LockDeadline, context: ApplyContext): void {
+    switch (due.kind) {
       case 'end':
-        this.#take(due.hold, due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long, now);
+        this.#terminateHold(
+          due.hold,
+          due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long,
+          context,
+        );
         break;
       case 'delay':
-        this.#granting.undelay(due.lock);
+        this.#grantRules.endDelay(due.lock);
         break;
       case 'request_timeout':
         this.#counts.timeouts++;
-        this.#counts.acquired(due.request, 'timeout');
-        this.#granting.fail(due.request, this.#refusals.timeout(due.request, now.at.time), now);
+        this.#counts.recordAcquire(due.request, 'timeout');
+        this.#grantRules.fail(due.request, this.#rejections.timeout(due.request, context.at.time), context);
         break;
     }
   }
 
   /** Ends sessions: first removes all their requests, then their holds. So none of them is granted anything any more. */
-  endSessions(sessions: readonly number[], now: Moment): void {
-    const { time } = now.at;
+  endSessions(sessions: readonly number[], context: ApplyContext): void {
+    const { time } = context.at;
     for (const session of sessions) {
-      this.#news.endSession(session);
-      for (const request of this.#state.requestsOf(session)) this.#granting.leave(request, time);
+      this.#events.endSession(session);
+      for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);
     }
     for (const session of sessions) {
       for (const owner of this.#state.ownersOf(session)) {
-        for (const hold of this.#state.holdsOf(owner)) this.#lose(hold, now);
+        for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);
       }
     }
-    this.#granting.serve(now);
+    this.#grantRules.serveWaiters(context);
   }
 
-  #take(hold: Hold, kind: number, now: Moment): void {
-    const { lock, owner, since } = hold;
-    if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revoked++;
-    else this.#counts.heldTooLong++;
-    this.#news.add(owner, kind, lock.name, lock.token, now.at.time - since);
-    this.#granting.end(hold, now);
+  #terminateHold(hold: Hold, kind: number, context: ApplyContext): void {
+    const { lock, owner, grantedAt } = hold;
+    if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revokedHolds++;
+    else this.#counts.expiredHolds++;
+    this.#events.add(owner, kind, lock.name, lock.token, context.at.time - grantedAt);
+    this.#grantRules.endHold(hold, context);
   }
 
-  #askFor(hold: Hold, after_ms: number, { at }: Moment): void {
+  #requestRelease(hold: Hold, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
-    this.#state.revokeAt(hold, at.time + after_ms);
-    this.#news.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.end - at.time);
+    this.#state.scheduleRevocation(hold, at.time + after_ms);
+    this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.expiresAt - at.time);
   }
 
-  #lose(hold: Hold, now: Moment): void {
+  #endHoldOfEndedSession(hold: Hold, context: ApplyContext): void {
     const { lock, delay_ms } = hold;
-    this.#counts.holdersLost++;
-    this.#granting.end(hold, now);
-    if (delay_ms > 0) this.#state.delay(lock, Math.max(lock.delayUntil, now.at.time + delay_ms));
+    this.#counts.holdsLostWithSession++;
+    this.#grantRules.endHold(hold, context);
+    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
   }
 }

@@ -2,73 +2,81 @@
 import { type Effects, type Outcome, PENDING, type Position, result, TOO_MANY_UNCONFIRMED } from '../machine.js';
 import type { LockCounts } from './counts.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
-import type { LockQueue } from './queue.js';
-import type { Refusals } from './refusals.js';
-import { type Hold, holdOf, type Item, isConversion, isHeldAgainst, type Lock, type Request } from './rows.js';
+import type { LockWaitQueue } from './queue.js';
+import type { LockRejections } from './refusals.js';
+import {
+  findHold,
+  type Hold,
+  hasConflictingHold,
+  isConversion,
+  type Lock,
+  type LockRequest,
+  type RequestItem,
+} from './rows.js';
 import type { LockState } from './state.js';
-import { writeGrant, writeGrants } from './wire.js';
+import { encodeGrant, encodeGrants } from './wire.js';
 
 /** The entry that is being applied. */
-export interface Moment {
+export interface ApplyContext {
   readonly at: Position;
   readonly effects: Effects;
 }
 
 /** Grants and ends holds for all parts of the service. */
-export class Granting {
+export class GrantRules {
   readonly state: LockState;
   readonly #counts: LockCounts;
-  readonly #refusals: Refusals;
+  readonly #rejections: LockRejections;
   /** Locks whose queues have to be looked at, because a hold has ended or a request has left. */
-  #touched: Lock[] = [];
+  #locksToServe: Lock[] = [];
   /** The request of the current command once it is in its queues, and its outcome. */
-  #current: Request | undefined;
-  #outcome: Outcome = PENDING;
+  #currentRequest: LockRequest | undefined;
+  #currentOutcome: Outcome = PENDING;
 
-  constructor(state: LockState, counts: LockCounts, refusals: Refusals) {
+  constructor(state: LockState, counts: LockCounts, rejections: LockRejections) {
     this.state = state;
     this.#counts = counts;
-    this.#refusals = refusals;
+    this.#rejections = rejections;
   }
 
   /** True when the owner can have all locks of the request now. */
-  mayHave({ items }: Request): boolean {
-    for (const item of items) if (!mayHave(item)) return false;
+  canGrant({ items }: LockRequest): boolean {
+    for (const item of items) if (!canGrantItem(item)) return false;
     return true;
   }
 
   /** Grants all locks of a request. Returns the answer to its command. */
-  grant(request: Request, { at }: Moment): Outcome {
-    for (const item of request.items) this.#give(item, at);
+  grant(request: LockRequest, { at }: ApplyContext): Outcome {
+    for (const item of request.items) this.#grantItem(item, at);
     const [first] = request.items;
-    if (request.form === 'convert' && first !== undefined) return result(writeGrant(first.lock, modeHeld(first)));
-    return result(writeGrants(request.items, modeHeld));
+    if (request.kind === 'convert' && first !== undefined) return result(encodeGrant(first.lock, heldModeOf(first)));
+    return result(encodeGrants(request.items, heldModeOf));
   }
 
   /**
    * Puts the request of the current command into its queues, then calls `settle`. That may already decide the outcome: breaking a deadlock fails the request,
    * or lets it be granted.
    */
-  wait(request: Request, settle: () => void): Outcome {
+  wait(request: LockRequest, breakDeadlocks: () => void): Outcome {
     this.state.enqueue(request);
-    this.#current = request;
-    this.#outcome = PENDING;
-    settle();
-    this.#current = undefined;
-    return this.#outcome;
+    this.#currentRequest = request;
+    this.#currentOutcome = PENDING;
+    breakDeadlocks();
+    this.#currentRequest = undefined;
+    return this.#currentOutcome;
   }
 
   /** Removes a request from its queues, and answers it with that outcome. */
-  fail(request: Request, outcome: Outcome, now: Moment): void {
-    this.leave(request, now.at.time);
-    this.#tell(request, outcome, now);
+  fail(request: LockRequest, outcome: Outcome, context: ApplyContext): void {
+    this.removeRequest(request, context.at.time);
+    this.#respond(request, outcome, context);
   }
 
   /** Removes a request from its queues. */
-  leave(request: Request, time: number): void {
+  removeRequest(request: LockRequest, time: number): void {
     this.state.dequeue(request);
-    this.#counts.waited(request, time);
-    for (const { lock } of request.items) this.#touch(lock);
+    this.#counts.recordWait(request, time);
+    for (const { lock } of request.items) this.#markForServing(lock);
   }
 
   /**
@@ -78,131 +86,131 @@ export class Granting {
    * raise the token, because a token is the index of its entry. So the lock gets a delay of one millisecond of cluster time: everything that is due by the time
    * of this entry happens in it, and the next grant comes in a later one.
    */
-  end(hold: Hold, now: Moment): void {
+  endHold(hold: Hold, context: ApplyContext): void {
     const { lock, owner } = hold;
-    const { index, time } = now.at;
-    const fresh = lock.token === index;
-    this.state.unhold(hold);
-    this.#counts.held(hold, time);
-    if (fresh) this.state.delay(lock, Math.max(lock.delayUntil, time + 1));
-    else if (hold.mode === EXCLUSIVE) this.state.renew(lock, index);
-    this.#touch(lock);
+    const { index, time } = context.at;
+    const isTokenFromThisEntry = lock.token === index;
+    this.state.removeHold(hold);
+    this.#counts.recordHold(hold, time);
+    if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.delayUntil, time + 1));
+    else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
+    this.#markForServing(lock);
     for (const request of owner.requests) {
-      if (request.items.some((item) => item.lock === lock && (item.covered || isConversion(item))))
-        this.fail(request, this.#refusals.notHolder(lock.name), now);
+      if (request.items.some((item) => item.lock === lock && (item.alreadyHeld || isConversion(item))))
+        this.fail(request, this.#rejections.notHolder(lock.name), context);
     }
   }
 
   /** Converts a hold to a weaker mode. */
-  weaken(hold: Hold, mode: Mode, now: Moment): void {
+  downgrade(hold: Hold, mode: Mode, context: ApplyContext): void {
     const { lock, owner } = hold;
-    const left = hold.mode === EXCLUSIVE;
-    this.state.convert(hold, mode);
-    if (left) this.state.renew(lock, now.at.index);
-    this.#touch(lock);
+    const wasExclusive = hold.mode === EXCLUSIVE;
+    this.state.setMode(hold, mode);
+    if (wasExclusive) this.state.renewToken(lock, context.at.index);
+    this.#markForServing(lock);
     for (const request of owner.requests) {
-      if (request.items.some((item) => item.lock === lock && item.covered && item.mode > mode))
-        this.fail(request, this.#refusals.notHolder(lock.name), now);
+      if (request.items.some((item) => item.lock === lock && item.alreadyHeld && item.mode > mode))
+        this.fail(request, this.#rejections.notHolder(lock.name), context);
     }
   }
 
   /** The delay of a lock is over. */
-  undelay(lock: Lock): void {
-    this.state.delay(lock, 0);
-    this.#touch(lock);
+  endDelay(lock: Lock): void {
+    this.state.setDelay(lock, 0);
+    this.#markForServing(lock);
   }
 
   /** Serves the queues of all locks where a hold has ended or a request has left. Called after each event. */
-  serve(now: Moment): void {
-    if (this.#touched.length === 0) return;
+  serveWaiters(context: ApplyContext): void {
+    if (this.#locksToServe.length === 0) return;
     // A request that is served or fails may touch further locks.
-    for (let i = 0; i < this.#touched.length; i++) {
-      const lock = this.#touched[i] as Lock;
-      lock.touched = false;
-      while (lock.queue !== undefined && lock.delayUntil === 0 && this.#pass(lock, lock.queue, now));
+    for (let i = 0; i < this.#locksToServe.length; i++) {
+      const lock = this.#locksToServe[i] as Lock;
+      lock.needsServing = false;
+      while (lock.queue !== undefined && lock.delayUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
     }
-    this.#touched = [];
+    this.#locksToServe = [];
   }
 
   /**
    * Tries the requests of a queue that could be next: those before the first exclusive one, then that one. While the lock is held exclusively, only further
    * requests of its owner. False when none was served.
    */
-  #pass(lock: Lock, queue: LockQueue<Item>, now: Moment): boolean {
-    const { strong } = lock;
-    if (strong?.mode === EXCLUSIVE) return this.#serveAny(strong.owner.requests, now);
-    const exclusive = queue.first(EXCLUSIVE);
+  #serveQueueFront(lock: Lock, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
+    const { strongHold } = lock;
+    if (strongHold?.mode === EXCLUSIVE) return this.#serveAny(strongHold.owner.requests, context);
+    const exclusive = queue.firstInMode(EXCLUSIVE);
     let served = false;
-    for (const { request } of queue.beforeExclusive()) if (this.#tryToServe(request, now)) served = true;
-    return served || (exclusive !== undefined && this.#tryToServe(exclusive.request, now));
+    for (const { request } of queue.grantCandidates()) if (this.#tryToServe(request, context)) served = true;
+    return served || (exclusive !== undefined && this.#tryToServe(exclusive.request, context));
   }
 
-  #serveAny(requests: readonly Request[], now: Moment): boolean {
+  #serveAny(requests: readonly LockRequest[], context: ApplyContext): boolean {
     let served = false;
-    for (const request of requests) if (this.#tryToServe(request, now)) served = true;
+    for (const request of requests) if (this.#tryToServe(request, context)) served = true;
     return served;
   }
 
   /** Grants a request if it can have all its locks. Earlier requests of the same owner are granted first, because their settings decide about a new hold. */
-  #tryToServe(request: Request, now: Moment): boolean {
-    this.#counts.looked++;
-    if (!this.mayHave(request)) return false;
+  #tryToServe(request: LockRequest, context: ApplyContext): boolean {
+    this.#counts.grantChecks++;
+    if (!this.canGrant(request)) return false;
     for (const earlier of request.owner.requests) {
-      if (earlier.place < request.place && this.mayHave(earlier)) this.#answer(earlier, now);
+      if (earlier.logIndex < request.logIndex && this.canGrant(earlier)) this.#grantWaiting(earlier, context);
     }
     // The loop may have answered this request already, through a request that came before it.
-    if (request.owner.requests.includes(request)) this.#answer(request, now);
+    if (request.owner.requests.includes(request)) this.#grantWaiting(request, context);
     return true;
   }
 
-  #answer(request: Request, now: Moment): void {
+  #grantWaiting(request: LockRequest, context: ApplyContext): void {
     const { owner, session } = request;
-    if (!now.effects.hasCapacity(session)) {
-      this.#counts.acquired(request, 'refused');
-      this.fail(request, TOO_MANY_UNCONFIRMED, now);
+    if (!context.effects.hasCapacity(session)) {
+      this.#counts.recordAcquire(request, 'refused');
+      this.fail(request, TOO_MANY_UNCONFIRMED, context);
       return;
     }
-    const outcome = this.grant(request, now);
+    const outcome = this.grant(request, context);
     this.state.dequeue(request);
     // A request that conflicts with this one also conflicts with the hold, unless it has the same owner.
-    if (owner.requests.length > 0) for (const { lock } of request.items) this.#touch(lock);
-    this.#counts.waited(request, now.at.time);
-    this.#counts.acquired(request, 'waited');
-    this.#tell(request, outcome, now);
+    if (owner.requests.length > 0) for (const { lock } of request.items) this.#markForServing(lock);
+    this.#counts.recordWait(request, context.at.time);
+    this.#counts.recordAcquire(request, 'waited');
+    this.#respond(request, outcome, context);
   }
 
-  #tell(request: Request, outcome: Outcome, { effects }: Moment): void {
-    if (request === this.#current) this.#outcome = outcome;
+  #respond(request: LockRequest, outcome: Outcome, { effects }: ApplyContext): void {
+    if (request === this.#currentRequest) this.#currentOutcome = outcome;
     else effects.settle(request.session, request.lane, outcome);
   }
 
-  #give({ request, lock, mode }: Item, { index, time }: Position): void {
-    const hold = holdOf(lock, request.owner);
+  #grantItem({ request, lock, mode }: RequestItem, { index, time }: Position): void {
+    const hold = findHold(lock, request.owner);
     if (hold === undefined) {
-      this.state.hold(lock, request.owner, mode, request, time, index);
+      this.state.addHold(lock, request.owner, mode, request, time, index);
       return;
     }
-    const again = request.form === 'acquire' ? 1 : 0;
-    this.state.count(hold, hold.count + again, Math.max(hold.delay_ms, request.delay_ms));
+    const increment = request.kind === 'acquire' ? 1 : 0;
+    this.state.updateHold(hold, hold.count + increment, Math.max(hold.delay_ms, request.delay_ms));
     if (mode <= hold.mode) return;
-    this.state.convert(hold, mode);
-    if (mode === EXCLUSIVE) this.state.renew(lock, index);
+    this.state.setMode(hold, mode);
+    if (mode === EXCLUSIVE) this.state.renewToken(lock, index);
   }
 
-  #touch(lock: Lock): void {
-    if (lock.touched) return;
-    lock.touched = true;
-    this.#touched.push(lock);
+  #markForServing(lock: Lock): void {
+    if (lock.needsServing) return;
+    lock.needsServing = true;
+    this.#locksToServe.push(lock);
   }
 }
 
 /** True when the owner can have this lock now: no other owner's hold conflicts, there is no delay, and no earlier request conflicts. */
-function mayHave({ request, lock, mode, order, covered }: Item): boolean {
-  if (covered) return true;
-  if (lock.delayUntil > 0 || isHeldAgainst(lock, mode, request.owner)) return false;
+function canGrantItem({ request, lock, mode, order, alreadyHeld }: RequestItem): boolean {
+  if (alreadyHeld) return true;
+  if (lock.delayUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;
   return lock.queue === undefined || !lock.queue.isBlocked(mode, order);
 }
 
-function modeHeld({ lock, request, mode }: Item): Mode {
-  return holdOf(lock, request.owner)?.mode ?? mode;
+function heldModeOf({ lock, request, mode }: RequestItem): Mode {
+  return findHold(lock, request.owner)?.mode ?? mode;
 }

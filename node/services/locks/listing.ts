@@ -8,18 +8,26 @@ import { type Outcome, result } from '../machine.js';
 import { ResponsePage } from '../paging.js';
 import { ListingScope } from '../scope.js';
 import { NULL_VALUE } from '../values.js';
-import { CONFLICTS, EXCLUSIVE, type Mode } from './modes.js';
-import type { ClientOf } from './refusals.js';
-import { type Hold, holdOf, holdsAgainst, type Item, isConversion, type Lock, modeOf } from './rows.js';
+import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
+import type { ClientNameLookup } from './refusals.js';
+import {
+  conflictingHolds,
+  findHold,
+  type Hold,
+  isConversion,
+  type Lock,
+  type RequestItem,
+  strongestModeOf,
+} from './rows.js';
 import type { LockState } from './state.js';
 
 const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 const SESSIONS_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
 /** Locks that are shown to people who watch, and sessions that are named for each as holders and as waiting. */
-const RECENT_MAX = 8;
-const NAMED_MAX = 3;
+const RECENT_LOCKS_MAX = 8;
+const LISTED_SESSIONS_MAX = 3;
 /** Requests that are looked at to find locks with a queue. */
-const LOOKED_MAX = 64;
+const SCANNED_REQUESTS_MAX = 64;
 
 /** A lock as it is now, for people who watch. */
 export interface LockView {
@@ -35,11 +43,11 @@ export interface LockView {
   readonly queue: readonly number[];
 }
 
-export class Listing {
+export class LockQueries {
   readonly #state: LockState;
-  readonly #clientOf: ClientOf;
+  readonly #clientOf: ClientNameLookup;
 
-  constructor(state: LockState, clientOf: ClientOf) {
+  constructor(state: LockState, clientOf: ClientNameLookup) {
     this.#state = state;
     this.#clientOf = clientOf;
   }
@@ -51,56 +59,56 @@ export class Listing {
     const { token, holds, queue, delayUntil } = lock;
     const waiting = queue?.size ?? 0;
     const holders_max = Math.max(ROWS_MAX / 2, ROWS_MAX - Math.max(0, waiting - knownQueue));
-    const told = holds.slice(knownHolders, knownHolders + holders_max);
-    const holders = told.map((hold) => this.#holderRow(hold, time));
-    const line = queue?.front(knownQueue + ROWS_MAX - holders.length) ?? [];
-    const waiters = line.slice(knownQueue).map((item) => this.#waiterRow(item, time));
+    const pageHolds = holds.slice(knownHolders, knownHolders + holders_max);
+    const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
+    const frontItems = queue?.firstItems(knownQueue + ROWS_MAX - holders.length) ?? [];
+    const waiters = frontItems.slice(knownQueue).map((item) => this.#toWaiterRow(item, time));
     const delay_left_ms = Math.max(0, delayUntil - time);
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
   }
 
   /** Locks with a queue, followed by the locks that were granted last and are still held. */
-  recent(): LockView[] {
+  listRecent(): LockView[] {
     const names = new Set<string>();
-    let looked = 0;
+    let scanned = 0;
     for (const [, { items }] of this.#state.requests.scan()) {
-      if (looked++ === LOOKED_MAX || names.size >= RECENT_MAX) break;
-      for (const { lock, covered } of items) if (!covered) names.add(lock.name);
+      if (scanned++ === SCANNED_REQUESTS_MAX || names.size >= RECENT_LOCKS_MAX) break;
+      for (const { lock, alreadyHeld } of items) if (!alreadyHeld) names.add(lock.name);
     }
-    for (const name of [...this.#state.recent.all()].reverse()) names.add(name);
+    for (const name of [...this.#state.recentlyGranted.all()].reverse()) names.add(name);
     const locks = [...names].flatMap((name) => this.#state.locks.get(name) ?? []);
     return locks
       .filter(({ holds, queue }) => holds.length > 0 || queue !== undefined)
-      .slice(0, RECENT_MAX)
-      .map(viewOf);
+      .slice(0, RECENT_LOCKS_MAX)
+      .map(toLockView);
   }
 
   /** `lock.list`: locks by name, those behind `after`. '' as a pattern means all, like '*'. */
   list([glob, session, limit, after]: readonly [string, number, number, string?], scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     for (const lock of session > 0
-      ? this.#heldBy(session, scope)
-      : this.#beginningWith(literalPrefixOf(glob), after, scope)) {
+      ? this.#locksHeldBy(session, scope)
+      : this.#locksWithPrefix(literalPrefixOf(glob), after, scope)) {
       if (page.isFull) break;
       if (after !== undefined && lock.name <= after) continue;
-      if (glob === '' || matchesGlob(lock.name, glob)) page.add(lockRow(lock));
+      if (glob === '' || matchesGlob(lock.name, glob)) page.add(toLockRow(lock));
     }
     return result(encode(page.rows));
   }
 
   /** `lock.waits`: who waits for whom, by the waiting session. A request without a conflicting holder waits for the last conflicting request before it. */
-  waits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
+  listWaits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, ROWS_MAX));
     let toSkip = skip;
     for (const [, { session, owner, items }] of this.#state.requests.scan()) {
       for (const item of items) {
         if (page.isFull) return result(encode(page.rows));
-        if (item.covered || !scope.has(item.lock.name)) continue;
+        if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
         // Waiters times holders can be billions of rows, so skipped rows are counted and never built.
-        const count = countInTheWayOf(item);
+        const count = countBlockers(item);
         if (count > toSkip)
-          for (const { other, held } of inTheWayOf(item, toSkip + ROWS_MAX).slice(toSkip))
-            page.add([session, owner.number, item.mode, other.session, other.number, item.lock.name, held]);
+          for (const { blocker, held } of findBlockers(item, toSkip + ROWS_MAX).slice(toSkip))
+            page.add([session, owner.number, item.mode, blocker.session, blocker.number, item.lock.name, held]);
         toSkip = Math.max(0, toSkip - count);
       }
     }
@@ -108,30 +116,30 @@ export class Listing {
   }
 
   /** `lock.fence`: whether the lock is held with that token. */
-  fence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
+  checkFence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
     const lock = this.#state.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
     return result(encode([valid, lock?.token ?? 0]));
   }
 
-  #holderRow({ owner, mode, count, since, end, note }: Hold, time: number): unknown {
+  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: Hold, time: number): unknown {
     const { session, number } = owner;
-    const left = end > 0 ? Math.max(1, end - time) : 0;
-    return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - since), left, note];
+    const left_ms = expiresAt > 0 ? Math.max(1, expiresAt - time) : 0;
+    return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - grantedAt), left_ms, note];
   }
 
-  #waiterRow(item: Item, time: number): unknown {
-    const { session, owner, since, deadline } = item.request;
-    const waited = Math.max(0, time - since);
-    const left = Math.max(0, deadline - time);
-    return [session, this.#clientOf(session), owner.number, item.mode, waited, left, isConversion(item)];
+  #toWaiterRow(item: RequestItem, time: number): unknown {
+    const { session, owner, requestedAt, deadline } = item.request;
+    const waited_ms = Math.max(0, time - requestedAt);
+    const left_ms = Math.max(0, deadline - time);
+    return [session, this.#clientOf(session), owner.number, item.mode, waited_ms, left_ms, isConversion(item)];
   }
 
-  *#beginningWith(beginning: string, after: string | undefined, scope: ListingScope): IterableIterator<Lock> {
-    for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), beginning, after)) yield lock;
+  *#locksWithPrefix(prefix: string, after: string | undefined, scope: ListingScope): IterableIterator<Lock> {
+    for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), prefix, after)) yield lock;
   }
 
-  #heldBy(session: number, scope: ListingScope): Lock[] {
+  #locksHeldBy(session: number, scope: ListingScope): Lock[] {
     const locks = new Map<string, Lock>();
     for (const owner of this.#state.ownersOf(session)) {
       for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
@@ -140,21 +148,21 @@ export class Listing {
   }
 }
 
-function viewOf(lock: Lock): LockView {
+function toLockView(lock: Lock): LockView {
   const { name, holds, queue } = lock;
-  const first = holds.slice(0, NAMED_MAX);
+  const listedHolds = holds.slice(0, LISTED_SESSIONS_MAX);
   return {
     name,
-    mode: modeOf(lock),
-    since: first.length === 0 ? 0 : Math.min(...first.map(({ since }) => since)),
+    mode: strongestModeOf(lock),
+    since: listedHolds.length === 0 ? 0 : Math.min(...listedHolds.map(({ grantedAt }) => grantedAt)),
     held: holds.length,
-    holders: first.map(({ owner }) => owner.session),
+    holders: listedHolds.map(({ owner }) => owner.session),
     waiting: queue?.size ?? 0,
-    queue: queue?.front(NAMED_MAX).map(({ request }) => request.session) ?? [],
+    queue: queue?.firstItems(LISTED_SESSIONS_MAX).map(({ request }) => request.session) ?? [],
   };
 }
 
-function lockRow(lock: Lock): unknown {
+function toLockRow(lock: Lock): unknown {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
   // Holds are ordered by session, so those of one session are next to each other.
@@ -162,20 +170,23 @@ function lockRow(lock: Lock): unknown {
     if (sessions.length === SESSIONS_MAX) break;
     if (sessions.at(-1) !== owner.session) sessions.push(owner.session);
   }
-  return [name, token, modeOf(lock), holds.length, queue?.size ?? 0, sessions];
+  return [name, token, strongestModeOf(lock), holds.length, queue?.size ?? 0, sessions];
 }
 
-function countInTheWayOf(item: Item): number {
+function countBlockers(item: RequestItem): number {
   const { lock, mode, request } = item;
-  const holders = mode === EXCLUSIVE ? lock.holds.length - (holdOf(lock, request.owner) === undefined ? 0 : 1) : 0;
-  return holders || inTheWayOf(item, 1).length;
+  const holders = mode === EXCLUSIVE ? lock.holds.length - (findHold(lock, request.owner) === undefined ? 0 : 1) : 0;
+  return holders || findBlockers(item, 1).length;
 }
 
-function inTheWayOf(item: Item, count_max: number) {
+function findBlockers(item: RequestItem, count_max: number) {
   const { lock, mode, order, request } = item;
-  const holds = holdsAgainst(lock, mode, request.owner, count_max);
-  if (holds.length > 0) return holds.map((hold) => ({ other: hold.owner, held: hold.mode as number }));
-  const inFront = CONFLICTS[mode].flatMap((one) => lock.queue?.at(one, lock.queue.aheadIn(one, order) - 1) ?? []);
-  const last = inFront.sort((a, b) => b.order - a.order)[0];
-  return last === undefined ? [] : [{ other: last.request.owner, held: 0 }];
+  const holds = conflictingHolds(lock, mode, request.owner, count_max);
+  if (holds.length > 0) return holds.map((hold) => ({ blocker: hold.owner, held: hold.mode as number }));
+  const waitersAhead = CONFLICTING_MODES[mode].flatMap(
+    (conflictingMode) =>
+      lock.queue?.itemInMode(conflictingMode, lock.queue.countAheadInMode(conflictingMode, order) - 1) ?? [],
+  );
+  const nearest = waitersAhead.sort((a, b) => b.order - a.order)[0];
+  return nearest === undefined ? [] : [{ blocker: nearest.request.owner, held: 0 }];
 }

@@ -17,7 +17,7 @@ export function isMode(mode: number): mode is Mode {
 }
 
 /** For each mode, the modes in which no other owner can hold the lock at the same time. */
-export const CONFLICTS: Readonly<Record<Mode, readonly Mode[]>> = {
+export const CONFLICTING_MODES: Readonly<Record<Mode, readonly Mode[]>> = {
   [LOCK_MODES.s]: [EXCLUSIVE],
   [LOCK_MODES.u]: [UPDATE, EXCLUSIVE],
   [LOCK_MODES.x]: MODES,

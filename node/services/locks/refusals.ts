@@ -3,36 +3,36 @@ import { clipText } from '../../../protocol/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { lockModeName } from '../../../protocol/services/locks.js';
 import { type Outcome, rejection } from '../machine.js';
-import type { Cycle, Edge } from './deadlock.js';
-import { holdsAgainst, type Item, type Owner, type Request } from './rows.js';
+import type { DeadlockCycle, WaitEdge } from './deadlock.js';
+import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './rows.js';
 
 /** Most holders that a refusal names. */
-const HOLDERS_NAMED_MAX = 8;
+const HOLDERS_IN_DETAILS_MAX = 8;
 /** Most owners of a cycle that a refusal names; `length` tells how many there are. */
-const CYCLE_NAMED_MAX = 100;
+const CYCLE_IN_DETAILS_MAX = 100;
 /** Most owners of a cycle that its message names. */
-const CYCLE_TOLD_MAX = 8;
+const CYCLE_IN_MESSAGE_MAX = 8;
 
 /** The name that a session's client gave itself. */
-export type ClientOf = (session: number) => string;
+export type ClientNameLookup = (session: number) => string;
 
-export class Refusals {
-  readonly #clientOf: ClientOf;
+export class LockRejections {
+  readonly #clientOf: ClientNameLookup;
 
-  constructor(clientOf: ClientOf) {
+  constructor(clientOf: ClientNameLookup) {
     this.#clientOf = clientOf;
   }
 
   /** The request would have to wait, but may not. */
-  wouldBlock(request: Request, time: number): Outcome {
-    const { why, details } = this.#obstacle(request, time);
-    return rejection('WOULD_BLOCK', why, details);
+  wouldBlock(request: LockRequest, time: number): Outcome {
+    const { message, details } = this.#describeConflict(request, time);
+    return rejection('WOULD_BLOCK', message, details);
   }
 
   /** The request has waited until its deadline. */
-  timeout(request: Request, time: number): Outcome {
-    const { why, details } = this.#obstacle(request, time);
-    return rejection('LOCK_TIMEOUT', `${why}; timed out after ${time - request.since} ms`, details);
+  timeout(request: LockRequest, time: number): Outcome {
+    const { message, details } = this.#describeConflict(request, time);
+    return rejection('LOCK_TIMEOUT', `${message}; timed out after ${time - request.requestedAt} ms`, details);
   }
 
   notHolder(lock: string): Outcome {
@@ -47,52 +47,52 @@ export class Refusals {
   }
 
   /** Another owner is already waiting to convert its shared hold of the same lock to exclusive: neither could ever get it. */
-  upgrade(item: Item, other: Item): Outcome {
-    const edges = [item, other].map((one, i): Edge => {
+  upgradeDeadlock(item: RequestItem, other: RequestItem): Outcome {
+    const edges = [item, other].map((waiter, i): WaitEdge => {
       const next = i === 0 ? other : item;
-      return { item: one, to: next.request.owner, held: 1 };
+      return { item: waiter, blocker: next.request.owner, heldMode: 1 };
     });
-    const why = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
-    return rejection('DEADLOCK', why, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
+    const message = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
+    return rejection('DEADLOCK', message, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
   }
 
   /** The victim's request is part of a deadlock. */
-  deadlock({ edges, victim }: Cycle): Outcome {
-    const ordered = beginningWith(edges, victim);
-    const told = ordered.slice(0, CYCLE_TOLD_MAX).map(({ item, to }) => {
-      return `${this.#nameOf(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#nameOf(to)}`;
+  deadlock({ edges, victim }: DeadlockCycle): Outcome {
+    const ordered = rotateToVictim(edges, victim);
+    const descriptions = ordered.slice(0, CYCLE_IN_MESSAGE_MAX).map(({ item, blocker }) => {
+      return `${this.#formatOwner(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#formatOwner(blocker)}`;
     });
-    const more = ordered.length > told.length ? `, and so on (${ordered.length} waits in total)` : '';
-    const why = clipText(`deadlock cycle: ${told.join(', ')}${more}`, LIMITS.message_length_max);
-    return rejection('DEADLOCK', why, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
+    const suffix = ordered.length > descriptions.length ? `, and so on (${ordered.length} waits in total)` : '';
+    const message = clipText(`deadlock cycle: ${descriptions.join(', ')}${suffix}`, LIMITS.message_length_max);
+    return rejection('DEADLOCK', message, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
   }
 
   /** The first lock of a request that it cannot have, and what is in the way. */
-  #obstacle(request: Request, time: number): { why: string; details: Record<string, unknown> } {
+  #describeConflict(request: LockRequest, time: number): { message: string; details: Record<string, unknown> } {
     const holders: unknown[] = [];
-    let first: Item | undefined;
+    let firstBlocked: RequestItem | undefined;
     for (const item of request.items) {
-      if (item.covered) continue;
+      if (item.alreadyHeld) continue;
       const { lock, mode } = item;
-      const against = holdsAgainst(lock, mode, request.owner, HOLDERS_NAMED_MAX - holders.length);
-      for (const hold of against) {
+      const conflicting = conflictingHolds(lock, mode, request.owner, HOLDERS_IN_DETAILS_MAX - holders.length);
+      for (const hold of conflicting) {
         const { session, number } = hold.owner;
         const client = this.#clientOf(session);
         holders.push({ session, client, owner: number, lock: lock.name, mode: hold.mode });
       }
-      const blocked = against.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
-      if (first === undefined && blocked) first = item;
+      const isBlocked = conflicting.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
+      if (firstBlocked === undefined && isBlocked) firstBlocked = item;
     }
-    if (first === undefined) return { why: 'the lock is not available', details: { holders } };
-    const { lock, order } = first;
-    const position = (lock.queue?.ahead(order) ?? 0) + 1;
+    if (firstBlocked === undefined) return { message: 'the lock is not available', details: { holders } };
+    const { lock, order } = firstBlocked;
+    const position = (lock.queue?.countAhead(order) ?? 0) + 1;
     const delay_left_ms = Math.max(0, lock.delayUntil - time);
     const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
-    return { why: `${lock.name} ${this.#why(first, time)}`, details };
+    return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, time)}`, details };
   }
 
-  #why({ lock, mode, request }: Item, time: number): string {
-    const [holder] = holdsAgainst(lock, mode, request.owner, 1);
+  #describeBlocker({ lock, mode, request }: RequestItem, time: number): string {
+    const [holder] = conflictingHolds(lock, mode, request.owner, 1);
     if (holder !== undefined) {
       const { session } = holder.owner;
       return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
@@ -104,22 +104,22 @@ export class Refusals {
   }
 
   /** Names an owner by its client, session and number, because a client may have several. */
-  #nameOf({ session, number }: Owner): string {
+  #formatOwner({ session, number }: LockOwner): string {
     return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
   }
 }
 
 /** `holds`: the mode in which an owner holds the lock that the owner before it waits for; 0 when it is only before that one in the queue. */
-function cycleDetails(edges: readonly Edge[], victim: Owner): Record<string, unknown> {
-  const cycle = edges.slice(0, CYCLE_NAMED_MAX).map(({ item }, i) => {
+function cycleDetails(edges: readonly WaitEdge[], victim: LockOwner): Record<string, unknown> {
+  const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
     const { session, number } = item.request.owner;
-    const before = edges[(i + edges.length - 1) % edges.length];
-    return { session, owner: number, lock: item.lock.name, mode: item.mode, holds: before?.held ?? 0 };
+    const previousEdge = edges[(i + edges.length - 1) % edges.length];
+    return { session, owner: number, lock: item.lock.name, mode: item.mode, holds: previousEdge?.heldMode ?? 0 };
   });
-  return { birth: victim.birth, cycle, length: edges.length };
+  return { birth: victim.birthIndex, cycle, length: edges.length };
 }
 
-function beginningWith(edges: readonly Edge[], victim: Request): readonly Edge[] {
-  const first = edges.findIndex(({ item }) => item.request === victim);
-  return [...edges.slice(first), ...edges.slice(0, first)];
+function rotateToVictim(edges: readonly WaitEdge[], victim: LockRequest): readonly WaitEdge[] {
+  const start = edges.findIndex(({ item }) => item.request === victim);
+  return [...edges.slice(start), ...edges.slice(0, start)];
 }

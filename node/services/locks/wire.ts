@@ -8,7 +8,7 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { MsgpackReader } from '../../../protocol/reader.js';
 import { createScratch, MsgpackWriter } from '../../../protocol/writer.js';
 import type { Mode } from './modes.js';
-import { type Item, LOCK_LIMITS, type Lock } from './rows.js';
+import { LOCK_LIMITS, type Lock, type RequestItem } from './rows.js';
 
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
@@ -17,11 +17,11 @@ const scratch = createScratch();
 const reader = new MsgpackReader('the argument');
 
 /** The argument of `lock.acquire`, or undefined when the body is anything else. */
-export function readAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
+export function decodeAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
   return reader.tryReadArray(body, 7, () => {
     const owner = reader.u53();
     const locks: [string, number][] = [];
-    for (let left = reader.arrayLength(locks_per_request_max); left > 0; left--) {
+    for (let remaining = reader.arrayLength(locks_per_request_max); remaining > 0; remaining--) {
       if (reader.arrayLength(2) !== 2) throw new FieldError('expected a lock and its mode');
       locks.push([reader.text(name_length_max), reader.u32()]);
     }
@@ -30,24 +30,24 @@ export function readAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefine
 }
 
 /** The argument of `lock.release`, or undefined when the body is anything else. */
-export function readRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
+export function decodeRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
   return reader.tryReadArray(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
 }
 
 /** The MessagePack of [lock, mode, token]. */
-export function writeGrant(lock: Lock, mode: Mode): Buffer {
+export function encodeGrant(lock: Lock, mode: Mode): Buffer {
   return putGrant(new MsgpackWriter(scratch), lock, mode).copy();
 }
 
 /** The MessagePack of the grants for these items, as a list. `modeHeld` returns the mode in which the lock of an item is held. */
-export function writeGrants(items: readonly Item[], modeHeld: (item: Item) => Mode): Buffer {
+export function encodeGrants(items: readonly RequestItem[], heldModeOf: (item: RequestItem) => Mode): Buffer {
   const out = new MsgpackWriter(scratch).array(items.length);
-  for (const item of items) putGrant(out, item.lock, modeHeld(item));
+  for (const item of items) putGrant(out, item.lock, heldModeOf(item));
   return out.copy();
 }
 
 /** The MessagePack of a list of a few integers of 0 to 2^53 - 1. */
-export function writeIntegers(integers: readonly number[]): Buffer {
+export function encodeIntegers(integers: readonly number[]): Buffer {
   const out = new MsgpackWriter(scratch).array(integers.length);
   for (const integer of integers) out.uint(integer);
   return out.copy();

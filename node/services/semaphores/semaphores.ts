@@ -8,9 +8,9 @@ import { SEMAPHORE_SERVICE } from '../../../protocol/services/semaphores.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/services/service.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import { compareStrings, stringKey, tupleKey } from '../keys.js';
-import type { ClientOf } from '../locks/refusals.js';
-import { lockNameProblem } from '../locks/rows.js';
-import { writeIntegers } from '../locks/wire.js';
+import type { ClientNameLookup } from '../locks/refusals.js';
+import { validateLockName } from '../locks/rows.js';
+import { encodeIntegers } from '../locks/wire.js';
 import {
   type Command,
   type CommandId,
@@ -82,7 +82,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   /** Told from that: the same by name. */
   readonly #holders: SortedIndex<ByName, number> = createIndex(byName.compare);
   readonly #waiters: WaitQueues<PermitWait>;
-  readonly #clientOf: ClientOf;
+  readonly #clientOf: ClientNameLookup;
   readonly #limits: SemaphoreLimits;
   readonly handlers: Handlers<typeof SEMAPHORE_SERVICE> = {
     'sem.set': (argument, _command, _at, effects) => this.#set(argument, effects),
@@ -92,7 +92,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   };
 
   /** `clientOf`: the names of sessions, for people. */
-  constructor(tables: Tables, clientOf: ClientOf, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
+  constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
     this.#rows = openSemaphores(tables);
     this.#permits = openPermits(tables);
     this.#waiters = openPermitLines(tables);
@@ -187,7 +187,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   }
 
   #set([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
-    const problem = lockNameProblem(name);
+    const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
     const row = this.#rows.get(name) ?? { limit: 0, held: 0 };
     const { semaphores_max } = this.#limits;
@@ -198,7 +198,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
     row.limit = limit;
     this.#refuseTooMany(name, limit, effects);
     this.#serve(name, effects);
-    return result(writeIntegers([limit, free(row), row.held]));
+    return result(encodeIntegers([limit, free(row), row.held]));
   }
 
   #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
@@ -310,7 +310,7 @@ export class Semaphores implements Service<typeof SEMAPHORE_SERVICE> {
   }
 
   #granted(has: number, row: Semaphore): Outcome {
-    return result(writeIntegers([row.limit, free(row), has]));
+    return result(encodeIntegers([row.limit, free(row), has]));
   }
 }
 
