@@ -322,7 +322,7 @@ export class StateStorage {
     stores.sort((a, b) => a.resident - b.resident);
     stores.forEach((store, i) => {
       const share = Math.max(0, remainingBytes) / (stores.length - i);
-      store.shrink(share);
+      store.evictBodies(share);
       remainingBytes -= Math.min(store.resident, share);
     });
   }

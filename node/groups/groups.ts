@@ -19,7 +19,7 @@ import type { FileService } from '../services/files/files.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { LockService } from '../services/locks/locks.js';
 import { type MachineLimits, ServiceCounts } from '../services/machines.js';
-import type { Messages } from '../services/messages/messages.js';
+import type { MessageStore } from '../services/messages/messages.js';
 import type { SessionService } from '../services/sessions.js';
 import type { Users } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
@@ -148,12 +148,12 @@ export class Groups {
   }
 
   /** The messages of all shards. */
-  messageStores(): Messages[] {
+  messageStores(): MessageStore[] {
     return [...this.#machines.messageStores.values()].flat();
   }
 
   /** The messages of one shard; empty for a group that has none. */
-  messageStoresOf(group: GroupId): readonly Messages[] {
+  messageStoresOf(group: GroupId): readonly MessageStore[] {
     return this.#machines.messageStores.get(group) ?? [];
   }
 

@@ -12,7 +12,7 @@ import {
   type MachineLimits,
   type ServiceCounts,
 } from '../services/machines.js';
-import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
 import type { UserChange } from '../services/users/users.js';
@@ -30,7 +30,7 @@ export class StateMachines {
   /** The services of `c`. `reset` replaces them. */
   services: CoordinationMachine;
   /** For each shard, the messages of its queues and the values of its keys. */
-  readonly messageStores = new Map<GroupId, readonly Messages[]>();
+  readonly messageStores = new Map<GroupId, readonly MessageStore[]>();
   readonly #limits: MachineLimits;
   readonly #counts: ServiceCounts;
   readonly #host: StateMachinesHost;
@@ -62,7 +62,7 @@ export class StateMachines {
   #createShard(id: GroupId): GroupMachine {
     const rowsOf = (table: string) => new GroupRows(this.#host, id, keyPrefixOf(table), this.#readBudget);
     const readerOf = (rows: GroupRows) => (key: Buffer) => rows.get(key);
-    const messages = new Messages(readerOf(rowsOf(MESSAGES_TABLE)));
+    const messages = new MessageStore(readerOf(rowsOf(MESSAGES_TABLE)));
     const values = new ValueStore(readerOf(rowsOf(VALUES_TABLE)));
     this.messageStores.set(id, [messages, values]);
     return createShardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);

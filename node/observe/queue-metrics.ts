@@ -4,7 +4,7 @@ import { SETTINGS } from '../../protocol/settings.js';
 import type { Groups } from '../groups/groups.js';
 import type { NodeOptions } from '../node-options.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
-import type { Messages } from '../services/messages/messages.js';
+import type { MessageStore } from '../services/messages/messages.js';
 import { FAILURE_CAUSES } from '../services/queues/counts.js';
 import { SHOWN } from '../services/queues/state-names.js';
 import type { MetricsRegistry } from './metrics.js';
@@ -15,12 +15,12 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   for (const state of MESSAGE_STATES)
     metrics.add('queue_states', { state }, () => {
       let messages = 0;
-      for (const [store] of ledShards(groups)) messages += store.within(SHOWN[state]);
+      for (const [store] of ledShards(groups)) messages += store.countInStates(SHOWN[state]);
       return messages;
     });
   metrics.add('queue_oldest_seconds', {}, () => {
     let age = 0;
-    for (const [store, time] of ledShards(groups)) age = Math.max(age, store.age(time));
+    for (const [store, time] of ledShards(groups)) age = Math.max(age, store.readyAge(time));
     return age / 1000;
   });
   metrics.addHistogram('queue_wait_seconds', {}, counts.times.waits);
@@ -62,24 +62,24 @@ export function addPerQueueMetrics(
   for (const state of MESSAGE_STATES.filter((state) => state !== 'dead'))
     metrics.addDynamic(
       'queue_depth',
-      perQueue({ state }, (queue) => queue.within(SHOWN[state])),
+      perQueue({ state }, (queue) => queue.countInStates(SHOWN[state])),
       traits,
     );
   metrics.addDynamic(
     'queue_oldest_message_seconds',
-    perQueue({}, (queue, time) => queue.age(time) / 1000),
+    perQueue({}, (queue, time) => queue.readyAge(time) / 1000),
     traits,
   );
   metrics.addDynamic(
     'queue_dead_letters',
-    perQueue({}, (queue) => queue.within(SHOWN.dead)),
+    perQueue({}, (queue) => queue.countInStates(SHOWN.dead)),
     traits,
   );
   metrics.add('queues_omitted', {}, () => select().omitted);
 }
 
 /** The messages of shards that this node leads, with their cluster time. */
-function* ledShards(groups: Groups): IterableIterator<readonly [Messages, number]> {
+function* ledShards(groups: Groups): IterableIterator<readonly [MessageStore, number]> {
   for (const { raft, suspended, time } of groups.shards()) {
     const [messages] = groups.messageStoresOf(raft.id);
     if (raft.isLeader && !suspended && messages !== undefined) yield [messages, time];

@@ -5,7 +5,7 @@
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { compareStrings } from '../services/keys.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
-import type { Messages } from '../services/messages/messages.js';
+import type { MessageStore } from '../services/messages/messages.js';
 
 /** How long an empty queue is still reported, with zeros, ms. */
 export const EMPTY_RETENTION_MS = 15 * 60_000;
@@ -13,7 +13,7 @@ export const EMPTY_RETENTION_MS = 15 * 60_000;
 export interface SelectedQueue {
   readonly name: string;
   /** The messages of the queue's shard. */
-  readonly shard: Messages;
+  readonly shard: MessageStore;
 }
 
 interface Candidate extends SelectedQueue {
@@ -32,9 +32,9 @@ export class QueueSelection {
    * Updates the choice among the queues of `shards`. `omitted` counts the other non-empty queues. The time depends on
    * the limit and, only if a place is free, on the number of queues; never on the number of messages.
    */
-  update(shards: ReadonlySet<Messages>, now: number): { queues: SelectedQueue[]; omitted: number } {
+  update(shards: ReadonlySet<MessageStore>, now: number): { queues: SelectedQueue[]; omitted: number } {
     let omitted = 0;
-    for (const shard of shards) omitted += shard.queues;
+    for (const shard of shards) omitted += shard.nonEmptyQueueCount;
     for (const [name, queue] of this.#selected) {
       const isLed = shards.has(queue.shard);
       if (isLed && (queue.shard.find(name)?.size ?? 0) > 0) {
@@ -51,11 +51,11 @@ export class QueueSelection {
     return { queues: [...this.#selected.values()].sort((a, b) => compareStrings(a.name, b.name)), omitted };
   }
 
-  #findLargest(shards: ReadonlySet<Messages>, count: number): Candidate[] {
+  #findLargest(shards: ReadonlySet<MessageStore>, count: number): Candidate[] {
     let best: Candidate[] = [];
     let cutoff: Candidate | undefined;
     for (const shard of shards)
-      for (const queue of shard.filled()) {
+      for (const queue of shard.nonEmptyQueues()) {
         if (cutoff !== undefined && compareCandidates(queue, cutoff) > 0) continue;
         const { name, size } = queue;
         // A secret that was pasted as a name by mistake must not reach a monitoring system.

@@ -7,7 +7,7 @@ import { VALUES_TABLE, ValueStore } from '../services/cache/entries.js';
 import { keyPrefixOf } from '../services/cut.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { createCoordinationMachine, createShardMachine } from '../services/machines.js';
-import { MESSAGES_TABLE, Messages } from '../services/messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
 import { called } from '../startup/join.js';
@@ -24,7 +24,7 @@ export class OfflineMachine {
   readonly #store: StateStore;
   readonly #space: number;
   readonly #tables: Tables;
-  readonly #bodyCaches: readonly Messages[] = [];
+  readonly #bodyCaches: readonly MessageStore[] = [];
 
   private constructor(store: StateStore, group: string, space: number) {
     this.#store = store;
@@ -41,7 +41,7 @@ export class OfflineMachine {
     const budget = new ReadBudget(CACHE_BYTES);
     const rowsOf = (table: string) => new GroupRows(reads, group, keyPrefixOf(table), budget);
     const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
-    const messages = new Messages((key) => messageRows.get(key));
+    const messages = new MessageStore((key) => messageRows.get(key));
     const values = new ValueStore((key) => valueRows.get(key));
     this.#bodyCaches = [messages, values];
     this.#tables = new Tables(undefined, rowsOf);
@@ -80,6 +80,6 @@ export class OfflineMachine {
       if (rows.length > 0) write.add(this.#space, rows);
     await called<void>((done) => write.commit(null, done));
     checkpointView.onFlushed();
-    for (const cache of this.#bodyCaches) cache.shrink(CACHE_BYTES);
+    for (const cache of this.#bodyCaches) cache.evictBodies(CACHE_BYTES);
   }
 }

@@ -5,9 +5,9 @@
  */
 import { createHash, type Hash } from 'node:crypto';
 import { decode, encodeBorrowed } from '../../protocol/codec.js';
-import { Messages } from './messages/messages.js';
-import { BodiesRow, CHUNK_KEY, eachState, KIND } from './messages/rows.js';
-import { GONE, NEW } from './messages/states.js';
+import { MessageStore } from './messages/messages.js';
+import { BodiesRow, decodeStatesRow, PAGE_KEY, ROW_KIND } from './messages/rows.js';
+import { NEW_BITS, REMOVED_BITS } from './messages/states.js';
 import type { Tables } from './tables.js';
 
 /** Raise this when the same logical state gets another digest: only digests of equal versions are compared. */
@@ -46,7 +46,7 @@ export class StateDigest {
     // The empty key holds a table's row count, which is derived too.
     if (store?.isDerived === true || key.length === 0) return;
     try {
-      if (store instanceof Messages) this.#addMessages(table, key, value);
+      if (store instanceof MessageStore) this.#addMessages(table, key, value);
       else if (codec === undefined) this.#hash(table, key, value);
       else {
         const { logical = codec.row.pack } = codec.row;
@@ -66,8 +66,8 @@ export class StateDigest {
   }
 
   #addMessages(table: string, key: Buffer, value: Buffer): void {
-    const [backlog, base, kind] = CHUNK_KEY.decode(key);
-    if (kind === KIND.states) {
+    const [backlog, base, kind] = PAGE_KEY.decode(key);
+    if (kind === ROW_KIND.states) {
       this.#hashPage(value);
       return;
     }
@@ -82,12 +82,13 @@ export class StateDigest {
     this.#page = undefined;
     let offset = 0;
     const visit = (slot: number, bits: number, ...state: [due: number, holder: number, end: number]) => {
-      const body = row.bodies.subarray(offset, offset + row.length(slot));
+      const body = row.bodies.subarray(offset, offset + row.bodyLengthAt(slot));
       offset += body.length;
-      if (bits !== GONE) this.#hash(table, encodeBorrowed([backlog, base + row.offset(slot), bits, ...state]), body);
+      if (bits !== REMOVED_BITS)
+        this.#hash(table, encodeBorrowed([backlog, base + row.idOffsetAt(slot), bits, ...state]), body);
     };
-    if (states !== undefined) eachState(states, row.count, visit);
-    else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW, 0, 0, 0);
+    if (states !== undefined) decodeStatesRow(states, row.count, visit);
+    else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW_BITS, 0, 0, 0);
   }
 
   #hash(table: string, ...fields: readonly Buffer[]): void {

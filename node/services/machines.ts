@@ -12,7 +12,7 @@ import { LastBackup } from './last-backup.js';
 import { LockCounts } from './locks/counts.js';
 import { LockService } from './locks/locks.js';
 import type { LockLimits } from './locks/rows.js';
-import { Messages } from './messages/messages.js';
+import { MessageStore } from './messages/messages.js';
 import { QueueCounts } from './queues/counts.js';
 import type { QueueLimits } from './queues/limits.js';
 import { Queues } from './queues/queues.js';
@@ -86,7 +86,7 @@ export function createShardMachine(
   group: string,
   tables = new Tables(),
   limits: MachineLimits = {},
-  messages = new Messages(),
+  messages = new MessageStore(),
   values = new ValueStore(),
   counts = new ServiceCounts(),
 ): GroupMachine {

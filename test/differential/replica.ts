@@ -11,7 +11,7 @@ import {
   type MachineLimits,
   ServiceCounts,
 } from '../../node/services/machines.js';
-import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -30,7 +30,7 @@ interface Checkpoint {
 interface State {
   readonly machine: GroupMachine;
   readonly tables: Tables;
-  readonly messages: Messages;
+  readonly messages: MessageStore;
   readonly values: ValueStore;
 }
 
@@ -104,8 +104,8 @@ export class Replica {
 
   /** Drops all message bodies and cache values from memory that the store has. */
   evict(): void {
-    this.#state.messages.shrink(0);
-    this.#state.values.shrink(0);
+    this.#state.messages.evictBodies(0);
+    this.#state.values.evictBodies(0);
   }
 
   /** Loses everything in memory, loads the last committed checkpoint and replays the entries after it. */
@@ -119,15 +119,15 @@ export class Replica {
   #apply(entry: Buffer, position: LogPosition): ApplyResult {
     // The clock of the message store is in no row. Before the switch the rate limiter reads it, as in 0.2.0, so the test
     // sets it alike on all replicas. After the switch nothing may depend on it, so restarted replicas get a wrong one.
-    if ((position.version ?? 0) <= RULES_V3) this.#state.messages.pass(position.time);
-    else if (this.#wasRestarted) this.#state.messages.pass(0);
+    if ((position.version ?? 0) <= RULES_V3) this.#state.messages.setTime(position.time);
+    else if (this.#wasRestarted) this.#state.messages.setTime(0);
     return this.machine.applyEntry(entry, position);
   }
 
   #load(): State {
     const [group, store] = [this.#group, this.#store];
     const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));
-    const messages = new Messages(reader(MESSAGES_TABLE));
+    const messages = new MessageStore(reader(MESSAGES_TABLE));
     const values = new ValueStore(reader(VALUES_TABLE));
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, keyPrefixOf(table)));
     const machine =

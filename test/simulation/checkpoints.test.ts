@@ -1,6 +1,6 @@
 /** Checkpoints: a start reads only what is behind the last one, and older log is removed. */
 import { expect } from 'chai';
-import { CHUNK_KEY } from '../../node/services/messages/rows.js';
+import { PAGE_KEY } from '../../node/services/messages/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { agreed, drained, Load, led, running, SMALL, SOON_MS } from './words.js';
@@ -100,7 +100,7 @@ describe('checkpoints with small log budgets', () => {
         for (const { key } of rows) {
           if (!key.toString('latin1').startsWith(MESSAGES)) continue;
           // A message that is lent has two rows: its body, and its state.
-          const [queue, store] = CHUNK_KEY.decode(key.subarray(MESSAGES.length));
+          const [queue, store] = PAGE_KEY.decode(key.subarray(MESSAGES.length));
           written.add(`${queue} ${store}`);
         }
     };

@@ -49,11 +49,11 @@ describe('replicated wall-clock time', () => {
     cluster.leap(8 * HOUR - 60_000);
     cluster.start(...cluster.ids);
     const leader = await led(cluster);
-    await cluster.until(() => jobs(leader)?.ready === 1, SOON_MS);
+    await cluster.until(() => jobs(leader)?.readyCount === 1, SOON_MS);
     const then = last();
     await cluster.pass(50_000);
-    expect([jobs(leader)?.ready, last()]).to.deep.equal([1, then]);
-    await cluster.until(() => jobs(leader)?.ready === 2, 11_000);
+    expect([jobs(leader)?.readyCount, last()]).to.deep.equal([1, then]);
+    await cluster.until(() => jobs(leader)?.readyCount === 2, 11_000);
   });
 
   for (const wrong_ms of [YEAR, -YEAR])

@@ -22,7 +22,7 @@ describe('unconfirmed deliveries', () => {
   });
 
   const backlog = () => cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
-  const lent = () => (backlog()?.size ?? 0) - (backlog()?.ready ?? 0);
+  const lent = () => (backlog()?.size ?? 0) - (backlog()?.readyCount ?? 0);
 
   it('never loses a message if its dequeue is aborted, whatever the timing', async () => {
     for (let ms = 0; ms < 8; ms += 0.5) {

@@ -5,7 +5,7 @@ import { decodeEntry } from '../../node/services/entry.js';
 import { numberKey, stringKey } from '../../node/services/keys.js';
 import { createShardMachine, ServiceCounts } from '../../node/services/machines.js';
 import { counterOf } from '../../node/services/message-ids.js';
-import { Messages } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
 import type { CommittedEntry } from './shadow.js';
@@ -32,7 +32,7 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
   const tables = new Tables();
   const values = new ValueStore();
   const counts = new ServiceCounts();
-  const machine = createShardMachine(group, tables, {}, new Messages(), values, counts);
+  const machine = createShardMachine(group, tables, {}, new MessageStore(), values, counts);
   const rows = tables.open('cache.keys', stringKey, KEY_ROW);
   const lines = tables.open('cache.lines', stringKey, LINE_ROW);
   const counters = tables.open('cache.versions', numberKey, numberRow);
@@ -59,6 +59,6 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
 
 /** Copies a value, because the store goes on changing. The body has the key before the value. */
 function valueAt(values: ValueStore, place: number): Buffer | null {
-  const body = place === 0 ? undefined : values.find('')?.body(place);
+  const body = place === 0 ? undefined : values.find('')?.findBody(place);
   return body === undefined ? null : Buffer.from(body.subarray(2 + body.readUInt16BE()));
 }

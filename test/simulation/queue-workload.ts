@@ -122,7 +122,7 @@ export class QueueWork implements Work {
         const [messages] = this.#cluster.node(id).groups.messageStoresOf(group);
         for (const queue of this.#swarm.queues) {
           const backlog = messages?.find(queue);
-          lent += (backlog?.size ?? 0) - (backlog?.ready ?? 0);
+          lent += (backlog?.size ?? 0) - (backlog?.readyCount ?? 0);
         }
       }
     return lent;

@@ -21,7 +21,7 @@ describe('a cluster with one member on the first release', () => {
 
   const lent = () => {
     const jobs = cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
-    return (jobs?.size ?? 0) - (jobs?.ready ?? 0);
+    return (jobs?.size ?? 0) - (jobs?.readyCount ?? 0);
   };
   const write = () => client.cache().set('city', 'Bern', { durability: 'quorum' });
 
@@ -100,9 +100,9 @@ describe('a cluster with a member that supports entries up to version 2', () => 
   it('measures job delays in cluster time instead of wall-clock time', async () => {
     await wait(3000);
     await cluster.pass(2900);
-    expect([isDated(), jobs()?.ready]).to.deep.equal([false, 0]);
+    expect([isDated(), jobs()?.readyCount]).to.deep.equal([false, 0]);
     await cluster.pass(200);
-    expect([isDated(), jobs()?.ready]).to.deep.equal([false, 1]);
+    expect([isDated(), jobs()?.readyCount]).to.deep.equal([false, 1]);
     await cluster.pass(10_000);
     expect(cluster.converged('s0'), 'all replicas converged').to.be.a('number');
   });
@@ -112,7 +112,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     await update();
     await cluster.until(() => isDated() === true, SOON_MS);
     const leader = await sleep(...cluster.ids);
-    await cluster.until(() => jobs(leader)?.ready === 1, SOON_MS);
+    await cluster.until(() => jobs(leader)?.readyCount === 1, SOON_MS);
   });
 
   it('uses wall-clock time even if the upgraded member is down when the other nodes restart', async () => {
@@ -120,7 +120,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     await sleep('n1', 'n2');
     await wait(HOUR);
     const leader = await sleep('n1', 'n2');
-    await cluster.until(() => jobs(leader)?.ready === 1, SOON_MS);
+    await cluster.until(() => jobs(leader)?.readyCount === 1, SOON_MS);
   });
 
   it('does not use wall-clock time while a down member may still run the previous release', async () => {
@@ -128,7 +128,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     await wait(HOUR);
     const leader = await sleep('n1', 'n2');
     await cluster.pass(5000);
-    expect(jobs(leader)?.ready).to.equal(0);
+    expect(jobs(leader)?.readyCount).to.equal(0);
   });
 
   it('keeps a cache write if its owner dies, and stops gracefully within 500 ms', async () => {

@@ -236,7 +236,7 @@ describe('cache lines in a shard', () => {
     const values = new ValueStore();
     shard = new Replica(createShardMachine('s0', new Tables(), {}, undefined, values));
     for (let i = 0; i < 6000; i++) write(i, null, 0, i % 100 === 0 ? `kept ${i}` : 'hot');
-    const first = values.find('')?.first()?.id ?? 0;
+    const first = values.find('')?.firstReady()?.id ?? 0;
     expect(first).to.be.above(6000 - 4200);
     expect(value('kept 0')).to.equal(0);
     expect(value('kept 5900')).to.equal(5900);

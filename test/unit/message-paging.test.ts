@@ -1,6 +1,6 @@
 /** The store of messages: bodies come and go between memory and the state store, and nobody can tell by what is answered. */
 import { expect } from 'chai';
-import { Messages } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
 import { type ShownRow, shownRows } from './message-store-rows.js';
 import { drain, fill, stored } from './message-words.js';
 
@@ -12,7 +12,7 @@ describe('message store paging', () => {
       fill(store, 1, 1000, 256, 'near');
       const before = shownRows(store);
       stateStore.checkpoint(store);
-      store.shrink(640_000);
+      store.evictBodies(640_000);
       expect(store.resident).to.be.within(500_000, 640_000);
       drain(store, 900, 256);
       drain(store, 900, 256, 'near');
@@ -31,7 +31,7 @@ describe('message store paging', () => {
       stateStore.checkpoint(store);
       drain(store, 200, 256);
       stateStore.checkpoint(store);
-      store.shrink(0);
+      store.evictBodies(0);
       drain(store, 1, 256);
       expect(store.resident).to.be.within(39 * 256, 40 * 256);
       drain(store, 39, 256);
@@ -41,15 +41,15 @@ describe('message store paging', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 500, 256);
       const { resident } = store;
-      store.shrink(0);
+      store.evictBodies(0);
       expect(store.resident, 'not yet in a checkpoint').to.equal(resident);
       store.beginCheckpoint();
       while (!stateStore.take(store, 1 << 20));
-      store.shrink(0);
+      store.evictBodies(0);
       expect(store.resident, 'written but not flushed').to.equal(resident);
       stateStore.flush(store);
       fill(store, 501, 501, 256);
-      store.shrink(0);
+      store.evictBodies(0);
       expect(store.resident, 'the page of the new message').to.be.within(256, 65_536);
       drain(store, 501, 256);
     });
@@ -61,12 +61,12 @@ describe('message store paging', () => {
       fill(store, 1, 10, 5, 'a');
       stateStore.checkpoint(store);
       const rows = shownRows(store);
-      store.shrink(50_000);
+      store.evictBodies(50_000);
       expect(shownRows(store)).to.deep.equal(rows);
       const loaded = open();
       stateStore.restore(loaded);
       expect(shownRows(loaded)).to.deep.equal(rows);
-      const other = new Messages();
+      const other = new MessageStore();
       fill(other, 1, 10, 5, 'a');
       fill(other, 301, 1000, 256);
       expect(shownRows(other)).to.deep.equal(rows);
@@ -76,12 +76,12 @@ describe('message store paging', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 3, 10);
       stateStore.checkpoint(store);
-      store.shrink(0);
+      store.evictBodies(0);
       const [key = ''] = stateStore.rows.keys();
       const row = stateStore.rows.get(key) as Buffer;
       const met = (value: Buffer): void => {
         stateStore.rows.set(key, value);
-        store.of('jobs').first();
+        store.getOrCreate('jobs').firstReady();
       };
       const other = (count: number, bytes: number): Buffer => {
         const { stateStore: another, store: source } = stored();
@@ -99,7 +99,9 @@ describe('message store paging', () => {
       expect(() => met(row.subarray(0, 20))).to.throw('is truncated');
       expect(() => met(Buffer.concat([Buffer.from([9]), row.subarray(1)]))).to.throw('format 9');
       stateStore.rows.delete(key);
-      expect(() => store.of('jobs').body(2)).to.throw('message page at 1 of queue jobs is neither in memory nor');
+      expect(() => store.getOrCreate('jobs').findBody(2)).to.throw(
+        'message page at 1 of queue jobs is neither in memory nor',
+      );
       expect(() => [...store.rows()]).to.throw('neither in memory');
       stateStore.rows.set(key, row);
       drain(store, 3, 10);
@@ -113,7 +115,7 @@ describe('message store paging', () => {
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
-      expect([loaded.size, loaded.of('jobs').bytes, loaded.dirtyBytes]).to.deep.equal([1000, 256_000, 0]);
+      expect([loaded.size, loaded.getOrCreate('jobs').bytes, loaded.dirtyBytes]).to.deep.equal([1000, 256_000, 0]);
       expect([loaded.resident, stateStore.reads]).to.deep.equal([0, 0]);
       drain(loaded, 250, 256);
       expect(stateStore.reads, 'the first page').to.equal(1);
@@ -127,13 +129,16 @@ describe('message store paging', () => {
       fill(store, 1, 1000, 256);
       stateStore.checkpoint(store);
       drain(store, 300, 256);
-      for (let id = 400; id < 500; id += 3) store.of('jobs').remove(id);
+      for (let id = 400; id < 500; id += 3) store.getOrCreate('jobs').remove(id);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
-      expect([loaded.size, loaded.of('jobs').bytes]).to.deep.equal([store.size, store.of('jobs').bytes]);
-      expect(loaded.of('jobs').first()?.id).to.equal(301);
-      expect(loaded.of('jobs').body(403)).to.equal(undefined);
+      expect([loaded.size, loaded.getOrCreate('jobs').bytes]).to.deep.equal([
+        store.size,
+        store.getOrCreate('jobs').bytes,
+      ]);
+      expect(loaded.getOrCreate('jobs').firstReady()?.id).to.equal(301);
+      expect(loaded.getOrCreate('jobs').findBody(403)).to.equal(undefined);
       expect(shownRows(loaded)).to.deep.equal(shownRows(store));
       expect(stateStore.checkpoint(loaded)).to.equal(0);
       drain(loaded, loaded.size, 256);
@@ -198,7 +203,7 @@ describe('message store paging', () => {
       const { stateStore, store } = stored();
       for (const queue of queues) fill(store, 1, 4000, 256, queue);
       stateStore.checkpoint(store);
-      store.shrink(0);
+      store.evictBodies(0);
       return { stateStore, store };
     }
 
@@ -239,7 +244,7 @@ describe('message store paging', () => {
       for (let turn = 0; turn < 10_000; turn++) store.prefetch(1 << 20);
       const credit = stateStore.reads - reads;
       expect(credit, 'in proportion').to.be.within(3, 6);
-      store.shrink(0);
+      store.evictBodies(0);
       store.prefetch(1 << 20);
       expect(stateStore.reads - reads, 'evicted bodies are not prefetched again').to.equal(credit);
     });
@@ -256,8 +261,8 @@ describe('message store paging', () => {
 });
 
 /** A store with these rows. */
-function restoredFrom(rows: readonly ShownRow[]): Messages {
-  const store = new Messages();
+function restoredFrom(rows: readonly ShownRow[]): MessageStore {
+  const store = new MessageStore();
   for (const [key, value] of rows) store.load(Buffer.from(key, 'hex'), Buffer.from(value, 'latin1'));
   return store;
 }

@@ -3,22 +3,23 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { MessageQueue } from '../../node/services/messages/message-queue.js';
-import { Messages } from '../../node/services/messages/messages.js';
-import { given, STATES, withState } from '../../node/services/messages/states.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
+import { markDelivered, STATES, withState } from '../../node/services/messages/states.js';
 import { StoredMessages, shownRows } from './message-store-rows.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */
 function change(queue: MessageQueue, id: number, state: number, next: (word: number) => number): boolean {
   const spot = queue.find(id);
-  if (spot === undefined || spot.chunk.stateAt(spot.slot) !== state) return false;
-  const fate = spot.chunk.fateOf(spot.slot);
-  queue.turn(spot, { ...fate, word: next(fate.word) });
+  if (spot === undefined || spot.page.stateAt(spot.slot) !== state) return false;
+  const fate = spot.page.recordAt(spot.slot);
+  queue.setState(spot, { ...fate, bits: next(fate.bits) });
   return true;
 }
 
-const lend = (queue: MessageQueue, id: number) => change(queue, id, STATES.ready, (word) => given(word, STATES.lent));
+const lend = (queue: MessageQueue, id: number) =>
+  change(queue, id, STATES.ready, (word) => markDelivered(word, STATES.reserved));
 const giveBack = (queue: MessageQueue, id: number) =>
-  change(queue, id, STATES.lent, (word) => withState(word, STATES.ready));
+  change(queue, id, STATES.reserved, (word) => withState(word, STATES.ready));
 
 type Step =
   | { do: 'append'; queue: string; lengths: readonly number[]; skip: number }
@@ -105,7 +106,7 @@ const steps = fc.array(
 /** The store, and next to it lists. */
 class Pair {
   readonly stateStore = new StoredMessages();
-  store = new Messages(this.stateStore.read);
+  store = new MessageStore(this.stateStore.read);
   lists: Lists = emptyLists();
   /** The lists as they were at the cut under way, and at the last one that was flushed. */
   atCut: Lists | undefined;
@@ -143,7 +144,7 @@ class Pair {
         if (this.atCut !== undefined) this.#write(step.bytes, step.to_end, this.atCut);
         break;
       case 'shrink':
-        this.store.shrink(step.bytes);
+        this.store.evictBodies(step.bytes);
         if (this.atCut === undefined && this.store.dirtyBytes === 0) {
           const spare = this.#appended ? QUEUES.length * 65_536 : 0;
           expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
@@ -155,7 +156,7 @@ class Pair {
         this.store.prefetch(step.bytes);
         break;
       case 'restart':
-        this.store = new Messages(this.stateStore.read);
+        this.store = new MessageStore(this.stateStore.read);
         this.stateStore.lose();
         this.stateStore.restore(this.store);
         this.lists = copyOf(this.flushed);
@@ -170,12 +171,12 @@ class Pair {
     let size = 0;
     for (const name of QUEUES) {
       const list = this.#list(name);
-      const backlog = this.store.of(name);
+      const backlog = this.store.getOrCreate(name);
       expect(backlog.size).to.equal(list.length);
       expect(backlog.bytes).to.equal(list.reduce((sum, { body }) => sum + body.length, 0));
       const ready = list.filter(({ lent }) => !lent);
-      expect(backlog.ready).to.equal(ready.length);
-      const first = backlog.first();
+      expect(backlog.readyCount).to.equal(ready.length);
+      const first = backlog.firstReady();
       expect(first?.id).to.equal(ready[0]?.id);
       if (first !== undefined) same(first.body, ready[0]?.body);
       size += list.length;
@@ -188,18 +189,18 @@ class Pair {
     const id = this.#next++;
     this.#appended = true;
     this.#list(name).push({ id, body: Buffer.from(body), times: 0, lent: false });
-    this.store.of(name).append(id, body);
+    this.store.getOrCreate(name).append(id, body);
     body.fill(0);
   }
 
   #shift(name: string): void {
-    const first = this.store.of(name).first();
+    const first = this.store.getOrCreate(name).firstReady();
     const list = this.#list(name);
     const at = list.findIndex(({ lent }) => !lent);
     const [expected] = at === -1 ? [] : list.splice(at, 1);
     expect(first?.id).to.equal(expected?.id);
     if (first === undefined) return;
-    expect(this.store.of(name).remove(first.id)).to.equal(true);
+    expect(this.store.getOrCreate(name).remove(first.id)).to.equal(true);
     same(first.body, expected?.body);
   }
 
@@ -208,8 +209,8 @@ class Pair {
     const at = list.findIndex(({ lent }) => !lent);
     const one = list[at];
     if (one === undefined) return;
-    expect(lend(this.store.of(name), one.id)).to.equal(true);
-    expect(lend(this.store.of(name), one.id), 'twice').to.equal(false);
+    expect(lend(this.store.getOrCreate(name), one.id)).to.equal(true);
+    expect(lend(this.store.getOrCreate(name), one.id), 'twice').to.equal(false);
     list[at] = { ...one, times: one.times + 1, lent: true };
   }
 
@@ -218,23 +219,23 @@ class Pair {
     const list = this.#list(name);
     const lent = list.filter((one) => one.lent);
     for (const one of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
-      expect(giveBack(this.store.of(name), one.id)).to.equal(true);
-      expect(giveBack(this.store.of(name), one.id), 'twice').to.equal(false);
+      expect(giveBack(this.store.getOrCreate(name), one.id)).to.equal(true);
+      expect(giveBack(this.store.getOrCreate(name), one.id), 'twice').to.equal(false);
       list[list.indexOf(one)] = { ...one, lent: false };
     }
   }
 
   #remove(name: string, which: number): void {
     const list = this.#list(name);
-    const backlog = this.store.of(name);
+    const backlog = this.store.getOrCreate(name);
     const at = list.length === 0 ? 0 : which % list.length;
     const one = list[at];
     expect(backlog.remove(this.#next + 1), 'a future ID').to.equal(false);
     if (one === undefined) return;
-    same(backlog.body(one.id), one.body);
+    same(backlog.findBody(one.id), one.body);
     expect(backlog.remove(one.id)).to.equal(true);
     expect(backlog.remove(one.id), 'twice').to.equal(false);
-    expect(backlog.body(one.id)).to.equal(undefined);
+    expect(backlog.findBody(one.id)).to.equal(undefined);
     list.splice(at, 1);
   }
 
@@ -269,10 +270,10 @@ describe('message store under random operations', () => {
           shownRows(storeOf(pair.lists)),
         );
         for (const name of QUEUES) pair.giveBack(name);
-        for (const name of QUEUES) pair.take({ do: 'shift', queue: name, count: pair.store.of(name).size });
+        for (const name of QUEUES) pair.take({ do: 'shift', queue: name, count: pair.store.getOrCreate(name).size });
         while (pair.atCut !== undefined) pair.take({ do: 'write', bytes: 1000, to_end: true });
         pair.stateStore.checkpoint(pair.store);
-        pair.store.shrink(0);
+        pair.store.evictBodies(0);
         expect(pair.stateStore.rows.size, 'an empty store leaves no rows').to.equal(0);
         expect(pair.store.resident).to.equal(0);
       }),
@@ -282,11 +283,11 @@ describe('message store under random operations', () => {
 });
 
 /** A store in which these messages are all that ever happened. */
-function storeOf(lists: Lists): Messages {
-  const store = new Messages();
+function storeOf(lists: Lists): MessageStore {
+  const store = new MessageStore();
   for (const [name, list] of lists)
     for (const { id, body, times, lent } of list) {
-      const backlog = store.of(name);
+      const backlog = store.getOrCreate(name);
       backlog.append(id, body);
       for (let i = 0; i < times; i++) {
         lend(backlog, id);

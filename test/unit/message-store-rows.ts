@@ -1,6 +1,6 @@
 /** Words for tests of the store of messages: a state store as it is on disk, and cuts that are told to it in slices. */
-import { Messages } from '../../node/services/messages/messages.js';
-import { BodiesRow, CHUNK_KEY, KIND } from '../../node/services/messages/rows.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
+import { BodiesRow, PAGE_KEY, ROW_KIND } from '../../node/services/messages/rows.js';
 import type { RowSink, RowStore } from '../../node/services/part.js';
 
 /** A row as one looks at it. */
@@ -51,10 +51,13 @@ export class StoredMessages {
   /** Messages with whose bodies rows were told of the cut under way: queue and id. */
   messagesTold(): [string, number][] {
     return this.#slices.flatMap(([hex, value]) => {
-      const [queue, stateStore, kind] = CHUNK_KEY.decode(Buffer.from(hex, 'hex'));
-      if (kind !== KIND.bodies || value === null) return [];
+      const [queue, stateStore, kind] = PAGE_KEY.decode(Buffer.from(hex, 'hex'));
+      if (kind !== ROW_KIND.bodies || value === null) return [];
       const row = new BodiesRow(value);
-      return Array.from({ length: row.count }, (_, slot): [string, number] => [queue, stateStore + row.offset(slot)]);
+      return Array.from({ length: row.count }, (_, slot): [string, number] => [
+        queue,
+        stateStore + row.idOffsetAt(slot),
+      ]);
     });
   }
 
@@ -93,8 +96,8 @@ export class StoredMessages {
   }
 
   /** A store that has nothing but its rows. */
-  restored(): Messages {
-    const store = new Messages();
+  restored(): MessageStore {
+    const store = new MessageStore();
     this.restore(store);
     return store;
   }

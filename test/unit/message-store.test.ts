@@ -11,13 +11,13 @@ describe('message store', () => {
       const { store } = stored();
       const lengths = [0, 1, 5000, 65_535, 65_536, 65_537, 300_000, 2];
       const memory = lengths.map((bytes, i) => bodyOf(i + 1, bytes));
-      for (const [i, body] of memory.entries()) store.of('jobs').append(i + 1, body);
+      for (const [i, body] of memory.entries()) store.getOrCreate('jobs').append(i + 1, body);
       for (const body of memory) body.fill(0);
       for (const [i, bytes] of lengths.entries()) {
         expect(
           store
-            .of('jobs')
-            .body(i + 1)
+            .getOrCreate('jobs')
+            .findBody(i + 1)
             ?.equals(bodyOf(i + 1, bytes)),
           `${bytes} bytes`,
         ).to.equal(true);
@@ -27,25 +27,25 @@ describe('message store', () => {
     it('never modifies a body that it has returned', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 10, 100);
-      const body = store.of('jobs').first()?.body;
+      const body = store.getOrCreate('jobs').firstReady()?.body;
       drain(store, 10, 100);
       fill(store, 11, 2000, 100);
       stateStore.checkpoint(store);
-      store.shrink(0);
+      store.evictBodies(0);
       fill(store, 2001, 4000, 100);
       expect(body?.equals(bodyOf(1, 100))).to.equal(true);
     });
 
     it('finds and removes a message by ID, and ignores unknown IDs', () => {
       const { store } = stored();
-      const jobs = store.of('jobs');
+      const jobs = store.getOrCreate('jobs');
       for (let id = 5; id <= 5000; id += 5) jobs.append(id, bodyOf(id, 10));
-      expect([0, 1, 4, 6, 2501, 5001, 9999].map((id) => jobs.body(id))).to.deep.equal(new Array(7).fill(undefined));
+      expect([0, 1, 4, 6, 2501, 5001, 9999].map((id) => jobs.findBody(id))).to.deep.equal(new Array(7).fill(undefined));
       expect(jobs.remove(2501)).to.equal(false);
       expect(jobs.remove(2500)).to.equal(true);
       expect(jobs.remove(2500)).to.equal(false);
-      expect(jobs.body(2500)).to.equal(undefined);
-      expect(jobs.body(2505)?.equals(bodyOf(2505, 10))).to.equal(true);
+      expect(jobs.findBody(2500)).to.equal(undefined);
+      expect(jobs.findBody(2505)?.equals(bodyOf(2505, 10))).to.equal(true);
       expect([jobs.size, jobs.bytes]).to.deep.equal([999, 9990]);
     });
 
@@ -54,8 +54,8 @@ describe('message store', () => {
       const body = bodyOf(1, 256);
       const before = heapUsed();
       for (let id = 1; id <= 1_000_000; id++) {
-        store.of('jobs').append(id, body);
-        store.of('jobs').remove(id);
+        store.getOrCreate('jobs').append(id, body);
+        store.getOrCreate('jobs').remove(id);
       }
       expect(heapUsed() - before).to.be.at.most(300_000);
       expect(store.resident).to.be.at.most(65_536);
@@ -67,7 +67,7 @@ describe('message store', () => {
       fill(store, 1, 10_000, 256);
       const full = store.resident;
       expect(full).to.be.within(2_560_000, 2_700_000);
-      for (let id = 2000; id <= 6999; id++) store.of('jobs').remove(id);
+      for (let id = 2000; id <= 6999; id++) store.getOrCreate('jobs').remove(id);
       expect(store.resident).to.be.at.most(full / 2 + 2 * 65_536);
       drain(store, 5000, 256);
       expect(store.resident).to.be.at.most(65_536);
@@ -79,7 +79,7 @@ describe('message store', () => {
         fill(store, 1, 20, 256, `q${i}`);
         drain(store, 20, 256, `q${i}`);
       }
-      expect([store.queues, store.size, store.bytes]).to.deep.equal([0, 0, 0]);
+      expect([store.nonEmptyQueueCount, store.size, store.bytes]).to.deep.equal([0, 0, 0]);
       expect(store.resident + store.indexed, 'some buffers are kept for reuse').to.be.at.most(300 * 10_000);
     });
 
@@ -88,13 +88,13 @@ describe('message store', () => {
       const count = 1_000_000;
       const body = Buffer.alloc(16, 7);
       const before = heapUsed();
-      for (let id = 1; id <= count; id++) store.of('jobs').append(id, body);
+      for (let id = 1; id <= count; id++) store.getOrCreate('jobs').append(id, body);
       expect(heapUsed() - before, 'bytes of heap').to.be.at.most(8 * count);
       expect(store.indexed).to.be.at.most(24 * count);
       store.beginCheckpoint();
       while (!store.write({ full: false, put() {}, room: (_, bytes) => Buffer.alloc(bytes), delete() {} }));
       stateStore.flush(store);
-      store.shrink(0);
+      store.evictBodies(0);
       expect(store.resident).to.equal(0);
       expect(heapUsed() - before, 'heap bytes when all bodies are evicted').to.be.at.most(8 * count);
     });
@@ -130,7 +130,7 @@ describe('message store', () => {
       stateStore.checkpoint(store);
       const bytes = stateStore.bytesTold;
       for (let id = 1; id <= 10_000; id += 2) {
-        store.of('jobs').remove(id);
+        store.getOrCreate('jobs').remove(id);
         if (id % 1000 === 1) stateStore.checkpoint(store);
       }
       stateStore.checkpoint(store);
@@ -142,18 +142,18 @@ describe('message store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 256, 200);
       stateStore.checkpoint(store);
-      for (let id = 1; id <= 256; id++) if (id !== 100) store.of('jobs').remove(id);
+      for (let id = 1; id <= 256; id++) if (id !== 100) store.getOrCreate('jobs').remove(id);
       stateStore.checkpoint(store);
       expect([...stateStore.rows.values()].reduce((sum, { length }) => sum + length, 0)).to.be.within(200, 300);
       expect(store.indexed).to.be.at.most(16 * 16);
-      expect(store.of('jobs').body(100)?.equals(bodyOf(100, 200))).to.equal(true);
+      expect(store.getOrCreate('jobs').findBody(100)?.equals(bodyOf(100, 200))).to.equal(true);
       expect(shownRows(stateStore.restored())).to.deep.equal(shownRows(store));
     });
 
     it('omits the bodies of removed messages from a page that still has other messages', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 256, 200);
-      for (let id = 1; id <= 256; id++) if (id % 8 !== 0) store.of('jobs').remove(id);
+      for (let id = 1; id <= 256; id++) if (id % 8 !== 0) store.getOrCreate('jobs').remove(id);
       expect(stateStore.checkpoint(store)).to.equal(1);
       expect(stateStore.bytesTold).to.be.within(32 * 200, 32 * 200 + 400);
       fill(store, 257, 257, 200);
@@ -184,7 +184,7 @@ describe('message store', () => {
         const bytes = stateStore.bytesTold;
         expect(stateStore.checkpoint(store)).to.equal(1);
         expect(stateStore.bytesTold - bytes).to.be.at.most(20_000);
-        store.shrink(0);
+        store.evictBodies(0);
       }
       expect(stateStore.rows.size, 'pages').to.be.at.most(20);
       drain(store, 1000, 256);
@@ -230,11 +230,11 @@ describe('message store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 1000, 100);
       stateStore.checkpoint(store);
-      for (let id = 1; id <= 1000; id += 2) store.of('jobs').remove(id);
+      for (let id = 1; id <= 1000; id += 2) store.getOrCreate('jobs').remove(id);
       const then = shownRows(store);
       store.beginCheckpoint();
       expect(stateStore.take(store, 1)).to.equal(false);
-      for (let id = 2; id <= 900; id += 2) store.of('jobs').remove(id);
+      for (let id = 2; id <= 900; id += 2) store.getOrCreate('jobs').remove(id);
       while (!stateStore.take(store, 20));
       stateStore.flush(store);
       expect(shownRows(stateStore.restored())).to.deep.equal(then);
@@ -256,7 +256,7 @@ describe('message store', () => {
       const { stateStore, store } = stored();
       fill(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
-      for (let id = 100; id <= 20_000; id += 200) store.of('jobs').remove(id);
+      for (let id = 100; id <= 20_000; id += 200) store.getOrCreate('jobs').remove(id);
       store.beginCheckpoint();
       let calls = 0;
       for (let all = false; !all; calls++) {

@@ -4,20 +4,20 @@ import { readConfig } from '../../node/config.js';
 import { formatPrometheus } from '../../node/observe/exposition.js';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { EMPTY_RETENTION_MS, QueueSelection } from '../../node/observe/queue-selection.js';
-import { Messages } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { lead } from '../simulation/words.js';
 
 describe('selection of queues for per-queue metrics', () => {
-  let shard: Messages;
+  let shard: MessageStore;
   let selection: QueueSelection;
   let id = 0;
 
   function fill(sizes: Record<string, number>): void {
     for (const [name, size] of Object.entries(sizes))
-      for (let i = 0; i < size; i++) shard.of(name).append(++id, Buffer.from('x'));
+      for (let i = 0; i < size; i++) shard.getOrCreate(name).append(++id, Buffer.from('x'));
   }
   function choose(now = 0, shards = [shard]) {
     const { queues, omitted } = selection.update(new Set(shards), now);
@@ -25,7 +25,7 @@ describe('selection of queues for per-queue metrics', () => {
   }
 
   beforeEach(() => {
-    shard = new Messages();
+    shard = new MessageStore();
     selection = new QueueSelection(2);
   });
 
@@ -44,8 +44,8 @@ describe('selection of queues for per-queue metrics', () => {
   it('keeps an empty queue for the retention period, then replaces it with another queue', () => {
     fill({ a: 1, b: 1, c: 1 });
     choose();
-    const spot = shard.of('a').find(id - 2);
-    if (spot !== undefined) shard.of('a').drop(spot);
+    const spot = shard.getOrCreate('a').find(id - 2);
+    if (spot !== undefined) shard.getOrCreate('a').removeAt(spot);
     expect(choose(EMPTY_RETENTION_MS - 1)).to.deep.equal(['a,b', 1]);
     expect(choose(EMPTY_RETENTION_MS)).to.deep.equal(['b,c', 0]);
   });

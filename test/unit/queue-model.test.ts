@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { Command, Effects, Position } from '../../node/services/machine.js';
-import { Messages } from '../../node/services/messages/messages.js';
+import { MessageStore } from '../../node/services/messages/messages.js';
 import { OperationDispatcher } from '../../node/services/operations.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Queues } from '../../node/services/queues/queues.js';
@@ -153,7 +153,7 @@ describe('queues of a shard under random operations', () => {
 
   /** The queues of a shard; the lane number of a command is the index of its entry. */
   class Shard {
-    readonly messages = new Messages();
+    readonly messages = new MessageStore();
     readonly #tables = new Tables();
     readonly service = new Queues(this.#tables, this.messages, limits);
     readonly #operations = new OperationDispatcher([this.service]);

@@ -4,7 +4,7 @@ import { keyPrefixOf } from '../../node/services/cut.js';
 import { encodeFirstCommandEntry } from '../../node/services/entry.js';
 import { type Outcome, PENDING } from '../../node/services/machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
 import { Tables } from '../../node/services/tables.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -18,7 +18,7 @@ const B = 12;
 /** A shard with two sessions that number their commands by themselves. */
 function shard(limits: Partial<QueueLimits> = {}) {
   const tables = new Tables();
-  const messages = new Messages();
+  const messages = new MessageStore();
   const replica = new Replica(createShardMachine('s0', tables, { queue: { ...QUEUE_LIMITS, ...limits } }, messages));
   const lanes = new Map<number, number>();
   const next = (session: number): number => {
@@ -103,7 +103,7 @@ describe('queue state machine', () => {
         const value = store().get(Buffer.concat([keyPrefixOf(MESSAGES_TABLE), key]).toString('hex'));
         return value === undefined ? undefined : Buffer.from(value, 'hex');
       };
-      const messages = new Messages(read);
+      const messages = new MessageStore(read);
       return { messages, replica: new Replica(createShardMachine('s0', tables, {}, messages)) };
     };
     const body = (i: number) => valueBytes(`${i}:${'x'.repeat(i)}`);
@@ -113,7 +113,7 @@ describe('queue state machine', () => {
     const cut = replica.machine.beginCheckpoint();
     while (cut.next(1000) !== null);
     cut.onFlushed();
-    messages.shrink(0);
+    messages.evictBodies(0);
     expect(messages.resident).to.equal(0);
     const copies = new StrictTables();
     const again = open(() => tables.store, copies);

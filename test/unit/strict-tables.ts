@@ -8,7 +8,7 @@
 import { VALUES_TABLE } from '../../node/services/cache/entries.js';
 import { CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
 import type { KeyCodec } from '../../node/services/keys.js';
-import { MESSAGES_TABLE, Messages } from '../../node/services/messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
 import { IDS_TABLE } from '../../node/services/queues/recent-ids.js';
 import { type RowCodec, StoredTable } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
@@ -180,7 +180,7 @@ class StrictTable<K, V> extends StoredTable<K, V> {
 function withMessagesAlike(store: StoreRows): StoreRows {
   const alike = new Map([...store].filter(([key]) => !isMessage(key)));
   for (const name of STORES) {
-    const messages = new Messages();
+    const messages = new MessageStore();
     for (const key of [...store.keys()].filter((one) => one.startsWith(name)).sort())
       messages.load(Buffer.from(key.slice(name.length), 'hex'), Buffer.from(store.get(key) ?? '', 'hex'));
     for (const [key, value] of hexRows(messages.rows())) alike.set(name + key, value);

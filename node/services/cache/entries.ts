@@ -5,7 +5,7 @@
 
 import { numberKey, stringKey, tupleKey } from '../keys.js';
 import { CounterFloor, counterOf } from '../message-ids.js';
-import { Messages } from '../messages/messages.js';
+import { MessageStore } from '../messages/messages.js';
 import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
 import { earliest, type SortedIndex, type Table } from '../table.js';
@@ -30,7 +30,7 @@ const VERSION_MAX = 2 ** 52;
 const RENUMBERED_FROM = 2 ** 51;
 
 /** The messages that hold the values. */
-export class ValueStore extends Messages {
+export class ValueStore extends MessageStore {
   override get version(): number {
     return this.size === 0 ? ROWS_VERSION.oldest : 3;
   }
@@ -177,7 +177,7 @@ export class KeyStore {
   #appendBody(body: Buffer): number {
     const position = this.#lastPosition + 1;
     this.#positions.put('last', position);
-    this.#values.of('').append(position, body);
+    this.#values.getOrCreate('').append(position, body);
     return position;
   }
 
@@ -186,7 +186,7 @@ export class KeyStore {
   }
 
   #valueAt(position: number): Buffer {
-    const body = this.#values.find('')?.body(position);
+    const body = this.#values.find('')?.findBody(position);
     if (body === undefined) throw new Error(`the cache value at position ${position} is missing`);
     return body.subarray(2 + body.readUInt16BE());
   }
@@ -201,7 +201,7 @@ export class KeyStore {
   #compact(): void {
     const backlog = this.#values.find('');
     for (let i = 0; i < MOVES_PER_WRITE; i++) {
-      const first = backlog?.first();
+      const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
       if (this.#lastPosition - first.id < Math.max(COMPACTED_SPAN_MIN, SPAN_RATIO_MAX * backlog.size)) return;
       const body = Buffer.from(first.body);

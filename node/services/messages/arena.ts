@@ -6,55 +6,55 @@ export const ARENA_BYTES_MAX = 65_536;
 /** The least size with the first body; after that the size doubles. */
 const ARENA_BYTES_MIN = 64;
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** The bodies of a chunk that are in memory. */
-export class Arena {
+export class BodyArena {
   /** Bytes of the bodies that were stored. */
-  used = 0;
-  readonly #books: { resident: number };
+  usedBytes = 0;
+  readonly #usage: { residentBytes: number };
   readonly #bytes_min: number;
-  #memory = NOTHING;
+  #memory = EMPTY_BUFFER;
 
   /** `books` counts the memory. `expected`: bytes that are likely to come. */
-  constructor(books: { resident: number }, expected = 0) {
-    this.#books = books;
-    this.#bytes_min = Math.max(ARENA_BYTES_MIN, 2 ** Math.ceil(Math.log2(expected + 1)));
+  constructor(usage: { residentBytes: number }, expectedBytes = 0) {
+    this.#usage = usage;
+    this.#bytes_min = Math.max(ARENA_BYTES_MIN, 2 ** Math.ceil(Math.log2(expectedBytes + 1)));
   }
 
   /** Bytes of memory that the arena takes. */
-  get size(): number {
+  get allocatedBytes(): number {
     return this.#memory.length;
   }
 
   /** Copies one body or several, and returns their place. */
-  keep(bodies: Buffer): number {
-    const place = this.used;
-    const end = place + bodies.length;
+  append(bodies: Buffer): number {
+    const offset = this.usedBytes;
+    const end = offset + bodies.length;
     if (end > this.#memory.length) this.#grow(end);
-    bodies.copy(this.#memory, place);
-    this.used = end;
-    return place;
+    bodies.copy(this.#memory, offset);
+    this.usedBytes = end;
+    return offset;
   }
 
   /** The bytes at a place: not to be changed. */
-  at(place: number, length: number): Buffer {
-    return this.#memory.subarray(place, place + length);
+  slice(offset: number, length: number): Buffer {
+    return this.#memory.subarray(offset, offset + length);
   }
 
   /** Gives the memory back. All places become invalid. */
   clear(): void {
-    this.#books.resident -= this.#memory.length;
-    this.#memory = NOTHING;
-    this.used = 0;
+    this.#usage.residentBytes -= this.#memory.length;
+    this.#memory = EMPTY_BUFFER;
+    this.usedBytes = 0;
   }
 
   #grow(needed: number): void {
     // Bodies that are read back from the state store arrive all at once, and hardly any follow.
     const doubled = Math.min(Math.max(2 * this.#memory.length, this.#bytes_min), ARENA_BYTES_MAX);
     const memory = Buffer.allocUnsafeSlow(Math.max(needed, doubled));
-    this.#memory.copy(memory, 0, 0, this.used);
-    this.#books.resident += memory.length - this.#memory.length;
+    this.#memory.copy(memory, 0, 0, this.usedBytes);
+    this.#usage.residentBytes += memory.length - this.#memory.length;
     this.#memory = memory;
   }
 }

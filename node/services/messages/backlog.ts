@@ -1,29 +1,29 @@
 /** The messages of one queue that have the same priority, by id, in chunks. The first message is found at once, any other by binary search. */
-import { Chunk, type Fate, FRESH } from './chunk.js';
-import { Ledger } from './ledger.js';
+import { MessagePage, NEW_RECORD, type StateRecord } from './chunk.js';
+import { StoreContext } from './ledger.js';
 import { STATES } from './states.js';
-import { StateCounts, type Tally } from './tally.js';
+import { type QueueTotals, StateCounts } from './tally.js';
 
 /** Where a message is. Valid until a message is added to this backlog or removed from it. */
-export interface Spot {
+export interface MessageLocation {
   readonly backlog: Backlog;
   readonly id: number;
-  readonly chunk: Chunk;
+  readonly page: MessagePage;
   /** `at`: index of the chunk in the backlog. `slot`: index of the message in the chunk. */
-  readonly at: number;
+  readonly pageIndex: number;
   readonly slot: number;
 }
 
 /** A message with its body, as it is handed out. */
-export interface Message extends Spot {
+export interface LocatedMessage extends MessageLocation {
   /** Not to be changed, nor to be kept beyond the current entry. */
   readonly body: Buffer;
 }
 
 /** Bytes that a message counts for besides its body, when bodies are fetched ahead. */
-const MESSAGE_BYTES = 16;
+const MESSAGE_OVERHEAD_BYTES = 16;
 /** Most bytes that are fetched ahead for a queue that is being consumed. */
-const AHEAD_BYTES_MAX = 2 << 20;
+const PREFETCH_BYTES_MAX = 2 << 20;
 
 export class Backlog {
   /** The name under which the rows of this backlog are stored. */
@@ -31,214 +31,222 @@ export class Backlog {
   /** Messages, whatever their states. */
   size = 0;
   /** Messages that are ready. */
-  ready = 0;
+  readyCount = 0;
   /** Ascending by `base`. The last chunk may be empty as long as the state store does not know it: it takes the next messages. */
-  readonly chunks: Chunk[] = [];
-  readonly #ledger: Ledger<Chunk, Backlog>;
-  readonly #tally: Tally;
+  readonly pages: MessagePage[] = [];
+  readonly #context: StoreContext<MessagePage, Backlog>;
+  readonly #totals: QueueTotals;
   /** Bytes that may be fetched ahead: consumed messages add to them. */
-  #credit = 0;
+  #prefetchCredit = 0;
   /** Chunks before this index have no ready messages. */
-  #opening = 0;
+  #firstReadyIndex = 0;
 
   /** `tally`: the one of its queue. */
-  constructor(name: string, ledger: Ledger<Chunk, Backlog>, tally: Tally) {
+  constructor(name: string, context: StoreContext<MessagePage, Backlog>, totals: QueueTotals) {
     this.name = name;
-    this.#ledger = ledger;
-    this.#tally = tally;
+    this.#context = context;
+    this.#totals = totals;
   }
 
   /** Adds a message. Its id has to be above all ids that this queue ever had. The body is copied. */
-  append(id: number, body: Buffer, fate = FRESH): void {
-    const chunk = this.#chunkFor(id, body.length);
-    const { ready } = chunk;
-    chunk.append(id, body, fate);
-    this.#opening = Math.min(this.#opening, this.chunks.length - 1);
-    this.ready += chunk.ready - ready;
-    this.#count(1, body.length);
+  append(id: number, body: Buffer, record = NEW_RECORD): void {
+    const page = this.#pageForAppend(id, body.length);
+    const { readyCount } = page;
+    page.append(id, body, record);
+    this.#firstReadyIndex = Math.min(this.#firstReadyIndex, this.pages.length - 1);
+    this.readyCount += page.readyCount - readyCount;
+    this.#adjustCounts(1, body.length);
   }
 
   /**
    * Adds a chunk from its row of bodies in the state store, above all others. `keep`: the bodies come into memory. @throws Error when the row is no row of
    * bodies
    */
-  load(base: number, value: Buffer, keep: boolean): void {
-    const chunk = new Chunk(this.name, base, this.#ledger, this.#tally.states);
-    chunk.load(value, keep);
-    this.chunks.push(chunk);
-    this.ready += chunk.ready;
-    this.#count(chunk.live, chunk.bytes);
+  load(baseId: number, value: Buffer, keepBodies: boolean): void {
+    const page = new MessagePage(this.name, baseId, this.#context, this.#totals.stateCounts);
+    page.load(value, keepBodies);
+    this.pages.push(page);
+    this.readyCount += page.readyCount;
+    this.#adjustCounts(page.liveCount, page.bytes);
   }
 
   /** Takes over the row of states of the chunk that was loaded last. @throws Error when the row is no row of states */
-  loadStates(base: number, value: Buffer): void {
-    const chunk = this.chunks[this.chunks.length - 1];
-    if (chunk?.base !== base) throw new Error('a row of message states has no preceding row of messages');
-    const { live, bytes, ready } = chunk;
-    chunk.loadStates(value);
-    this.ready += chunk.ready - ready;
-    this.#count(chunk.live - live, chunk.bytes - bytes);
+  loadStates(baseId: number, value: Buffer): void {
+    const page = this.pages[this.pages.length - 1];
+    if (page?.baseId !== baseId) throw new Error('a row of message states has no preceding row of messages');
+    const { liveCount, bytes, readyCount } = page;
+    page.loadStates(value);
+    this.readyCount += page.readyCount - readyCount;
+    this.#adjustCounts(page.liveCount - liveCount, page.bytes - bytes);
   }
 
   /** The first message that is ready. */
-  first(): Message | undefined {
-    if (this.ready === 0) return undefined;
-    const chunk = this.#firstReadyChunk();
-    const slot = chunk.first();
-    return { backlog: this, id: chunk.idAt(slot), chunk, at: this.#opening, slot, body: this.bodyOf(chunk, slot) };
+  firstReady(): LocatedMessage | undefined {
+    if (this.readyCount === 0) return undefined;
+    const page = this.#firstReadyPage();
+    const slot = page.firstReadySlot();
+    return {
+      backlog: this,
+      id: page.idAt(slot),
+      page,
+      pageIndex: this.#firstReadyIndex,
+      slot,
+      body: this.bodyOf(page, slot),
+    };
   }
 
   /** Where a message is; undefined when it is not here. */
-  find(id: number): Spot | undefined {
-    const at = this.#at(id);
-    const chunk = this.chunks[at];
-    const slot = chunk?.find(id) ?? -1;
-    return chunk === undefined || slot === -1 ? undefined : { backlog: this, id, chunk, at, slot };
+  find(id: number): MessageLocation | undefined {
+    const pageIndex = this.#pageIndexOf(id);
+    const page = this.pages[pageIndex];
+    const slot = page?.findSlot(id) ?? -1;
+    return page === undefined || slot === -1 ? undefined : { backlog: this, id, page, pageIndex, slot };
   }
 
   /** The body of a message, not to be changed. */
-  bodyOf(chunk: Chunk, slot: number): Buffer {
-    chunk.fetch();
-    return chunk.bodyAt(slot);
+  bodyOf(page: MessagePage, slot: number): Buffer {
+    page.ensureBodiesLoaded();
+    return page.bodyAt(slot);
   }
 
   /** Changes the state of a message that stays in the queue. */
-  turn({ chunk, at, slot }: Spot, fate: Fate): void {
-    const { ready } = chunk;
-    chunk.turn(slot, fate);
-    this.ready += chunk.ready - ready;
-    this.#opening = Math.min(this.#opening, at);
+  setState({ page, pageIndex, slot }: MessageLocation, record: StateRecord): void {
+    const { readyCount } = page;
+    page.setState(slot, record);
+    this.readyCount += page.readyCount - readyCount;
+    this.#firstReadyIndex = Math.min(this.#firstReadyIndex, pageIndex);
   }
 
   /** Removes a message. */
-  remove({ chunk, at, slot }: Spot): void {
-    const length = chunk.lengthAt(slot);
-    if (chunk.stateAt(slot) === STATES.ready) this.ready--;
-    chunk.remove(slot);
-    this.#count(-1, -length);
-    this.#earn(2 * (length + MESSAGE_BYTES));
-    if (chunk.live === 0 && (chunk.known || at < this.chunks.length - 1)) this.#discard(at, chunk);
+  remove({ page, pageIndex, slot }: MessageLocation): void {
+    const length = page.lengthAt(slot);
+    if (page.stateAt(slot) === STATES.ready) this.readyCount--;
+    page.remove(slot);
+    this.#adjustCounts(-1, -length);
+    this.#addPrefetchCredit(2 * (length + MESSAGE_OVERHEAD_BYTES));
+    if (page.liveCount === 0 && (page.isStored || pageIndex < this.pages.length - 1))
+      this.#discardPage(pageIndex, page);
   }
 
   /** Messages with greater ids than `id`, ascending, in the states whose bits are set in `states`. No message may be added or removed meanwhile. */
-  *behind(id: number, states: number): IterableIterator<Spot> {
-    for (let at = this.#at(id); at < this.chunks.length; at++) {
-      const chunk = this.chunks[at] as Chunk;
-      for (let slot = 0; slot < chunk.index.rows; slot++)
-        if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) > id)
-          yield { backlog: this, id: chunk.idAt(slot), chunk, at, slot };
+  *messagesAfter(id: number, stateMask: number): IterableIterator<MessageLocation> {
+    for (let pageIndex = this.#pageIndexOf(id); pageIndex < this.pages.length; pageIndex++) {
+      const page = this.pages[pageIndex] as MessagePage;
+      for (let slot = 0; slot < page.index.slotCount; slot++)
+        if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) > id)
+          yield { backlog: this, id: page.idAt(slot), page, pageIndex, slot };
     }
   }
 
   /** The ids below `id` in the states whose bits are set, descending. No message may be added or removed meanwhile. */
-  *idsBelow(id: number, states: number): IterableIterator<number> {
-    for (let at = Math.min(this.#at(id), this.chunks.length - 1); at >= 0; at--) {
-      const chunk = this.chunks[at] as Chunk;
-      for (let slot = chunk.index.rows - 1; slot >= 0; slot--)
-        if (((states >>> chunk.countedStateAt(slot)) & 1) === 1 && chunk.idAt(slot) < id) yield chunk.idAt(slot);
+  *idsBelow(id: number, stateMask: number): IterableIterator<number> {
+    for (let pageIndex = Math.min(this.#pageIndexOf(id), this.pages.length - 1); pageIndex >= 0; pageIndex--) {
+      const page = this.pages[pageIndex] as MessagePage;
+      for (let slot = page.index.slotCount - 1; slot >= 0; slot--)
+        if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) < id) yield page.idAt(slot);
     }
   }
 
   /** How long some of the messages have been ready, ms. For messages that were read back from the state store, it may have been longer. */
-  age(now: number): number {
-    return this.ready === 0 ? 0 : this.#firstReadyChunk().age(now);
+  readyAge(now: number): number {
+    return this.readyCount === 0 ? 0 : this.#firstReadyPage().readyAge(now);
   }
 
   /** Some message must be ready. Chunks without one, of dead letters for example, are skipped only once. */
-  #firstReadyChunk(): Chunk {
-    while (this.chunks[this.#opening]?.ready === 0) this.#opening++;
-    return this.chunks[this.#opening] as Chunk;
+  #firstReadyPage(): MessagePage {
+    while (this.pages[this.#firstReadyIndex]?.readyCount === 0) this.#firstReadyIndex++;
+    return this.pages[this.#firstReadyIndex] as MessagePage;
   }
 
   /** The rows of all messages, by id, as a new queue would store them: the same whatever was added, removed and stored before. */
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    const ledger = new Ledger<Chunk, Backlog>(() => undefined);
-    let packing: Chunk | undefined;
-    for (const chunk of this.chunks) {
-      for (const [id, body, fate] of chunk.messages()) {
-        if (!packing?.takes(id, body.length)) {
-          yield* rowsOf(packing);
-          packing = new Chunk(this.name, id, ledger, new StateCounts(), packing?.arena.used);
+    const context = new StoreContext<MessagePage, Backlog>(() => undefined);
+    let currentPage: MessagePage | undefined;
+    for (const page of this.pages) {
+      for (const [id, body, record] of page.messages()) {
+        if (!currentPage?.canAppend(id, body.length)) {
+          yield* encodePageRows(currentPage);
+          currentPage = new MessagePage(this.name, id, context, new StateCounts(), currentPage?.arena.usedBytes);
         }
-        packing.append(id, body, fate);
+        currentPage.append(id, body, record);
       }
     }
-    yield* rowsOf(packing);
+    yield* encodePageRows(currentPage);
   }
 
   /** True while consumed messages allow that more bodies are fetched. */
-  get wants(): boolean {
-    return this.#credit > 0;
+  get canPrefetch(): boolean {
+    return this.#prefetchCredit > 0;
   }
 
   /** Reads bodies at the front into memory, chunk by chunk, as far ahead as consumed messages allow, until `bytes_max` is passed. Returns the bytes fetched. */
-  fetch(bytes_max: number): number {
+  prefetch(bytes_max: number): number {
     let fetched = 0;
-    let ahead = 0;
-    for (const chunk of this.chunks) {
-      const bytes = chunk.bytes + chunk.live * MESSAGE_BYTES;
-      ahead += bytes;
-      if (chunk.away) {
-        chunk.fetch();
+    let bytesAhead = 0;
+    for (const page of this.pages) {
+      const bytes = page.bytes + page.liveCount * MESSAGE_OVERHEAD_BYTES;
+      bytesAhead += bytes;
+      if (page.isEvicted) {
+        page.ensureBodiesLoaded();
         fetched += bytes;
-        this.#credit = Math.max(0, this.#credit - bytes);
-        if (fetched >= bytes_max || this.#credit === 0) return fetched;
+        this.#prefetchCredit = Math.max(0, this.#prefetchCredit - bytes);
+        if (fetched >= bytes_max || this.#prefetchCredit === 0) return fetched;
       }
-      if (ahead >= AHEAD_BYTES_MAX) break;
+      if (bytesAhead >= PREFETCH_BYTES_MAX) break;
     }
-    this.#credit = 0;
+    this.#prefetchCredit = 0;
     return fetched;
   }
 
   /** Gives back the memory that was kept for the next message: the queue is empty and forgotten. */
-  retire(): void {
-    const last = this.chunks.pop();
-    last?.retire();
+  dispose(): void {
+    const last = this.pages.pop();
+    last?.dispose();
   }
 
   /** Counts messages that were added, or removed when the numbers are negative, and the bytes of their bodies. */
-  #count(messages: number, bytes: number): void {
-    if (this.#tally.size === 0) this.#ledger.queues++;
+  #adjustCounts(messages: number, bytes: number): void {
+    if (this.#totals.size === 0) this.#context.nonEmptyQueueCount++;
     this.size += messages;
-    this.#tally.size += messages;
-    if (this.#tally.size === 0) this.#ledger.queues--;
-    this.#tally.bytes += bytes;
-    this.#ledger.bytes += bytes;
+    this.#totals.size += messages;
+    if (this.#totals.size === 0) this.#context.nonEmptyQueueCount--;
+    this.#totals.bytes += bytes;
+    this.#context.bytes += bytes;
   }
 
-  #earn(bytes: number): void {
-    if (this.#credit === 0) this.#ledger.consumed.add(this);
-    this.#credit = Math.min(this.#credit + bytes, AHEAD_BYTES_MAX);
+  #addPrefetchCredit(bytes: number): void {
+    if (this.#prefetchCredit === 0) this.#context.prefetchQueue.add(this);
+    this.#prefetchCredit = Math.min(this.#prefetchCredit + bytes, PREFETCH_BYTES_MAX);
   }
 
   /** The chunk that takes the next message. */
-  #chunkFor(id: number, length: number): Chunk {
-    const at = this.chunks.length - 1;
-    const last = this.chunks[at];
-    if (last?.takes(id, length)) return last;
-    if (last?.live === 0) this.#discard(at, last);
+  #pageForAppend(id: number, length: number): MessagePage {
+    const pageIndex = this.pages.length - 1;
+    const last = this.pages[pageIndex];
+    if (last?.canAppend(id, length)) return last;
+    if (last?.liveCount === 0) this.#discardPage(pageIndex, last);
     // Most queues are short. One that has filled a chunk is likely to fill the next.
-    const chunk = new Chunk(this.name, id, this.#ledger, this.#tally.states, last?.arena.used);
-    this.chunks.push(chunk);
-    return chunk;
+    const page = new MessagePage(this.name, id, this.#context, this.#totals.stateCounts, last?.arena.usedBytes);
+    this.pages.push(page);
+    return page;
   }
 
-  #discard(at: number, chunk: Chunk): void {
-    if (at === 0) this.chunks.shift();
-    else this.chunks.splice(at, 1);
-    if (at < this.#opening) this.#opening--;
-    chunk.retire();
+  #discardPage(pageIndex: number, page: MessagePage): void {
+    if (pageIndex === 0) this.pages.shift();
+    else this.pages.splice(pageIndex, 1);
+    if (pageIndex < this.#firstReadyIndex) this.#firstReadyIndex--;
+    page.dispose();
   }
 
   /** The index of the chunk that would have the message. */
-  #at(id: number): number {
-    const second = this.chunks[1];
-    if (second === undefined || id < second.base) return 0;
+  #pageIndexOf(id: number): number {
+    const second = this.pages[1];
+    if (second === undefined || id < second.baseId) return 0;
     let low = 1;
-    let high = this.chunks.length - 1;
+    let high = this.pages.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
-      if ((this.chunks[middle] as Chunk).base <= id) low = middle;
+      if ((this.pages[middle] as MessagePage).baseId <= id) low = middle;
       else high = middle - 1;
     }
     return low;
@@ -246,14 +254,19 @@ export class Backlog {
 }
 
 /** The rows of a chunk that was never written. */
-function rowsOf(chunk: Chunk | undefined): [Buffer, Buffer][] {
+function encodePageRows(page: MessagePage | undefined): [Buffer, Buffer][] {
   const rows: [Buffer, Buffer][] = [];
-  chunk?.freeze();
+  page?.beginCheckpoint();
   const room = (key: Buffer, bytes: number) => {
     const value = Buffer.allocUnsafe(bytes);
     rows.push([key, value]);
     return value;
   };
-  chunk?.tell({ full: false, put: (key, value) => value.copy(room(key, value.length)), room, delete() {} });
+  page?.writeCheckpointRows({
+    full: false,
+    put: (key, value) => value.copy(room(key, value.length)),
+    room,
+    delete() {},
+  });
   return rows;
 }

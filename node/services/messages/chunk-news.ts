@@ -3,82 +3,83 @@
  * written; states are copied when the first one is about to change.
  */
 import type { RowSink } from '../part.js';
-import type { Arena } from './arena.js';
-import { LENGTH, OFFSET, PLACE, type RowIndex } from './row-index.js';
-import { BodiesWriter, chunkKey, KIND, statesValue } from './rows.js';
+import type { BodyArena } from './arena.js';
+import { BODY_LENGTH, BODY_OFFSET, ID_OFFSET, type PageIndex } from './row-index.js';
+import { BodiesRowWriter, encodePageKey, encodeStatesRow, ROW_KIND } from './rows.js';
 
 /** What happens to a row of the state store. */
-export type RowNews = 'none' | 'put' | 'delete';
+export type RowChange = 'none' | 'put' | 'delete';
 
 /** Where the rows of a chunk are made from. */
-export interface ChunkSource {
+export interface PageSource {
   readonly queue: string;
-  readonly base: number;
-  readonly index: RowIndex;
-  readonly arena: Arena;
+  readonly baseId: number;
+  readonly index: PageIndex;
+  readonly arena: BodyArena;
 }
 
 /** The rows of a chunk that are still to be written. */
-export class ChunkNews {
-  readonly #source: ChunkSource;
-  readonly #rows: number;
+export class PageChanges {
+  readonly #source: PageSource;
+  readonly #slotCount: number;
   readonly #bytes: number;
-  #bodies: RowNews;
-  readonly #states: RowNews;
-  #packed: Buffer | undefined;
+  #bodiesChange: RowChange;
+  readonly #statesChange: RowChange;
+  #capturedStates: Buffer | undefined;
 
   /** `rows`: number of slots that the rows cover. When the bodies are written, every slot has a message, and `bytes` is the length of all bodies. */
-  constructor(source: ChunkSource, rows: number, bytes: number, bodies: RowNews, states: RowNews) {
+  constructor(source: PageSource, slotCount: number, bytes: number, bodiesChange: RowChange, statesChange: RowChange) {
     this.#source = source;
-    this.#rows = rows;
+    this.#slotCount = slotCount;
     this.#bytes = bytes;
-    this.#bodies = bodies;
-    this.#states = states;
+    this.#bodiesChange = bodiesChange;
+    this.#statesChange = statesChange;
   }
 
   /** Copies the states if they are still to be written: one of them is about to change. */
-  keepStates(): void {
-    if (this.#states === 'put') this.#packed ??= this.#packStates();
+  captureStates(): void {
+    if (this.#statesChange === 'put') this.#capturedStates ??= this.#encodeCurrentStates();
   }
 
   /** Writes rows until `out` is full. True when none is left. */
-  tell(out: RowSink): boolean {
-    const { queue, base } = this.#source;
-    if (this.#bodies !== 'none') {
+  writeRows(out: RowSink): boolean {
+    const { queue, baseId } = this.#source;
+    if (this.#bodiesChange !== 'none') {
       if (out.full) return false;
-      const key = chunkKey(queue, base, KIND.bodies);
-      if (this.#bodies === 'put') this.#packBodies((bytes) => out.room(key, bytes));
+      const key = encodePageKey(queue, baseId, ROW_KIND.bodies);
+      if (this.#bodiesChange === 'put') this.#writeBodies((bytes) => out.room(key, bytes));
       else out.delete(key);
-      this.#bodies = 'none';
+      this.#bodiesChange = 'none';
     }
-    if (this.#states !== 'none') {
+    if (this.#statesChange !== 'none') {
       if (out.full) return false;
-      if (this.#states === 'put') out.put(chunkKey(queue, base, KIND.states), this.#packed ?? this.#packStates());
-      else out.delete(chunkKey(queue, base, KIND.states));
+      if (this.#statesChange === 'put')
+        out.put(encodePageKey(queue, baseId, ROW_KIND.states), this.#capturedStates ?? this.#encodeCurrentStates());
+      else out.delete(encodePageKey(queue, baseId, ROW_KIND.states));
     }
     return true;
   }
 
   /** Bodies are in the order of their slots, but bodies of removed messages may be between them. */
-  #packBodies(room: (bytes: number) => Buffer): void {
+  #writeBodies(allocate: (bytes: number) => Buffer): void {
     const { index, arena } = this.#source;
-    const writer = new BodiesWriter(this.#rows, this.#bytes, room);
+    const writer = new BodiesRowWriter(this.#slotCount, this.#bytes, allocate);
     let start = 0;
     let end = 0;
-    for (let slot = 0; slot < this.#rows; slot++) {
-      const length = index.get(slot, LENGTH);
-      const place = index.get(slot, PLACE);
-      writer.add(index.get(slot, OFFSET), length);
-      if (place !== end) {
-        writer.fill(arena.at(start, end - start));
-        start = place;
+    for (let slot = 0; slot < this.#slotCount; slot++) {
+      const length = index.get(slot, BODY_LENGTH);
+      const arenaOffset = index.get(slot, BODY_OFFSET);
+      writer.addHeader(index.get(slot, ID_OFFSET), length);
+      if (arenaOffset !== end) {
+        writer.appendBodies(arena.slice(start, end - start));
+        start = arenaOffset;
       }
-      end = place + length;
+      end = arenaOffset + length;
     }
-    writer.fill(arena.at(start, end - start));
+    writer.appendBodies(arena.slice(start, end - start));
   }
 
-  #packStates(): Buffer {
-    return statesValue(this.#source.index, this.#rows);
+  #encodeCurrentStates(): Buffer {
+    return encodeStatesRow(this.#source.index, this.#slotCount);
   }
 }

@@ -10,213 +10,217 @@ import type { Instant } from '../machine.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from '../part.js';
 import { earliest } from '../table.js';
 import type { Backlog } from './backlog.js';
-import type { Chunk } from './chunk.js';
-import { CLOCKS, type Clock, compareWaking, Ledger } from './ledger.js';
-import { MessageQueue, readName } from './message-queue.js';
-import { CHUNK_KEY, KIND, type ReadRow } from './rows.js';
-import type { Hands, Load } from './tally.js';
+import type { MessagePage } from './chunk.js';
+import { CLOCKS, compareTimerKeys, StoreContext, type TimerClock } from './ledger.js';
+import { MessageQueue, parseBacklogName } from './message-queue.js';
+import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './rows.js';
+import type { InFlightCounts, MessageVolume } from './tally.js';
 
 /** The name of the message store among the tables of its group. */
 export const MESSAGES_TABLE = 'messages';
 
 /** Most bytes that one queue may fetch before the next one has its turn. */
-const FETCH_BYTES_MAX = 65_536;
+const PREFETCH_SLICE_BYTES_MAX = 65_536;
 /** Empty queues that keep their memory, besides as many as there are filled ones. Most are filled again at once. */
-const EMPTY_MAX = 256;
+const EMPTY_QUEUES_MAX = 256;
 /** When bodies have to leave memory, this share of the allowed bytes is freed in addition, so that it need not happen every time. */
-const SPARE_SHARE = 1 / 16;
+const EVICTION_HEADROOM_RATIO = 1 / 16;
 
 /** A message whose state is due to change by itself. */
-export interface Due {
+export interface DueMessage {
   readonly queue: string;
   readonly id: number;
   /** How long ago the state was due to change, on the clock of the state, ms. */
-  readonly late: number;
+  readonly overdue_ms: number;
 }
 
 /** The message of a chunk whose state changes first. */
-interface Waking {
-  readonly chunk: Chunk;
+interface DueSlot {
+  readonly page: MessagePage;
   readonly slot: number;
-  readonly late: number;
+  readonly overdue_ms: number;
 }
 
 /** The messages of a shard, by (queue, id). */
-export class Messages implements RowStore {
+export class MessageStore implements RowStore {
   /** True when all bodies stay in memory, because there is no state store that has them. */
-  readonly #keeps: boolean;
-  readonly #ledger: Ledger<Chunk, Backlog>;
-  readonly #all = new Map<string, MessageQueue>();
+  readonly #keepsAllBodies: boolean;
+  readonly #context: StoreContext<MessagePage, Backlog>;
+  readonly #queuesByName = new Map<string, MessageQueue>();
   /** The chunks that the current cut has to write, by key; and the index of the next one. */
-  #frozen: readonly Chunk[] | undefined;
-  #telling = 0;
+  #checkpointPages: readonly MessagePage[] | undefined;
+  #nextPageToWrite = 0;
   /** Bytes that bodies took when no more could leave memory: until that number changes, there is no need to try again. */
-  #stuck = 0;
+  #evictionRetryBytes = 0;
 
   /**
    * `read` reads a row of the state store; its key has no table name. It is called only for rows that exist. Without it, `shrink` must not be called.
    */
-  constructor(read?: ReadRow) {
-    this.#keeps = read === undefined;
-    this.#ledger = new Ledger(read ?? (() => undefined));
+  constructor(readRow?: ReadStoredRow) {
+    this.#keepsAllBodies = readRow === undefined;
+    this.#context = new StoreContext(readRow ?? (() => undefined));
   }
 
   /** The messages of one queue; undefined when it has none and is forgotten. */
   find(queue: string): MessageQueue | undefined {
-    return this.#all.get(queue);
+    return this.#queuesByName.get(queue);
   }
 
   /** The messages of one queue, to add one. Valid until the next call for another queue, which may forget empty queues. */
-  of(queue: string): MessageQueue {
-    const known = this.#all.get(queue);
-    if (known !== undefined) return known;
+  getOrCreate(queue: string): MessageQueue {
+    const existing = this.#queuesByName.get(queue);
+    if (existing !== undefined) return existing;
     // At least half of the queues are empty now: so looking at all of them costs little for each one that was made.
-    if (this.#all.size >= 2 * this.#ledger.queues + EMPTY_MAX) this.#forgetEmpty();
-    const made = new MessageQueue(queue, this.#ledger);
-    this.#all.set(queue, made);
-    return made;
+    if (this.#queuesByName.size >= 2 * this.#context.nonEmptyQueueCount + EMPTY_QUEUES_MAX) this.#discardEmptyQueues();
+    const created = new MessageQueue(queue, this.#context);
+    this.#queuesByName.set(queue, created);
+    return created;
   }
 
   /** All queues that have messages. Their order has no meaning. */
-  *filled(): IterableIterator<MessageQueue> {
-    for (const queue of this.#all.values()) if (queue.size > 0) yield queue;
+  *nonEmptyQueues(): IterableIterator<MessageQueue> {
+    for (const queue of this.#queuesByName.values()) if (queue.size > 0) yield queue;
   }
 
   /** Messages of all queues in the states whose bits are set. */
-  within(states: number): number {
-    return this.#ledger.states.within(states);
+  countInStates(stateMask: number): number {
+    return this.#context.stateCounts.countInStates(stateMask);
   }
 
   /** Dead messages of all queues. */
-  get dead(): Load {
-    return this.#ledger.states.dead;
+  get deadLetters(): MessageVolume {
+    return this.#context.stateCounts.deadLetters;
   }
 
   /**
    * How long the oldest ready message of all queues has been ready, ms, roughly. For messages that were read back from the state store, it may have been
    * longer.
    */
-  age(now: number): number {
+  readyAge(now: number): number {
     let age = 0;
-    for (const queue of this.filled()) age = Math.max(age, queue.age(now));
+    for (const queue of this.nonEmptyQueues()) age = Math.max(age, queue.readyAge(now));
     return age;
   }
 
   /** Sets the cluster time, ms. */
-  pass(time: number): void {
-    this.#ledger.now = time;
+  setTime(time: number): void {
+    this.#context.now = time;
   }
 
   get time(): number {
-    return this.#ledger.now;
+    return this.#context.now;
   }
 
   /** No message changes by itself before this time of the clock. */
-  wake(clock: Clock): number {
-    return earliest(this.#ledger.timers[clock]);
+  nextTimerTime(clock: TimerClock): number {
+    return earliest(this.#context.timers[clock]);
   }
 
   /**
    * The message that was due first to change by itself; undefined when none is due. Of several that were due at the same time, the one whose backlog and id
    * come first.
    */
-  due({ time, date }: Instant): Due | undefined {
-    const counted = this.#first(CLOCKS.counted, time);
-    const dated = this.#first(CLOCKS.date, date);
-    const first = counted === undefined || (dated !== undefined && isBefore(dated, counted)) ? dated : counted;
+  firstDue({ time, date }: Instant): DueMessage | undefined {
+    const byClusterTime = this.#firstDueOnClock(CLOCKS.counted, time);
+    const byWallClock = this.#firstDueOnClock(CLOCKS.date, date);
+    const first =
+      byClusterTime === undefined || (byWallClock !== undefined && isDueBefore(byWallClock, byClusterTime))
+        ? byWallClock
+        : byClusterTime;
     if (first === undefined) return undefined;
-    const { chunk, slot, late } = first;
-    return { queue: readName(chunk.queue).queue, id: chunk.idAt(slot), late };
+    const { page, slot, overdue_ms } = first;
+    return { queue: parseBacklogName(page.queue).queue, id: page.idAt(slot), overdue_ms };
   }
 
   /** How many messages each session has taken. */
-  get hands(): Hands {
-    return this.#ledger.hands;
+  get inFlight(): InFlightCounts {
+    return this.#context.inFlight;
   }
 
   /** Messages that workers of these sessions have: queue, id and session, in this order. */
-  takenBy(sessions: ReadonlySet<number>): (readonly [queue: string, id: number, session: number])[] {
-    const found: (readonly [string, number, number])[] = [];
-    let left = 0;
-    for (const session of sessions) left += this.hands.of(session);
-    if (left === 0) return found;
-    for (const [, chunk] of this.#ledger.timers[CLOCKS.counted].scan())
-      chunk.eachTaken((id, session) => {
-        if (sessions.has(session)) found.push([readName(chunk.queue).queue, id, session]);
+  inFlightMessagesOf(sessions: ReadonlySet<number>): (readonly [queue: string, id: number, session: number])[] {
+    const messages: (readonly [string, number, number])[] = [];
+    let inFlightCount = 0;
+    for (const session of sessions) inFlightCount += this.inFlight.countOf(session);
+    if (inFlightCount === 0) return messages;
+    for (const [, page] of this.#context.timers[CLOCKS.counted].scan())
+      page.forEachInFlight((id, session) => {
+        if (sessions.has(session)) messages.push([parseBacklogName(page.queue).queue, id, session]);
       });
-    return found.sort(([queueA, idA], [queueB, idB]) => compareStrings(queueA, queueB) || idA - idB);
+    return messages.sort(([queueA, idA], [queueB, idB]) => compareStrings(queueA, queueB) || idA - idB);
   }
 
   get size(): number {
-    return this.#ledger.size;
+    return this.#context.messageCount;
   }
 
   /** Bytes of all bodies, in memory or not. */
   get bytes(): number {
-    return this.#ledger.bytes;
+    return this.#context.bytes;
   }
 
   /** Queues with messages. */
-  get queues(): number {
-    return this.#ledger.queues;
+  get nonEmptyQueueCount(): number {
+    return this.#context.nonEmptyQueueCount;
   }
 
   get dirtyBytes(): number {
-    return this.#ledger.dirty;
+    return this.#context.dirtyBytes;
   }
 
   get version(): number {
-    return this.#ledger.worded > 0 ? 3 : ROWS_VERSION.oldest;
+    return this.#context.nonDefaultCount > 0 ? 3 : ROWS_VERSION.oldest;
   }
 
   /** Bytes of memory that bodies take. */
   get resident(): number {
-    return this.#ledger.resident;
+    return this.#context.residentBytes;
   }
 
   /** Bytes of memory that the index takes. It always stays in memory. */
   get indexed(): number {
-    return this.#ledger.indexed;
+    return this.#context.indexBytes;
   }
 
   *rows(): IterableIterator<[Buffer, Buffer]> {
-    const backlogs = [...this.#all.values()].flatMap((queue) => queue.backlogs());
+    const backlogs = [...this.#queuesByName.values()].flatMap((queue) => queue.backlogs());
     backlogs.sort((a, b) => compareStrings(a.name, b.name));
     for (const backlog of backlogs) yield* backlog.rows();
   }
 
   beginCheckpoint(): void {
-    if (this.#frozen !== undefined)
+    if (this.#checkpointPages !== undefined)
       throw new Error('a checkpoint view of the messages began before the previous one was flushed');
-    const chunks = [...this.#ledger.changed].filter((chunk) => chunk.freeze());
-    this.#frozen = chunks.sort((a, b) => compareStrings(a.queue, b.queue) || a.base - b.base);
-    this.#telling = 0;
-    this.#ledger.generation++;
-    this.#ledger.changed = new Set();
-    this.#ledger.dirty = 0;
+    const pages = [...this.#context.dirtyPages].filter((page) => page.beginCheckpoint());
+    this.#checkpointPages = pages.sort((a, b) => compareStrings(a.queue, b.queue) || a.baseId - b.baseId);
+    this.#nextPageToWrite = 0;
+    this.#context.generation++;
+    this.#context.dirtyPages = new Set();
+    this.#context.dirtyBytes = 0;
   }
 
   write(out: RowSink): boolean {
-    const frozen = this.#frozen ?? [];
-    for (; this.#telling < frozen.length; this.#telling++) if (!frozen[this.#telling]?.tell(out)) return false;
+    const checkpointPages = this.#checkpointPages ?? [];
+    for (; this.#nextPageToWrite < checkpointPages.length; this.#nextPageToWrite++)
+      if (!checkpointPages[this.#nextPageToWrite]?.writeCheckpointRows(out)) return false;
     return true;
   }
 
   onFlushed(): void {
-    const frozen = this.#frozen ?? [];
-    if (this.#telling < frozen.length)
+    const checkpointPages = this.#checkpointPages ?? [];
+    if (this.#nextPageToWrite < checkpointPages.length)
       throw new Error('a checkpoint view of the messages was flushed before all its rows were read');
-    for (const chunk of frozen) chunk.settle();
-    this.#frozen = undefined;
-    this.#stuck = 0;
+    for (const page of checkpointPages) page.onCheckpointFlushed();
+    this.#checkpointPages = undefined;
+    this.#evictionRetryBytes = 0;
   }
 
   load(key: Buffer, value: Buffer): void {
-    const [name, base, kind] = CHUNK_KEY.decode(key);
-    const { queue, priority } = readName(name);
-    const backlog = this.of(queue).level(priority);
-    if (kind === KIND.bodies) backlog.load(base, value, this.#keeps);
-    else if (kind === KIND.states) backlog.loadStates(base, value);
+    const [name, baseId, kind] = PAGE_KEY.decode(key);
+    const { queue, priority } = parseBacklogName(name);
+    const backlog = this.getOrCreate(queue).getOrCreateBacklog(priority);
+    if (kind === ROW_KIND.bodies) backlog.load(baseId, value, this.#keepsAllBodies);
+    else if (kind === ROW_KIND.states) backlog.loadStates(baseId, value);
     else throw new Error(`a stored row of queue messages has the unknown kind ${kind}`);
   }
 
@@ -224,24 +228,24 @@ export class Messages implements RowStore {
    * Frees the memory of bodies that the state store has, whole chunks at a time, until bodies take `bytes_max` or no more can be freed. Bodies that will be
    * consumed last go first. To be called after a cut was flushed, and when `resident` has grown.
    */
-  shrink(bytes_max: number): void {
-    if (this.#ledger.resident <= Math.max(bytes_max, this.#stuck)) return;
-    const found: { chunk: Chunk; ahead: number }[] = [];
-    for (const queue of this.#all.values())
-      for (const { chunks } of queue.backlogs()) {
-        let ahead = 0;
-        for (const chunk of chunks) {
-          if (chunk.droppable) found.push({ chunk, ahead });
-          ahead += chunk.bytes;
+  evictBodies(bytes_max: number): void {
+    if (this.#context.residentBytes <= Math.max(bytes_max, this.#evictionRetryBytes)) return;
+    const candidates: { page: MessagePage; bytesAhead: number }[] = [];
+    for (const queue of this.#queuesByName.values())
+      for (const { pages } of queue.backlogs()) {
+        let bytesAhead = 0;
+        for (const page of pages) {
+          if (page.isEvictable) candidates.push({ page, bytesAhead });
+          bytesAhead += page.bytes;
         }
       }
-    found.sort((a, b) => b.ahead - a.ahead);
-    const goal = bytes_max * (1 - SPARE_SHARE);
-    for (const { chunk } of found) {
-      if (this.#ledger.resident <= goal) return;
-      chunk.drop();
+    candidates.sort((a, b) => b.bytesAhead - a.bytesAhead);
+    const targetBytes = bytes_max * (1 - EVICTION_HEADROOM_RATIO);
+    for (const { page } of candidates) {
+      if (this.#context.residentBytes <= targetBytes) return;
+      page.evictBodies();
     }
-    this.#stuck = this.#ledger.resident + bytes_max * SPARE_SHARE;
+    this.#evictionRetryBytes = this.#context.residentBytes + bytes_max * EVICTION_HEADROOM_RATIO;
   }
 
   /**
@@ -249,46 +253,49 @@ export class Messages implements RowStore {
    * `bytes_max` by at most one chunk. Returns the bytes that were read.
    */
   prefetch(bytes_max: number): number {
-    const { consumed } = this.#ledger;
-    let left = bytes_max;
-    for (const backlog of consumed) {
-      if (left <= 0) break;
-      consumed.delete(backlog);
-      left -= backlog.fetch(Math.min(left, FETCH_BYTES_MAX));
+    const { prefetchQueue } = this.#context;
+    let remainingBytes = bytes_max;
+    for (const backlog of prefetchQueue) {
+      if (remainingBytes <= 0) break;
+      prefetchQueue.delete(backlog);
+      remainingBytes -= backlog.prefetch(Math.min(remainingBytes, PREFETCH_SLICE_BYTES_MAX));
       // The backlog's next turn comes after those of the others, in this loop if bytes are left by then.
-      if (backlog.wants) consumed.add(backlog);
+      if (backlog.canPrefetch) prefetchQueue.add(backlog);
     }
-    return bytes_max - left;
+    return bytes_max - remainingBytes;
   }
 
   /** The first message that is due to change by itself on that clock; undefined when none is due. */
-  #first(clock: Clock, now: number): Waking | undefined {
-    const timers = this.#ledger.timers[clock];
+  #firstDueOnClock(clock: TimerClock, now: number): DueSlot | undefined {
+    const timers = this.#context.timers[clock];
     for (;;) {
       const first = timers.first();
       if (first === undefined) return undefined;
-      const [[wake], chunk] = first;
-      if (wake > now) return undefined;
-      const slot = chunk.earliest(clock);
-      const due = slot === -1 ? Number.POSITIVE_INFINITY : chunk.dueAt(slot);
+      const [[timerTime], page] = first;
+      if (timerTime > now) return undefined;
+      const slot = page.earliestDueSlot(clock);
+      const due = slot === -1 ? Number.POSITIVE_INFINITY : page.dueAt(slot);
       // The chunk may be registered for a change that no longer comes: acknowledgements leave it to this loop to correct the timer.
-      if (due !== wake) chunk.wakeAt(clock, due);
-      const [, earliest] = timers.first() ?? [];
-      if (due <= now && earliest === chunk) return { chunk, slot, late: now - due };
+      if (due !== timerTime) page.setTimer(clock, due);
+      const [, earliestPage] = timers.first() ?? [];
+      if (due <= now && earliestPage === page) return { page, slot, overdue_ms: now - due };
     }
   }
 
-  #forgetEmpty(): void {
-    for (const [name, queue] of this.#all) {
+  #discardEmptyQueues(): void {
+    for (const [name, queue] of this.#queuesByName) {
       if (queue.size > 0) continue;
-      this.#all.delete(name);
-      queue.retire();
+      this.#queuesByName.delete(name);
+      queue.dispose();
     }
   }
 }
 
 /** True when `a` was due before `b`, or at the same time and comes first in order. */
-function isBefore(a: Waking, b: Waking): boolean {
-  const order = compareWaking([-a.late, a.chunk.queue, a.chunk.base], [-b.late, b.chunk.queue, b.chunk.base]);
+function isDueBefore(a: DueSlot, b: DueSlot): boolean {
+  const order = compareTimerKeys(
+    [-a.overdue_ms, a.page.queue, a.page.baseId],
+    [-b.overdue_ms, b.page.queue, b.page.baseId],
+  );
   return order < 0 || (order === 0 && a.slot < b.slot);
 }

@@ -3,7 +3,7 @@
 import { readAccess, writeAccess } from '../../../protocol/rights.js';
 import type { HoldClaim, WaitClaim } from '../claims.js';
 import type { Effects, Position } from '../machine.js';
-import type { Messages } from '../messages/messages.js';
+import type { MessageStore } from '../messages/messages.js';
 import type { WaitQueues } from '../waiters.js';
 import { releaseJob } from './settlement.js';
 import type { Stock } from './stock.js';
@@ -22,7 +22,7 @@ export function* queueWaits(sessions: ReadonlySet<number>, waiters: WaitQueues, 
  */
 export function* queueHolds(
   sessions: ReadonlySet<number>,
-  messages: Messages,
+  messages: MessageStore,
   stock: Stock,
   serve: (queue: string, at: Position, effects: Effects) => void,
 ): Iterable<HoldClaim> {
@@ -30,7 +30,7 @@ export function* queueHolds(
     session,
     need: writeAccess('queue', queue),
     end(at, effects) {
-      messages.pass(at.time);
+      messages.setTime(at.time);
       release(at);
       serve(queue, at, effects);
     },
@@ -38,7 +38,7 @@ export function* queueHolds(
   for (const session of sessions)
     for (const [queue, id] of stock.holds.ofSession(session))
       yield claim(session, queue, () => stock.endHold(queue, id));
-  for (const [queue, id, session] of messages.takenBy(sessions))
+  for (const [queue, id, session] of messages.inFlightMessagesOf(sessions))
     yield claim(session, queue, (at) => {
       const spot = messages.find(queue)?.find(id);
       if (spot !== undefined) releaseJob(stock, queue, spot, 0, at);

@@ -1,6 +1,6 @@
 /** The numbers of deliveries, of which no two of a message are the same: its word counts up to 65,535, and here stands how often it has begun anew. */
 import { type TupleKey, tupleKey } from '../keys.js';
-import { DELIVERIES_MAX, deliveriesOf, recounted } from '../messages/states.js';
+import { DELIVERIES_MAX, deliveriesOf, resetDeliveries } from '../messages/states.js';
 import { numberRow } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
@@ -22,7 +22,7 @@ export class Deliveries {
   makeRoom(queue: string, id: number, word: number): number {
     if (deliveriesOf(word) < DELIVERIES_MAX) return word;
     this.#rounds.put([queue, id], this.#roundsOf(queue, id) + 1);
-    return recounted(word);
+    return resetDeliveries(word);
   }
 
   /** The message is gone. */

@@ -1,8 +1,16 @@
 /** Delivers messages within a queue's limits, and tracks each delivery until its session confirms or cancels it. */
 import type { Instant } from '../machine.js';
-import type { Message, Spot } from '../messages/backlog.js';
+import type { LocatedMessage, MessageLocation } from '../messages/backlog.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import { failuresOf, given, isUnconfirmed, STATES, stateOf, unconfirmed, withState } from '../messages/states.js';
+import {
+  failuresOf,
+  isUnconfirmed,
+  markDelivered,
+  markUnconfirmed,
+  STATES,
+  stateOf,
+  withState,
+} from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
 import type { Stock } from './stock.js';
 
@@ -17,7 +25,7 @@ const UNCONFIRMED_MS = 30_000;
 
 /** True if a queue has messages that some worker may be able to receive. */
 export function hasDeliverable({ messages, returned }: Stock, queue: string): boolean {
-  return (messages.find(queue)?.ready ?? 0) > 0 || returned.waitingIn(queue) > 0;
+  return (messages.find(queue)?.readyCount ?? 0) > 0 || returned.waitingIn(queue) > 0;
 }
 
 /** How many deliveries the concurrency limit and the rate limit of a queue allow now. */
@@ -28,7 +36,7 @@ export function allowedDeliveries(stock: Stock, queue: string, at: Instant): num
 /** How many more messages of a queue can be in flight. */
 export function freeConcurrency({ settings, messages }: Stock, queue: string): number {
   const { concurrency, paused } = settings.of(queue);
-  return paused ? 0 : concurrency - (messages.find(queue)?.in(STATES.taken) ?? 0);
+  return paused ? 0 : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
 }
 
 /**
@@ -40,7 +48,7 @@ function rateTime({ messages }: Stock, { rules, time }: Instant): number {
 }
 
 /** Delivers a message that needs no confirmation and no acknowledgement. */
-export function deliverAndDelete(stock: Stock, queue: MessageQueue, message: Message, at: Instant): void {
+export function deliverAndDelete(stock: Stock, queue: MessageQueue, message: LocatedMessage, at: Instant): void {
   const { counts } = stock;
   stock.rates.take(queue.name, rateTime(stock, at), at.rules);
   counts.deliveries++;
@@ -48,7 +56,7 @@ export function deliverAndDelete(stock: Stock, queue: MessageQueue, message: Mes
   counts.times.end(queue.name, message.id, stock.messages.time, counts.times.waits);
   stock.events.noteV4(queue.name, message.id, 'completed', at);
   const next = stock.forget(queue.name, message.id);
-  queue.drop(message);
+  queue.removeAt(message);
   stock.unblock(queue.name, next);
 }
 
@@ -56,7 +64,7 @@ export function deliverAndDelete(stock: Stock, queue: MessageQueue, message: Mes
 export function deliver(
   stock: Stock,
   queue: MessageQueue,
-  message: Message,
+  message: LocatedMessage,
   worker: Worker | undefined,
   at: Instant,
 ): readonly [delivery: number, failures: number] {
@@ -64,16 +72,16 @@ export function deliver(
   const { name } = queue;
   const { id } = message;
   stock.rates.take(name, at.time, at.rules);
-  const fate = message.chunk.fateOf(message.slot);
-  const before = at.hasTimestamp ? deliveries.makeRoom(name, id, fate.word) : fate.word;
-  const word = given(before, worker === undefined ? STATES.lent : STATES.taken);
+  const fate = message.page.recordAt(message.slot);
+  const before = at.hasTimestamp ? deliveries.makeRoom(name, id, fate.bits) : fate.bits;
+  const word = markDelivered(before, worker === undefined ? STATES.reserved : STATES.taken);
   const { session = 0, visibility_ms = 0 } = worker ?? {};
   const mustConfirm = at.hasTimestamp && worker !== undefined;
-  queue.turn(message, {
-    word: mustConfirm ? unconfirmed(word) : word,
+  queue.setState(message, {
+    bits: mustConfirm ? markUnconfirmed(word) : word,
     due: worker === undefined ? 0 : at.time + (mustConfirm ? Math.min(visibility_ms, UNCONFIRMED_MS) : visibility_ms),
     holder: session,
-    end: fate.end,
+    expiry: fate.expiry,
   });
   counts.deliveries++;
   counts.times.end(name, id, at.time, counts.times.waits);
@@ -94,10 +102,10 @@ export function confirmAndDelete(stock: Stock, queue: string, id: number, at: In
 }
 
 /** True if the worker of `delivery` holds the message, or will hold it once it confirms the delivery. */
-export function isCurrentDelivery(stock: Stock, queue: string, spot: Spot, delivery: number): boolean {
-  const { word } = spot.chunk.fateOf(spot.slot);
-  const isOpen = stateOf(word) === STATES.taken || isUnconfirmed(word);
-  return isOpen && stock.deliveries.of(queue, spot.id, word) === delivery;
+export function isCurrentDelivery(stock: Stock, queue: string, spot: MessageLocation, delivery: number): boolean {
+  const { bits } = spot.page.recordAt(spot.slot);
+  const isOpen = stateOf(bits) === STATES.taken || isUnconfirmed(bits);
+  return isOpen && stock.deliveries.of(queue, spot.id, bits) === delivery;
 }
 
 /** Starts the visibility timeout. If the message was requeued but not yet redelivered, the worker gets it back. */
@@ -112,11 +120,11 @@ export function confirmDelivery(
   const of = stock.messages.find(queue);
   const spot = of?.find(id);
   if (of === undefined || spot === undefined) return;
-  const fate = spot.chunk.fateOf(spot.slot);
-  const { word } = fate;
-  if (!isUnconfirmed(word) || stock.deliveries.of(queue, id, word) !== delivery) return;
+  const fate = spot.page.recordAt(spot.slot);
+  const { bits } = fate;
+  if (!isUnconfirmed(bits) || stock.deliveries.of(queue, id, bits) !== delivery) return;
   const until = time + visibility_ms;
-  if (stateOf(word) === STATES.taken) of.turn(spot, { ...fate, word: withState(word, STATES.taken), due: until });
+  if (stateOf(bits) === STATES.taken) of.setState(spot, { ...fate, bits: withState(bits, STATES.taken), due: until });
   else if (freeConcurrency(stock, queue) > 0) extendDelivery(stock, queue, spot, session, until);
 }
 
@@ -126,15 +134,21 @@ export function cancelDelivery(stock: Stock, queue: string, id: number, delivery
   const of = stock.messages.find(queue);
   const spot = of?.find(id);
   if (of === undefined || spot === undefined) return;
-  const { word } = spot.chunk.fateOf(spot.slot);
-  const isOut = stateOf(word) === STATES.lent || stateOf(word) === STATES.taken;
-  if (isOut && stock.deliveries.of(queue, id, word) === delivery) stock.requeue(of, spot, word, at);
+  const { bits } = spot.page.recordAt(spot.slot);
+  const isOut = stateOf(bits) === STATES.reserved || stateOf(bits) === STATES.taken;
+  if (isOut && stock.deliveries.of(queue, id, bits) === delivery) stock.requeue(of, spot, bits, at);
 }
 
 /** Keeps a message in flight until the cluster time `until`. `session` becomes its holder if it has none. */
-export function extendDelivery(stock: Stock, queue: string, spot: Spot, session: number, until: number): void {
-  const { word, holder, end } = spot.chunk.fateOf(spot.slot);
+export function extendDelivery(
+  stock: Stock,
+  queue: string,
+  spot: MessageLocation,
+  session: number,
+  until: number,
+): void {
+  const { bits, holder, expiry } = spot.page.recordAt(spot.slot);
   stock.returned.regain(queue, spot.id);
-  const fate = { word: withState(word, STATES.taken), due: until, holder: holder || session, end };
-  stock.messages.of(queue).turn(spot, fate);
+  const fate = { bits: withState(bits, STATES.taken), due: until, holder: holder || session, expiry };
+  stock.messages.getOrCreate(queue).setState(spot, fate);
 }

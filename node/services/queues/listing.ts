@@ -6,7 +6,7 @@ import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/s
 import { matchesGlob } from '../glob.js';
 import { compareStrings } from '../keys.js';
 import type { Instant, Outcome } from '../machine.js';
-import { failuresOf, ITS_TURN } from '../messages/states.js';
+import { BLOCKED_DUE_TIME, failuresOf } from '../messages/states.js';
 import { listAllOrReject, ResponsePage } from '../paging.js';
 import { RULES_V4 } from '../rules.js';
 import { ListingScope } from '../scope.js';
@@ -33,19 +33,19 @@ export function look(
   const states = state === '' ? ALL : (allStates ? SHOWN : BASIC)[state];
   const page = new ResponsePage(Math.min(most, ROWS_MAX));
   let bytes = 0;
-  for (const [spot, priority] of stock.messages.find(queue)?.behind(from, id, states) ?? []) {
-    const { chunk } = spot;
+  for (const [spot, priority] of stock.messages.find(queue)?.messagesAfter(from, id, states) ?? []) {
+    const { page: chunk } = spot;
     // Bodies come back from the state store by the chunk, and that takes time from everybody.
-    bytes += chunk.away && !isLogged(now) ? chunk.bytes : chunk.lengthAt(spot.slot);
+    bytes += chunk.isEvicted && !isLogged(now) ? chunk.bytes : chunk.lengthAt(spot.slot);
     if (page.isFull || (page.rows.length > 0 && bytes > ANSWER_BYTES_MAX)) break;
     const body = spot.backlog.bodyOf(chunk, spot.slot);
-    const { word, due } = chunk.fateOf(spot.slot);
-    const shown = allStates ? stateAt(spot) : shownState(word);
+    const { bits, due } = chunk.recordAt(spot.slot);
+    const shown = allStates ? stateAt(spot) : shownState(bits);
     const left_ms =
-      shown === 'ready' || due === ITS_TURN ? 0 : Math.max(0, due - (shown === 'taken' ? now.time : now.date));
+      shown === 'ready' || due === BLOCKED_DUE_TIME ? 0 : Math.max(0, due - (shown === 'taken' ? now.time : now.date));
     const reason = stock.ends.reasonOf(queue, spot.id);
-    const deliveries = stock.deliveries.of(queue, spot.id, word);
-    page.add([spot.id, shown, body, deliveries, failuresOf(word), left_ms, reason, priority]);
+    const deliveries = stock.deliveries.of(queue, spot.id, bits);
+    page.add([spot.id, shown, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
   }
   return page.rows;
 }
@@ -99,7 +99,7 @@ export function view(stock: Stock, waiters: WaitQueues, name: string): QueueView
 
 function workersOf(stock: Stock, waiters: WaitQueues, name: string): number[] {
   const workers = new Set<number>();
-  stock.messages.find(name)?.eachTaken((session) => workers.add(session));
+  stock.messages.find(name)?.forEachInFlight((session) => workers.add(session));
   for (const { session } of waiters.waitersFor(name)) workers.add(session);
   return [...workers];
 }
@@ -115,7 +115,7 @@ export function list(
 ): unknown[] {
   const [glob, after, most] = argument;
   const names = new Set([...waiters.names(), ...stock.settings.names()]);
-  for (const { name } of stock.messages.filled()) names.add(name);
+  for (const { name } of stock.messages.nonEmptyQueues()) names.add(name);
   if (now.rules >= RULES_V4)
     for (const name of [...schedules.queues(), ...stock.events.names(), ...stock.rates.names()]) names.add(name);
   const wanted = [...names]
@@ -136,7 +136,7 @@ export function stacks(stock: Stock, queue: string, [ids]: ArgumentOf<'queue.sta
 /** [ready, delayed, taken, dead, age of the oldest that is ready, workers, settings] of one queue. */
 export function rowOf(stock: Stock, waiters: WaitQueues, name: string, now: Instant): unknown[] {
   const counts = BASIC_STATES.map((state) => stock.count(name, BASIC[state]));
-  const age = isLogged(now) ? 0 : (stock.messages.find(name)?.age(now.time) ?? 0);
+  const age = isLogged(now) ? 0 : (stock.messages.find(name)?.readyAge(now.time) ?? 0);
   return [...counts, age, workersOf(stock, waiters, name).length, toPositional(stock.settings.of(name))];
 }
 

@@ -1,9 +1,9 @@
 /** Changes messages without a receipt: redrives, purges, removals and the repair of invalid priorities. */
 import { type MessageState, PRIORITY } from '../../../protocol/services/queues.js';
 import type { Instant } from '../machine.js';
-import { FRESH } from '../messages/chunk.js';
+import { NEW_RECORD } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import { ITS_TURN, pardoned, STATES, withState } from '../messages/states.js';
+import { BLOCKED_DUE_TIME, resetFailures, STATES, withState } from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
 import { SHOWN, stateAt } from './state-names.js';
 import type { Stock } from './stock.js';
@@ -15,21 +15,25 @@ const REPAIRED_BYTES_MAX = 4 << 20;
 /** Requeues up to `most` dead letters with a failure count of 0, while the queue has capacity. Returns their number. */
 export function redriveDeadLetters(stock: Stock, queue: string, most: number, at: Instant): number {
   const of = stock.messages.find(queue);
-  if (of === undefined || of.in(STATES.dead) === 0) return 0;
+  if (of === undefined || of.countInState(STATES.dead) === 0) return 0;
   const ids: number[] = [];
   for (const id of firstIds(of, SHOWN.dead, most)) {
     const spot = of.find(id);
     if (spot === undefined) continue;
-    const load = { messages: 1, bytes: spot.chunk.lengthAt(spot.slot) };
+    const load = { messages: 1, bytes: spot.page.lengthAt(spot.slot) };
     if (at.hasTimestamp && stock.room.whyNot(queue, load, at) !== undefined) break;
     ids.push(id);
-    const { word } = spot.chunk.fateOf(spot.slot);
+    const { bits } = spot.page.recordAt(spot.slot);
     stock.ends.forget(queue, id);
     const group = stock.groups.of(queue, id);
     const waits = group !== '' && stock.groups.isBusy(queue, group);
     if (group !== '') stock.groups.join(queue, group, id, false);
     const state = waits ? STATES.delayed : STATES.ready;
-    of.turn(spot, { ...FRESH, word: withState(pardoned(word), state), due: waits ? ITS_TURN : 0 });
+    of.setState(spot, {
+      ...NEW_RECORD,
+      bits: withState(resetFailures(bits), state),
+      due: waits ? BLOCKED_DUE_TIME : 0,
+    });
     stock.counts.times.begin(queue, id, stock.messages.time);
   }
   stock.events.noteMany(queue, ids, 'redriven', at);
@@ -48,7 +52,7 @@ export function purgeMessages(stock: Stock, queue: string, ids: readonly number[
 /** Returns the state that the message had. Returns undefined if it is gone, or only awaits a confirmation to go. */
 export function removeMessage(stock: Stock, queue: string, id: number, at: Instant): MessageState | undefined {
   const spot = stock.messages.find(queue)?.find(id);
-  if (spot === undefined || spot.chunk.stateAt(spot.slot) === STATES.lent) return undefined;
+  if (spot === undefined || spot.page.stateAt(spot.slot) === STATES.reserved) return undefined;
   const state = stateAt(spot);
   stock.events.noteV4(queue, id, 'removed', at);
   stock.cancel(queue, spot, at);
@@ -60,9 +64,9 @@ export function removeMessage(stock: Stock, queue: string, id: number, at: Insta
  * the highest priority and new IDs, since no client has seen the old ones. Each call moves a bounded part of them.
  */
 export function repairPriorities(stock: Stock, queue: MessageQueue | undefined, { rules }: Instant): void {
-  if (queue?.hasMisfiled !== true || rules < RULES_V4) return;
+  if (queue?.hasInvalidPriorities !== true || rules < RULES_V4) return;
   for (let count = 0, bytes = 0; count < REPAIRED_MAX && bytes < REPAIRED_BYTES_MAX; count++) {
-    const body = queue.shiftMisfiled();
+    const body = queue.shiftInvalidPriority();
     if (body === undefined) return;
     queue.append(stock.ids.next(queue.name), body, PRIORITY.highest);
     bytes += body.length;
@@ -72,7 +76,7 @@ export function repairPriorities(stock: Stock, queue: MessageQueue | undefined, 
 /** The IDs of the first `most` messages whose states are in the bit mask `states`, in delivery order. */
 export function firstIds(queue: MessageQueue | undefined, states: number, most: number): number[] {
   const ids: number[] = [];
-  for (const [{ id }] of queue?.behind(Number.POSITIVE_INFINITY, 0, states) ?? []) {
+  for (const [{ id }] of queue?.messagesAfter(Number.POSITIVE_INFINITY, 0, states) ?? []) {
     if (ids.length >= most) break;
     ids.push(id);
   }

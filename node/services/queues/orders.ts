@@ -4,10 +4,10 @@ import type { ArgumentOf } from '../../../protocol/operations.js';
 import { fromPositional, type QueueSettingsChange, toPositional } from '../../../protocol/services/queue-settings.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../protocol/services/queues.js';
 import { type Instant, type Outcome, rejection, result } from '../machine.js';
-import type { Spot } from '../messages/backlog.js';
-import { FRESH } from '../messages/chunk.js';
+import type { MessageLocation } from '../messages/backlog.js';
+import { NEW_RECORD } from '../messages/chunk.js';
 import { STATES } from '../messages/states.js';
-import type { Load } from '../messages/tally.js';
+import type { MessageVolume } from '../messages/tally.js';
 import { RULES_V4 } from '../rules.js';
 import { writeInteger } from '../values.js';
 import { extendDelivery, freeConcurrency } from './dispatch.js';
@@ -173,7 +173,7 @@ export class Orders {
     const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { spot } = receipt;
-    if (spot.chunk.stateAt(spot.slot) === STATES.dead)
+    if (spot.page.stateAt(spot.slot) === STATES.dead)
       return rejection('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
         queue,
         id,
@@ -198,11 +198,11 @@ export class Orders {
     if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
     const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    const { chunk, slot } = receipt.spot;
+    const { page, slot } = receipt.spot;
     if (
       at.hasTimestamp &&
-      chunk.stateAt(slot) !== STATES.dead &&
-      !this.#stock.room.takesDead(queue, chunk.lengthAt(slot))
+      page.stateAt(slot) !== STATES.dead &&
+      !this.#stock.room.takesDead(queue, page.lengthAt(slot))
     )
       return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     rejectJob(this.#stock, queue, receipt.spot, reason, at);
@@ -220,7 +220,7 @@ export class Orders {
   }
 
   purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serve }: Order): Outcome {
-    const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.lent);
+    const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.reserved);
     const before = this.#stock.count(queue, states);
     const ids = firstIds(this.#stock.messages.find(queue), states, moves_per_command_max.value);
     const count = ids.length;
@@ -251,16 +251,16 @@ export class Orders {
   }
 
   /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
-  #giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: Spot) => void): Outcome {
+  #giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: MessageLocation) => void): Outcome {
     if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
     const receipt = this.#receipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // When the time of the worker was up, the message has failed already and is back in its queue.
     if (receipt.how === ACK_STATUS.done) how(receipt.spot);
     const spot = this.#stock.messages.find(queue)?.find(id);
-    const { word, due } = spot?.chunk.fateOf(spot.slot) ?? FRESH;
+    const { bits, due } = spot?.page.recordAt(spot.slot) ?? NEW_RECORD;
     serve(queue);
-    const state = shownState(word);
+    const state = shownState(bits);
     return done([state, state === 'delayed' ? due - at.date : 0]);
   }
 
@@ -271,7 +271,11 @@ export class Orders {
   }
 
   /** The message of a receipt, or why the receipt is not valid any more. */
-  #receipt(queue: string, id: number, delivery: number): (ReceiptStatus & { readonly spot: Spot }) | Outcome {
+  #receipt(
+    queue: string,
+    id: number,
+    delivery: number,
+  ): (ReceiptStatus & { readonly spot: MessageLocation }) | Outcome {
     const judged = this.#judge(queue, id, delivery);
     const { spot } = judged;
     return spot === undefined ? (whyNotDone(queue, id, judged) ?? notFound(queue, id)) : { ...judged, spot };
@@ -291,7 +295,7 @@ export class Orders {
 
   /** Why messages for several queues cannot all be produced, or undefined. */
   #whyNoEffects(products: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
-    const loads = new Map<string, Load>();
+    const loads = new Map<string, MessageVolume>();
     for (const [to, body, , priority] of products) {
       const refused = QUEUE_NAMING.isValid(to)
         ? this.#producing.whyNot(body, priority)

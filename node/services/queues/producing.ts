@@ -3,7 +3,7 @@
 import type { ArgumentOf } from '../../../protocol/operations.js';
 import { PRIORITY } from '../../../protocol/services/queues.js';
 import { type Instant, type Outcome, rejection, result } from '../machine.js';
-import type { Load } from '../messages/tally.js';
+import type { MessageVolume } from '../messages/tally.js';
 import type { QueueLimits } from './limits.js';
 import { removeMessage } from './maintenance.js';
 import { FOREVER } from './produced.js';
@@ -73,10 +73,10 @@ export class Producing {
     const known = this.#stock.produced.find(queue, dedup, at.time) ?? this.#stock.recent.find(queue, dedup, at.time);
     if (!at.hasTimestamp || every_ms === 0 || known === undefined) return known;
     const of = this.#stock.messages.find(queue);
-    const message = of?.message(known);
+    const message = of?.findMessage(known);
     if (of === undefined || message === undefined) return undefined;
-    const { holder, end } = message.chunk.fateOf(message.slot);
-    const isAlike = holder === every_ms && end === expire_ms && of.priorityOf(message) === priority;
+    const { holder, expiry } = message.page.recordAt(message.slot);
+    const isAlike = holder === every_ms && expiry === expire_ms && of.priorityOf(message) === priority;
     return isAlike && message.body.equals(body) ? known : undefined;
   }
 
@@ -133,6 +133,6 @@ export class Producing {
 }
 
 /** What a message adds to its queue. */
-export function loadOf({ length }: Buffer): Load {
+export function loadOf({ length }: Buffer): MessageVolume {
   return { messages: 1, bytes: length };
 }

@@ -32,7 +32,7 @@ import {
   type UnplannedSchedule,
 } from '../machine.js';
 import { CLOCKS } from '../messages/ledger.js';
-import { MESSAGES_TABLE, Messages } from '../messages/messages.js';
+import { MESSAGES_TABLE, MessageStore } from '../messages/messages.js';
 import { failuresOf } from '../messages/states.js';
 import { rejectMalformed } from '../operations.js';
 import { RecentNames } from '../recent-names.js';
@@ -123,7 +123,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
   readonly reservations = this;
   readonly #limits: QueueLimits;
-  readonly #messages: Messages;
+  readonly #messages: MessageStore;
   readonly #stock: Stock;
   readonly #room: Room;
   readonly #orders: Orders;
@@ -169,7 +169,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
       return isKnown ? this.#configure(argument, command, at, effects) : NEWER_SETTING;
     },
     'queue.settings': about((_, queue, now) => result(encode(this.#stock.settings.list(queue, now)))),
-    'queue.size': about((_, queue) => result(writeInteger(this.#messages.find(queue)?.ready ?? 0))),
+    'queue.size': about((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
     'queue.look': about((argument, queue, now) => result(encode(look(this.#stock, queue, argument, false, now)))),
     // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
     'queue.peek': about((argument, queue, now) =>
@@ -217,7 +217,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   /** `messages`: an empty store for the messages of all queues. */
   constructor(
     tables: Tables,
-    messages = new Messages(),
+    messages = new MessageStore(),
     limits: QueueLimits = QUEUE_LIMITS,
     counts = new QueueCounts(),
   ) {
@@ -234,7 +234,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
 
   onRestored(time: number): void {
     // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
-    this.#messages.pass(time);
+    this.#messages.setTime(time);
     this.#waiters.onRestored();
     this.#loans.restored();
     this.#stock.produced.restored();
@@ -244,7 +244,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     this.#stock.holds.restored();
     this.#stock.rates.restored(time);
     let count = 0;
-    for (const { name } of this.#messages.filled()) if (count++ < RECENT_MAX) this.#recent.touch(name);
+    for (const { name } of this.#messages.nonEmptyQueues()) if (count++ < RECENT_MAX) this.#recent.touch(name);
   }
 
   /** The queues that had something to do last, and still have messages or workers. */
@@ -257,7 +257,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   /** True if that delivery of a message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
     const { how, spot } = checkReceipt(this.#stock, queue, id, delivery);
-    return how === ACK_STATUS.done && spot?.chunk.fateOf(spot.slot).holder === session;
+    return how === ACK_STATUS.done && spot?.page.recordAt(spot.slot).holder === session;
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
@@ -296,8 +296,8 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
       touched.add(queue);
       stock.endHold(queue, id);
     }
-    const taken = this.#messages.takenBy(new Set(sessions));
-    const alone = new Set(sessions.filter((session) => this.#messages.hands.of(session) === 1));
+    const taken = this.#messages.inFlightMessagesOf(new Set(sessions));
+    const alone = new Set(sessions.filter((session) => this.#messages.inFlight.countOf(session) === 1));
     for (const [queue, id, session] of taken) {
       touched.add(queue);
       const spot = this.#messages.find(queue)?.find(id);
@@ -311,11 +311,11 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
 
   /** Deals with messages whose time has come, and with waits that are over, in the order of their times. */
   advance(at: Position, effects: Effects): void {
-    this.#messages.pass(at.time);
+    this.#messages.setTime(at.time);
     this.#stock.returned.pass(at.time);
     for (let fired = 0; fired < FIRED_MAX; fired++) {
-      const due = this.#messages.due(at);
-      if (due !== undefined && due.late >= at.time - this.#waiters.deadline()) {
+      const due = this.#messages.firstDue(at);
+      if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
         fireTimer(this.#stock, due, at);
         this.#recent.touch(due.queue);
         this.#serve(due.queue, at, effects);
@@ -352,8 +352,8 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
       // A message that the worker has lost for good is no longer part of the answer.
       if (spot === undefined || (request.form === FORMS.work && !isCurrentDelivery(this.#stock, queue, spot, delivery)))
         continue;
-      const { word } = spot.chunk.fateOf(spot.slot);
-      given.push([id, spot.backlog.bodyOf(spot.chunk, spot.slot), delivery, failuresOf(word)]);
+      const { bits } = spot.page.recordAt(spot.slot);
+      given.push([id, spot.backlog.bodyOf(spot.page, spot.slot), delivery, failuresOf(bits)]);
     }
     const isForgotten = messages.length === 0 || (given.length === 0 && request.form === FORMS.take);
     return isForgotten ? RESPONSE_FORGOTTEN : lent(request, given);
@@ -384,12 +384,16 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
 
   deadline(): number {
     const { returned, events, rates, holds } = this.#stock;
-    const messages = Math.min(this.#messages.wake(CLOCKS.counted), returned.deadline(), rates.deadline());
+    const messages = Math.min(this.#messages.nextTimerTime(CLOCKS.counted), returned.deadline(), rates.deadline());
     return Math.min(this.#waiters.deadline(), messages, events.deadline(), holds.deadline());
   }
 
   dateDeadline(): number {
-    return Math.min(this.#messages.wake(CLOCKS.date), this.#stock.events.dateDeadline(), this.schedules.deadline());
+    return Math.min(
+      this.#messages.nextTimerTime(CLOCKS.date),
+      this.#stock.events.dateDeadline(),
+      this.schedules.deadline(),
+    );
   }
 
   wallDeadline(): number {
@@ -401,8 +405,11 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     const { messages_max, bytes_max, waiters_max, queues_max, full_max, dedup_ids_max, dedup_bytes_max } = this.#limits;
     return {
       queues: { held: this.#room.queues, limit: queues_max },
-      queue_messages: { held: this.#messages.size - this.#messages.dead.messages, limit: full_max * messages_max },
-      queue_bytes: { held: this.#messages.bytes - this.#messages.dead.bytes, limit: full_max * bytes_max },
+      queue_messages: {
+        held: this.#messages.size - this.#messages.deadLetters.messages,
+        limit: full_max * messages_max,
+      },
+      queue_bytes: { held: this.#messages.bytes - this.#messages.deadLetters.bytes, limit: full_max * bytes_max },
       queue_waiters: { held: this.#waiters.size, limit: full_max * waiters_max },
       queue_dedup_ids:
         recent.size === 0
@@ -414,7 +421,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   /** The queue that a command is about, and that has something to do now. */
   #queueOf({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
-    this.#messages.pass(at.time);
+    this.#messages.setTime(at.time);
     repairPriorities(this.#stock, this.#messages.find(queue), at);
     this.#recent.touch(queue);
     return queue;
@@ -511,9 +518,9 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   #choose(queue: string, session: number, { form }: Request, ahead: number): Choice {
     const { returned } = this.#stock;
     if (returned.isEmpty || form !== FORMS.work) return 'next';
-    return returned.choose(queue, session, this.#messages.hands.of(session), ahead, () => {
+    return returned.choose(queue, session, this.#messages.inFlight.countOf(session), ahead, () => {
       const of = this.#messages.find(queue);
-      const first = of?.first();
+      const first = of?.firstReady();
       return first && { priority: of?.priorityOf(first) ?? 0, id: first.id };
     });
   }
@@ -529,7 +536,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
     repairPriorities(this.#stock, queue, at);
-    let next = choice === 'next' ? queue?.first() : choice === 'later' ? undefined : queue?.message(choice);
+    let next = choice === 'next' ? queue?.firstReady() : choice === 'later' ? undefined : queue?.findMessage(choice);
     if (queue === undefined || next === undefined) return undefined;
     const most = Math.min(choice === 'next' ? request.most : 1, allowedDeliveries(this.#stock, name, at));
     if (most <= 0) return undefined;
@@ -541,7 +548,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     const taking = request.form === FORMS.work ? { session, visibility_ms: request.visibility_ms } : undefined;
     const given: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && given.length < most; next = queue.first()) {
+    for (let bytes = 0; next !== undefined && given.length < most; next = queue.firstReady()) {
       bytes += next.body.length;
       if (given.length > 0 && bytes > ANSWER_BYTES_MAX) break;
       const { id, body } = next;
@@ -591,7 +598,7 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
 
   /** The first waiter of a line that may be given something now, and what. */
   #firstInLine(queue: string): readonly [Waiter, Choice] | undefined {
-    const isReady = (this.#messages.find(queue)?.ready ?? 0) > 0;
+    const isReady = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
     let ahead = 0;
     let looked = 0;
     for (const waiter of this.#waiters.waitersFor(queue)) {
@@ -609,15 +616,15 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
    */
   #ease(at: Position, effects: Effects): void {
     this.#stock.events.tell(at, effects);
-    const { eased } = this.#messages.hands;
+    const { decreasedSessions } = this.#messages.inFlight;
     const { released, isEmpty } = this.#stock.returned;
     if (isEmpty && released.size === 0) {
-      eased.clear();
+      decreasedSessions.clear();
       return;
     }
-    const sessions = isEmpty ? [...released] : [...new Set([...released, ...eased])];
+    const sessions = isEmpty ? [...released] : [...new Set([...released, ...decreasedSessions])];
     released.clear();
-    eased.clear();
+    decreasedSessions.clear();
     for (const session of sessions)
       for (const { name } of [...this.#waiters.ofSession(session)]) this.#serve(name, at, effects);
   }

@@ -4,7 +4,7 @@
  * when it matters: a shorter time holds at once.
  */
 import { stringKey, tupleKey } from '../keys.js';
-import { Messages } from '../messages/messages.js';
+import { MessageStore } from '../messages/messages.js';
 import { ROWS_VERSION } from '../part.js';
 import { numberRow } from '../stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../table.js';
@@ -21,7 +21,7 @@ export const ID_BYTES = 60;
 const TIME_BYTES = 6;
 
 /** Ids as messages: each has the id of its message, and its text for a body. */
-class Ids extends Messages {
+class Ids extends MessageStore {
   override get version(): number {
     return this.size === 0 ? ROWS_VERSION.oldest : 4;
   }
@@ -47,10 +47,10 @@ export class RecentIds {
 
   /** All was read back. */
   restored(): void {
-    for (const queue of this.#ids.filled()) {
+    for (const queue of this.#ids.nonEmptyQueues()) {
       const places = this.#placesOf(queue.name);
       for (const backlog of queue.backlogs())
-        for (const chunk of backlog.chunks) for (const [id, body] of chunk.messages()) places.add(hashOf(body), id);
+        for (const chunk of backlog.pages) for (const [id, body] of chunk.messages()) places.add(hashOf(body), id);
       this.look(queue.name);
     }
   }
@@ -71,7 +71,7 @@ export class RecentIds {
     if (places === undefined) return undefined;
     const wanted = bodyOf(dedup, 0);
     const found = places.find(hashOf(wanted), (id) => {
-      const body = this.#ids.find(queue)?.body(id);
+      const body = this.#ids.find(queue)?.findBody(id);
       if (body?.compare(wanted, TIME_BYTES, wanted.length, TIME_BYTES) !== 0) return false;
       return this.#endOf(queue, id, body) > time;
     });
@@ -81,7 +81,7 @@ export class RecentIds {
   /** A message was produced under an id that does not count yet. */
   add(queue: string, dedup: string, id: number, time: number): void {
     const body = bodyOf(dedup, time);
-    this.#ids.of(queue).append(id, body);
+    this.#ids.getOrCreate(queue).append(id, body);
     this.#placesOf(queue).add(hashOf(body), id);
     if (!this.#ends.has(queue)) this.look(queue);
   }
@@ -102,10 +102,10 @@ export class RecentIds {
   free(queue: string, id: number): void {
     const places = this.#places.get(queue);
     const ids = places && this.#ids.find(queue);
-    const message = ids?.message(id);
+    const message = ids?.findMessage(id);
     if (places === undefined || ids === undefined || message === undefined) return;
     places.delete(hashOf(message.body), id);
-    ids.drop(message);
+    ids.removeAt(message);
     this.#shrunk(queue);
     this.#ids.prefetch(1);
   }
@@ -119,7 +119,7 @@ export class RecentIds {
   /** The time has changed for which the ids of a queue count. */
   look(queue: string): void {
     const before = this.#ends.get(queue);
-    const first = this.#ids.find(queue)?.first();
+    const first = this.#ids.find(queue)?.firstReady();
     const end = first && this.#endOf(queue, first.id, first.body);
     if (end === before) return;
     if (before !== undefined) this.#byEnd.delete([before, queue]);
@@ -136,10 +136,10 @@ export class RecentIds {
     if (ids === undefined) return 0;
     const places = this.#placesOf(queue);
     let count = 0;
-    for (let first = ids.first(); first !== undefined && count < most; first = ids.first()) {
+    for (let first = ids.firstReady(); first !== undefined && count < most; first = ids.firstReady()) {
       if (this.#endOf(queue, first.id, first.body) > time) break;
       places.delete(hashOf(first.body), first.id);
-      ids.drop(first);
+      ids.removeAt(first);
       count++;
     }
     this.#shrunk(queue);

@@ -3,11 +3,11 @@ import { encode } from '../../../protocol/codec.js';
 import { ACK_STATUS } from '../../../protocol/services/queues.js';
 import type { Instant } from '../machine.js';
 import { counterOf } from '../message-ids.js';
-import type { Spot } from '../messages/backlog.js';
-import type { Fate } from '../messages/chunk.js';
+import type { MessageLocation } from '../messages/backlog.js';
+import type { StateRecord } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import type { Due } from '../messages/messages.js';
-import { failed, failuresOf, isUnconfirmed, mortal, STATES, stateOf } from '../messages/states.js';
+import type { DueMessage } from '../messages/messages.js';
+import { failuresOf, incrementFailures, isUnconfirmed, STATES, stateOf, withExpiryFlag } from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
 import type { FailureCause } from './counts.js';
 import type { End } from './ends.js';
@@ -19,7 +19,7 @@ export interface ReceiptStatus {
   /** The number of the message's last delivery, or the receipt's number if the message is gone. */
   readonly delivery: number;
   /** The message's location. Absent if the message is gone, or if the receipt is stale or unknown. */
-  readonly spot?: Spot;
+  readonly spot?: MessageLocation;
 }
 
 const BACKOFF_MIN_MS = 1000;
@@ -45,18 +45,24 @@ export function checkReceipt(stock: Stock, queue: string, id: number, delivery: 
     const hasExisted = id > 0 && delivery > 0 && id <= stock.ids.last(queue);
     return { how: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };
   }
-  const { word } = spot.chunk.fateOf(spot.slot);
-  const current = stock.deliveries.of(queue, id, word);
+  const { bits } = spot.page.recordAt(spot.slot);
+  const current = stock.deliveries.of(queue, id, bits);
   if (delivery === 0 || delivery > current) return { how: ACK_STATUS.unknown, delivery: current };
-  if (delivery < current || stateOf(word) === STATES.lent) return { how: ACK_STATUS.stale, delivery: current };
-  return { how: stateOf(word) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, spot };
+  if (delivery < current || stateOf(bits) === STATES.reserved) return { how: ACK_STATUS.stale, delivery: current };
+  return { how: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, spot };
 }
 
 /** `value`: the job's result. */
-export function completeJob(stock: Stock, queue: string, spot: Spot, at: Instant, value: Buffer | null = null): void {
+export function completeJob(
+  stock: Stock,
+  queue: string,
+  spot: MessageLocation,
+  at: Instant,
+  value: Buffer | null = null,
+): void {
   const { times } = stock.counts;
   stock.events.note(queue, spot.id, 'completed', value, at);
-  if (spot.chunk.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, stock.messages.time, times.works);
+  if (spot.page.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, stock.messages.time, times.works);
   stock.drop(queue, spot);
   stock.counts.acknowledged++;
 }
@@ -65,21 +71,21 @@ export function completeJob(stock: Stock, queue: string, spot: Spot, at: Instant
 export function failJob(
   stock: Stock,
   queue: string,
-  spot: Spot,
+  spot: MessageLocation,
   cause: FailureCause,
   delay_ms: number | null,
   at: Instant,
   end: End = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
 ): void {
-  const of = stock.messages.of(queue);
-  const word = withoutExpiry(failed(spot.chunk.fateOf(spot.slot).word));
+  const of = stock.messages.getOrCreate(queue);
+  const word = withoutExpiry(incrementFailures(spot.page.recordAt(spot.slot).bits));
   stock.counts.failures[cause]++;
   // A worker that reports a failure has survived the message, so it is not a poison message.
   if (cause === 'nack') stock.returned.forget(queue, spot.id);
   const { max_deliver } = stock.settings.of(queue);
   const failures = failuresOf(word);
   // While the dead-letter queue is full, the message is retried instead.
-  const canDie = !at.hasTimestamp || stock.room.takesDead(queue, spot.chunk.lengthAt(spot.slot));
+  const canDie = !at.hasTimestamp || stock.room.takesDead(queue, spot.page.lengthAt(spot.slot));
   const isDead = max_deliver > 0 && failures >= max_deliver && canDie;
   if (stock.events.keptBy(queue) > 0)
     stock.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
@@ -93,52 +99,58 @@ export function failJob(
  * Handles a message whose worker's session has ended. If it was the worker's only message (`alone`), that counts as a
  * failure, so that a poison message becomes a dead letter. One of several, or one that never arrived, is not blamed.
  */
-export function recoverJob(stock: Stock, queue: string, spot: Spot, alone: boolean, at: Instant): void {
-  const of = stock.messages.of(queue);
-  const { word } = spot.chunk.fateOf(spot.slot);
-  if (isUnconfirmed(word) && !stock.returned.unconfirmed(queue, spot.id)) {
-    stock.requeue(of, spot, word, at);
+export function recoverJob(stock: Stock, queue: string, spot: MessageLocation, alone: boolean, at: Instant): void {
+  const of = stock.messages.getOrCreate(queue);
+  const { bits } = spot.page.recordAt(spot.slot);
+  if (isUnconfirmed(bits) && !stock.returned.unconfirmed(queue, spot.id)) {
+    stock.requeue(of, spot, bits, at);
     return;
   }
   stock.returned.lost(queue, { priority: of.priorityOf(spot), id: spot.id }, alone);
   // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
-  const delay_ms = jitterDelay(queue, spot.id, stock.deliveries.of(queue, spot.id, word));
+  const delay_ms = jitterDelay(queue, spot.id, stock.deliveries.of(queue, spot.id, bits));
   if (!alone) stock.events.noteV4(queue, spot.id, 'released', at);
   if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);
-  else stock.requeue(of, spot, withoutExpiry(word), at, delay_ms);
+  else stock.requeue(of, spot, withoutExpiry(bits), at, delay_ms);
 }
 
 /** Requeues a message without counting a failure. */
-export function releaseJob(stock: Stock, queue: string, spot: Spot, delay_ms: number, at: Instant): void {
+export function releaseJob(stock: Stock, queue: string, spot: MessageLocation, delay_ms: number, at: Instant): void {
   stock.returned.forget(queue, spot.id);
   stock.events.noteV4(queue, spot.id, 'released', at);
-  stock.requeue(stock.messages.of(queue), spot, withoutExpiry(spot.chunk.fateOf(spot.slot).word), at, delay_ms);
+  stock.requeue(
+    stock.messages.getOrCreate(queue),
+    spot,
+    withoutExpiry(spot.page.recordAt(spot.slot).bits),
+    at,
+    delay_ms,
+  );
 }
 
 /** Makes a message a dead letter without a retry. */
-export function rejectJob(stock: Stock, queue: string, spot: Spot, reason: string, at: Instant): void {
-  const { word } = spot.chunk.fateOf(spot.slot);
-  if (stateOf(word) !== STATES.dead) {
+export function rejectJob(stock: Stock, queue: string, spot: MessageLocation, reason: string, at: Instant): void {
+  const { bits } = spot.page.recordAt(spot.slot);
+  if (stateOf(bits) !== STATES.dead) {
     if (stock.events.keptBy(queue) > 0) stock.events.note(queue, spot.id, 'dead', encode(reason), at);
-    stock.moveToDeadLetters(stock.messages.of(queue), spot, word);
+    stock.moveToDeadLetters(stock.messages.getOrCreate(queue), spot, bits);
   }
   stock.ends.keep(queue, spot.id, { reason, stack: '' });
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */
-export function fireTimer(stock: Stock, { queue, id, late }: Due, at: Instant): void {
-  const of = stock.messages.of(queue);
+export function fireTimer(stock: Stock, { queue, id, overdue_ms }: DueMessage, at: Instant): void {
+  const of = stock.messages.getOrCreate(queue);
   const spot = of.find(id);
   if (spot === undefined) return;
-  const fate = spot.chunk.fateOf(spot.slot);
-  switch (stateOf(fate.word)) {
+  const fate = spot.page.recordAt(spot.slot);
+  switch (stateOf(fate.bits)) {
     case STATES.taken:
-      if (isUnconfirmed(fate.word)) stock.requeue(of, spot, fate.word, at, 0, true);
+      if (isUnconfirmed(fate.bits)) stock.requeue(of, spot, fate.bits, at, 0, true);
       else failJob(stock, queue, spot, 'timeout', 0, at);
       break;
     case STATES.delayed:
-      if (fate.holder > 0) recur(stock, of, spot, fate, late, at);
-      else stock.requeue(of, spot, fate.word, at, stock.returned.wait(queue, id));
+      if (fate.holder > 0) recur(stock, of, spot, fate, overdue_ms, at);
+      else stock.requeue(of, spot, fate.bits, at, stock.returned.wait(queue, id));
       break;
     default:
       stock.expire(queue, spot, at);
@@ -146,17 +158,24 @@ export function fireTimer(stock: Stock, { queue, id, late }: Due, at: Instant): 
 }
 
 /** A recurring message stays delayed and adds a copy of itself, unless the queue is full. Missed runs are skipped. */
-function recur(stock: Stock, of: MessageQueue, spot: Spot, fate: Fate, late: number, at: Instant): void {
+function recur(
+  stock: Stock,
+  of: MessageQueue,
+  spot: MessageLocation,
+  fate: StateRecord,
+  late: number,
+  at: Instant,
+): void {
   const every_ms = fate.holder;
-  of.turn(spot, { ...fate, due: dueAfter(at, every_ms - (late % every_ms)) });
-  const body = spot.backlog.bodyOf(spot.chunk, spot.slot);
+  of.setState(spot, { ...fate, due: dueAfter(at, every_ms - (late % every_ms)) });
+  const body = spot.backlog.bodyOf(spot.page, spot.slot);
   if (stock.room.whyNot(of.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
-  stock.produce(of.name, { body, delay_ms: 0, priority: of.priorityOf(spot), expire_ms: fate.end, every_ms: 0 }, at);
+  stock.produce(of.name, { body, delay_ms: 0, priority: of.priorityOf(spot), expire_ms: fate.expiry, every_ms: 0 }, at);
 }
 
 /** A message that a worker has received in time no longer expires. */
 function withoutExpiry(word: number): number {
-  return mortal(word, false);
+  return withExpiryFlag(word, false);
 }
 
 /** The retry delay in ms: exponential in `failures`, and up to half shorter so that retries do not arrive together. */

@@ -1,13 +1,13 @@
 /** Maps the stored states of messages to the state names that clients see. */
 import type { BasicState, MessageState } from '../../../protocol/services/queues.js';
-import type { Spot } from '../messages/backlog.js';
+import type { MessageLocation } from '../messages/backlog.js';
 import { BLOCKED, STATES, stateOf } from '../messages/states.js';
 
 /** The bit mask of the stored states that each name covers. */
 export const SHOWN = {
   ready: 1 << STATES.ready,
   delayed: 1 << STATES.delayed,
-  taken: (1 << STATES.taken) | (1 << STATES.lent),
+  taken: (1 << STATES.taken) | (1 << STATES.reserved),
   dead: 1 << STATES.dead,
   blocked: 1 << BLOCKED,
 } as const;
@@ -15,8 +15,8 @@ export const SHOWN = {
 /** The bit masks for the operations of release 0.2.0, in which `delayed` includes blocked messages. */
 export const BASIC = { ...SHOWN, delayed: SHOWN.delayed | SHOWN.blocked } as const;
 
-export function stateAt({ chunk, slot }: Spot): MessageState {
-  return chunk.countedStateAt(slot) === BLOCKED ? 'blocked' : shownState(chunk.stateAt(slot));
+export function stateAt({ page, slot }: MessageLocation): MessageState {
+  return page.effectiveStateAt(slot) === BLOCKED ? 'blocked' : shownState(page.stateAt(slot));
 }
 
 /** The state name for a message's state bits. A blocked message is `delayed`. */

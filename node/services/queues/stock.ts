@@ -4,11 +4,20 @@
  */
 import type { Instant } from '../machine.js';
 import { MessageIds } from '../message-ids.js';
-import type { Spot } from '../messages/backlog.js';
-import { type Fate, FRESH } from '../messages/chunk.js';
+import type { MessageLocation } from '../messages/backlog.js';
+import { NEW_RECORD, type StateRecord } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
-import type { Messages } from '../messages/messages.js';
-import { ITS_TURN, isMortal, mortal, NEW, STATES, stateOf, unconfirmed, withState } from '../messages/states.js';
+import type { MessageStore } from '../messages/messages.js';
+import {
+  BLOCKED_DUE_TIME,
+  hasExpiry,
+  markUnconfirmed,
+  NEW_BITS,
+  STATES,
+  stateOf,
+  withExpiryFlag,
+  withState,
+} from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import type { QueueCounts } from './counts.js';
@@ -39,7 +48,7 @@ export interface Product {
 }
 
 export class Stock {
-  readonly messages: Messages;
+  readonly messages: MessageStore;
   readonly room: Room;
   readonly counts: QueueCounts;
   readonly settings: QueueSettings;
@@ -58,7 +67,7 @@ export class Stock {
   readonly ids: MessageIds;
   readonly deliveries: Deliveries;
 
-  constructor(tables: Tables, messages: Messages, room: Room, limits: QueueLimits, counts: QueueCounts) {
+  constructor(tables: Tables, messages: MessageStore, room: Room, limits: QueueLimits, counts: QueueCounts) {
     this.messages = messages;
     this.room = room;
     this.counts = counts;
@@ -83,15 +92,15 @@ export class Stock {
 
   /** Counts the messages of a queue whose states are in the bit mask `states`. */
   count(queue: string, states: number): number {
-    return this.messages.find(queue)?.within(states) ?? 0;
+    return this.messages.find(queue)?.countInStates(states) ?? 0;
   }
 
   /** Adds a message and returns its ID. The caller must have checked the queue's capacity. The body is copied. */
-  add(queue: string, body: Buffer, priority?: number, fate?: Fate): number {
+  add(queue: string, body: Buffer, priority?: number, fate?: StateRecord): number {
     const id = this.ids.next(queue);
-    this.messages.of(queue).append(id, body, priority, fate);
+    this.messages.getOrCreate(queue).append(id, body, priority, fate);
     this.counts.produced++;
-    if (fate === undefined || stateOf(fate.word) === STATES.ready)
+    if (fate === undefined || stateOf(fate.bits) === STATES.ready)
       this.counts.times.begin(queue, id, this.messages.time);
     return id;
   }
@@ -104,15 +113,20 @@ export class Stock {
     // The expiry period starts when the delay ends.
     const end = expire_ms === 0 || every_ms > 0 ? expire_ms : later(later(date, delay_ms), expire_ms);
     if (due + end === 0) return this.add(queue, body, priority);
-    const word = mortal(due > 0 ? withState(NEW, STATES.delayed) : NEW, end > 0);
-    return this.add(queue, body, priority, { word, due: due || end, holder: every_ms, end });
+    const word = withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, end > 0);
+    return this.add(queue, body, priority, { bits: word, due: due || end, holder: every_ms, expiry: end });
   }
 
   #addToGroup(queue: string, group: string, { body, priority, expire_ms }: Product, date: number): number {
     const end = expire_ms === 0 ? 0 : later(date, expire_ms);
     const waits = this.groups.isBusy(queue, group);
-    const word = mortal(waits ? withState(NEW, STATES.delayed) : NEW, end > 0);
-    const id = this.add(queue, body, priority, { word, due: waits ? ITS_TURN : end, holder: 0, end });
+    const word = withExpiryFlag(waits ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, end > 0);
+    const id = this.add(queue, body, priority, {
+      bits: word,
+      due: waits ? BLOCKED_DUE_TIME : end,
+      holder: 0,
+      expiry: end,
+    });
     this.groups.join(queue, group, id, true);
     return id;
   }
@@ -123,8 +137,8 @@ export class Stock {
     const of = this.messages.find(queue);
     const spot = of?.find(id);
     if (of === undefined || spot === undefined) return;
-    const { word, end } = spot.chunk.fateOf(spot.slot);
-    of.turn(spot, { word: withState(word, STATES.ready), due: end, holder: 0, end });
+    const { bits, expiry } = spot.page.recordAt(spot.slot);
+    of.setState(spot, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
     this.counts.times.begin(queue, spot.id, this.messages.time);
   }
 
@@ -145,38 +159,38 @@ export class Stock {
    * Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired.
    * `canConfirm`: the message's last worker can still confirm that it has received the message.
    */
-  requeue(of: MessageQueue, spot: Spot, word: number, at: Instant, delay_ms = 0, canConfirm = false): void {
-    const end = isMortal(word) ? spot.chunk.fateOf(spot.slot).end : 0;
+  requeue(of: MessageQueue, spot: MessageLocation, word: number, at: Instant, delay_ms = 0, canConfirm = false): void {
+    const end = hasExpiry(word) ? spot.page.recordAt(spot.slot).expiry : 0;
     const { times } = this.counts;
     this.returned.leave(of.name, spot.id);
     times.end(of.name, spot.id, at.time);
     if (delay_ms > 0) {
-      of.turn(spot, { word: withState(word, STATES.delayed), due: dueAfter(at, delay_ms), holder: 0, end });
+      of.setState(spot, { bits: withState(word, STATES.delayed), due: dueAfter(at, delay_ms), holder: 0, expiry: end });
     } else if (end > 0 && end <= at.date) {
       this.expire(of.name, spot, at);
     } else {
       const ready = withState(word, STATES.ready);
-      of.turn(spot, { word: canConfirm ? unconfirmed(ready) : ready, due: end, holder: 0, end });
+      of.setState(spot, { bits: canConfirm ? markUnconfirmed(ready) : ready, due: end, holder: 0, expiry: end });
       times.begin(of.name, spot.id, at.time);
     }
   }
 
-  moveToDeadLetters(of: MessageQueue, spot: Spot, word: number): void {
+  moveToDeadLetters(of: MessageQueue, spot: MessageLocation, word: number): void {
     this.returned.forget(of.name, spot.id);
-    of.turn(spot, { ...FRESH, word: withState(mortal(word, false), STATES.dead) });
+    of.setState(spot, { ...NEW_RECORD, bits: withState(withExpiryFlag(word, false), STATES.dead) });
     this.counts.dead++;
     this.counts.times.end(of.name, spot.id, this.messages.time);
     this.unblock(of.name, this.groups.leave(of.name, spot.id, false));
   }
 
-  expire(queue: string, spot: Spot, at: Instant): void {
+  expire(queue: string, spot: MessageLocation, at: Instant): void {
     this.events.noteV4(queue, spot.id, 'expired', at);
     this.cancel(queue, spot, at);
     this.counts.expired++;
   }
 
   /** Drops a job that was not completed. After the switch, the same job can be produced again immediately. */
-  cancel(queue: string, spot: Spot, { rules }: Instant): void {
+  cancel(queue: string, spot: MessageLocation, { rules }: Instant): void {
     if (rules >= RULES_V4) {
       this.recent.free(queue, spot.id);
       this.produced.forget(queue, spot.id);
@@ -185,20 +199,20 @@ export class Stock {
   }
 
   /** If the job is in flight and has a message group, lets its delivery keep the group's turn and returns true. */
-  #holdGroup(queue: string, { id, chunk, slot }: Spot): boolean {
-    if (chunk.stateAt(slot) !== STATES.taken || this.groups.of(queue, id) === '') return false;
-    const { word, holder, due } = chunk.fateOf(slot);
-    return this.holds.add(queue, id, { session: holder, delivery: this.deliveries.of(queue, id, word), until: due });
+  #holdGroup(queue: string, { id, page, slot }: MessageLocation): boolean {
+    if (page.stateAt(slot) !== STATES.taken || this.groups.of(queue, id) === '') return false;
+    const { bits, holder, due } = page.recordAt(slot);
+    return this.holds.add(queue, id, { session: holder, delivery: this.deliveries.of(queue, id, bits), until: due });
   }
 
   /** Deletes a message and its rows in other tables. `keepsTurn`: the message stays in its message group. */
-  drop(queue: string, spot: Spot, keepsTurn = false): void {
-    const { word, holder } = spot.chunk.fateOf(spot.slot);
-    if (stateOf(word) === STATES.dead) this.ends.forget(queue, spot.id);
-    if (stateOf(word) === STATES.delayed && holder > 0) this.produced.forget(queue, spot.id);
+  drop(queue: string, spot: MessageLocation, keepsTurn = false): void {
+    const { bits, holder } = spot.page.recordAt(spot.slot);
+    if (stateOf(bits) === STATES.dead) this.ends.forget(queue, spot.id);
+    if (stateOf(bits) === STATES.delayed && holder > 0) this.produced.forget(queue, spot.id);
     this.counts.times.end(queue, spot.id, this.messages.time);
     const next = this.forget(queue, spot.id, keepsTurn);
-    this.messages.of(queue).drop(spot);
+    this.messages.getOrCreate(queue).removeAt(spot);
     this.unblock(queue, next);
   }
 
@@ -212,7 +226,7 @@ export class Stock {
 
 /** The date at which a delay ends. After the switch it stays below ITS_TURN, so that the message is not blocked. */
 export function dueAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
-  return Math.min(date + ms, rules >= RULES_V4 ? ITS_TURN - 1 : ITS_TURN);
+  return Math.min(date + ms, rules >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
 }
 
 /** Saturates, because times are stored and sent as safe integers. */
