@@ -2,7 +2,7 @@
 import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import type { UnplannedSchedule } from '../services/machine.js';
-import type { CronState } from '../services/queues/schedules.js';
+import type { PlannedCron } from '../services/queues/schedules.js';
 
 /** If the clock is at most this far behind the last run, no run is repeated, ms. Clocks can differ by this much. */
 const SMALL_CORRECTION_MS = 60_000;
@@ -12,7 +12,7 @@ const LARGE_CORRECTION_MS = 3 * 3_600_000;
 const SEARCH_CACHE_SIZE_MAX = 16_384;
 
 /** The result of planning: see `CronState`. */
-export interface NextRun extends Pick<CronState, 'next' | 'problem'> {
+export interface NextRun extends Pick<PlannedCron, 'next' | 'problem'> {
   /** True if this node cannot compute the times, for example because its time zone data is too old. */
   readonly isBlocked: boolean;
 }
@@ -45,7 +45,7 @@ export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: numbe
 }
 
 /** The plan that must replace the present one after a leader change or a clock correction; undefined if none. */
-export function reviewRun(state: CronState, wall: number): NextRun | undefined {
+export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined {
   const { next, problem, isByDate } = state;
   // The last run of a plan by date is unknown, and a slow clock must not repeat it.
   const plan = planRun(state, isByDate && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);

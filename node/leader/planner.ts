@@ -14,8 +14,8 @@ import {
 } from '../services/entry.js';
 import { compareStrings } from '../services/keys.js';
 import type { UnplannedSchedule } from '../services/machine.js';
-import { Queues } from '../services/queues/queues.js';
-import type { Schedules, Times } from '../services/queues/schedules.js';
+import { QueueService } from '../services/queues/queues.js';
+import type { ScheduleDueKey, Schedules } from '../services/queues/schedules.js';
 import { RULES_V4 } from '../services/rules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
@@ -37,7 +37,7 @@ const LOGGED_PROBLEMS_MAX = 100;
 const FREQUENT_PERIOD_MS = 2000;
 /** Schedules that are planned first. They must leave most of an entry to the others. */
 const FREQUENT_MAX = 50;
-const FIRST_KEY: Times = [0, '', ''];
+const FIRST_KEY: ScheduleDueKey = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
 export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
@@ -76,13 +76,15 @@ export class CronPlanner {
   #lastCheckedIndex = -1;
   #nextCheckAt = Number.POSITIVE_INFINITY;
   /** The counters of the schedules when the entry in flight was proposed, and where its review began. */
-  #inFlight: { readonly applied: number; readonly cut: number; readonly review: Times | undefined } | undefined;
+  #inFlight:
+    | { readonly applied: number; readonly cut: number; readonly review: ScheduleDueKey | undefined }
+    | undefined;
   /** The last unplanned schedule that was visited. */
   #lastVisited: UnplannedSchedule | undefined;
   /** Schedules that cannot wait for their turn behind thousands of others, by `made`, with their planned run. */
   readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
   /** The key at which the review continues; undefined if all plans are reviewed. */
-  #reviewCursor: Times | undefined;
+  #reviewCursor: ScheduleDueKey | undefined;
   /** True if the last look was a review. Alternating keeps either kind of work from starving the other. */
   #lastPassWasReview = false;
   /** The highest difference between logged wall time and cluster time since the review began, ms. */
@@ -111,7 +113,7 @@ export class CronPlanner {
     this.#lastCheckedIndex = applied;
     const inFlight = this.#inFlight;
     if (inFlight?.applied === schedules.plansApplied) return this.#nextCheckAt;
-    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansCut);
+    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansTruncated);
     this.#detectClockSetBack();
     if (this.#nextCheckAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing))
       this.#nextCheckAt = 0;
@@ -120,7 +122,7 @@ export class CronPlanner {
 
   /** Not cached, because a snapshot replaces the machine. */
   get #schedules(): Schedules | undefined {
-    return this.#shard.machine.service(Queues)?.schedules;
+    return this.#shard.machine.service(QueueService)?.schedules;
   }
 
   get #usesWallClock(): boolean {
@@ -180,7 +182,7 @@ export class CronPlanner {
       else if (!schedules.hasUnplanned) this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
-    this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansCut, review };
+    this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansTruncated, review };
     this.#nextCheckAt = now + REPROPOSE_MS;
     if (this.#usesWallClock) shard.propose(toProposal(encodeWallPlanEntry(batch.plans), RULES_V4), null);
     else {

@@ -6,7 +6,7 @@ import type { NodeOptions } from '../node-options.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/messages.js';
 import { FAILURE_CAUSES } from '../services/queues/counts.js';
-import { SHOWN } from '../services/queues/state-names.js';
+import { STATE_MASKS } from '../services/queues/state-names.js';
 import type { MetricsRegistry } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 
@@ -15,7 +15,7 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   for (const state of MESSAGE_STATES)
     metrics.add('queue_states', { state }, () => {
       let messages = 0;
-      for (const [store] of ledShards(groups)) messages += store.countInStates(SHOWN[state]);
+      for (const [store] of ledShards(groups)) messages += store.countInStates(STATE_MASKS[state]);
       return messages;
     });
   metrics.add('queue_oldest_seconds', {}, () => {
@@ -23,18 +23,18 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
     for (const [store, time] of ledShards(groups)) age = Math.max(age, store.readyAge(time));
     return age / 1000;
   });
-  metrics.addHistogram('queue_wait_seconds', {}, counts.times.waits);
-  metrics.addHistogram('queue_process_seconds', {}, counts.times.works);
+  metrics.addHistogram('queue_wait_seconds', {}, counts.latencies.waiting);
+  metrics.addHistogram('queue_process_seconds', {}, counts.latencies.processing);
   metrics.add('queue_produced_total', {}, () => counts.produced);
   metrics.add('queue_duplicates_total', {}, () => counts.duplicates);
   metrics.add('queue_deliveries_total', {}, () => counts.deliveries);
   metrics.add('queue_redeliveries_total', {}, () => counts.redeliveries);
   metrics.add('queue_acknowledged_total', {}, () => counts.acknowledged);
   for (const cause of FAILURE_CAUSES) metrics.add('queue_failures_total', { cause }, () => counts.failures[cause]);
-  metrics.add('queue_dead_total', {}, () => counts.dead);
+  metrics.add('queue_dead_total', {}, () => counts.deadLettered);
   metrics.add('queue_redriven_total', {}, () => counts.redriven);
   metrics.add('queue_expired_total', {}, () => counts.expired);
-  metrics.add('queue_stale_receipts_total', {}, () => counts.stale);
+  metrics.add('queue_stale_receipts_total', {}, () => counts.staleReceipts);
 }
 
 /** Metrics by queue name. Only the leader of a shard reports its queues, so a sum over nodes counts each queue once. */
@@ -62,7 +62,7 @@ export function addPerQueueMetrics(
   for (const state of MESSAGE_STATES.filter((state) => state !== 'dead'))
     metrics.addDynamic(
       'queue_depth',
-      perQueue({ state }, (queue) => queue.countInStates(SHOWN[state])),
+      perQueue({ state }, (queue) => queue.countInStates(STATE_MASKS[state])),
       traits,
     );
   metrics.addDynamic(
@@ -72,7 +72,7 @@ export function addPerQueueMetrics(
   );
   metrics.addDynamic(
     'queue_dead_letters',
-    perQueue({}, (queue) => queue.countInStates(SHOWN.dead)),
+    perQueue({}, (queue) => queue.countInStates(STATE_MASKS.dead)),
     traits,
   );
   metrics.add('queues_omitted', {}, () => select().omitted);

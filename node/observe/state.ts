@@ -21,7 +21,7 @@ import type { Replica } from '../replicas/replica.js';
 import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
 import type { GroupMachine } from '../services/group-machine.js';
-import { Queues } from '../services/queues/queues.js';
+import { QueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions.js';
 import type { Log } from '../storage/log.js';
 import type { World } from '../world/world.js';
@@ -167,7 +167,7 @@ function roundToTenth(ms: number): number {
 
 /** Of the shards that it leads: those that had something to do last, the fullest first. */
 function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
-  const views = ledMachines.flatMap((machine) => machine.service(Queues)?.recentQueues() ?? []);
+  const views = ledMachines.flatMap((machine) => machine.service(QueueService)?.recentQueues() ?? []);
   const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
   return views
     .sort((a, b) => messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1))

@@ -3,7 +3,7 @@ import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dial
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { Replica } from '../replicas/replica.js';
-import { Queues } from '../services/queues/queues.js';
+import { QueueService } from '../services/queues/queues.js';
 import { RULES_V4 } from '../services/rules.js';
 
 /** Why the command must be rejected; undefined if it can be proposed. */
@@ -25,7 +25,7 @@ export function findCronProblem(
 function isStored(shard: Replica, queue: string, [name, , , cron, timezone]: ArgumentOf<'queue.schedule'>): boolean {
   if (shard.suspended || shard.stopped !== null) return false;
   try {
-    const stored = shard.machine.service(Queues)?.schedules.get(queue, name);
+    const stored = shard.machine.service(QueueService)?.schedules.get(queue, name);
     return stored?.cron === cron && stored.timezone === timezone;
   } catch (error) {
     shard.fail('state', error);

@@ -8,7 +8,7 @@ import { findOperation, type OperationName } from '../../protocol/operations.js'
 import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { LockService } from '../services/locks/locks.js';
-import { Queues } from '../services/queues/queues.js';
+import { QueueService } from '../services/queues/queues.js';
 import { Semaphores } from '../services/semaphores/semaphores.js';
 import { readArgument } from '../services/values.js';
 
@@ -38,7 +38,7 @@ export function isReleasingOwnHold(
   // A fence raises the token that the group requires from all other holders of the lock.
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
-    machine.service(Queues)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
+    machine.service(QueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
   const operationName = findOperation(operation)?.name;
   switch (operationName) {
     case 'queue.ack': {

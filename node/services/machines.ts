@@ -15,7 +15,7 @@ import type { LockLimits } from './locks/rows.js';
 import { MessageStore } from './messages/messages.js';
 import { QueueCounts } from './queues/counts.js';
 import type { QueueLimits } from './queues/limits.js';
-import { Queues } from './queues/queues.js';
+import { QueueService } from './queues/queues.js';
 import { type SemaphoreLimits, Semaphores } from './semaphores/semaphores.js';
 import { SessionService } from './sessions.js';
 import { Tables } from './tables.js';
@@ -91,7 +91,7 @@ export function createShardMachine(
   counts = new ServiceCounts(),
 ): GroupMachine {
   const fences = new FencingTokens(tables, limits.fence_marks_max);
-  const queues = new Queues(tables, messages, limits.queue, counts.queues);
+  const queues = new QueueService(tables, messages, limits.queue, counts.queues);
   const lines = new CoherenceService(tables, values, limits.lines, counts.lines);
   return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
 }

@@ -3,7 +3,7 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import type { Outcome } from '../../node/services/machine.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/operations.js';
@@ -55,7 +55,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
     sessions: [...machine.sessions()],
     holdings: machine.resourceUsage(),
     unplanned: [...machine.unplannedSchedules()],
-    planned: [...(machine.service(Queues)?.schedules.planned() ?? [])],
+    planned: [...(machine.service(QueueService)?.schedules.planned() ?? [])],
     waitedFor: machine.blockedRequests(),
     rules: machine.rules.version,
   };

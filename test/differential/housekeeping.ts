@@ -17,7 +17,7 @@ import {
   encodeWallPlanEntry,
   type InternalEntry,
 } from '../../node/services/entry.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/rights.js';
 import type { Clients } from './clients.js';
 import type { Dice } from './dice.js';
@@ -65,7 +65,7 @@ export class Housekeeper {
     wallPlan: () => {
       const dice = this.#dice;
       const wall = this.#wall;
-      const schedules = this.#pair.machine.service(Queues)?.schedules;
+      const schedules = this.#pair.machine.service(QueueService)?.schedules;
       const planned = [...(schedules?.planned() ?? [])].map(([, state]) => state).filter(() => dice.chance(0.3));
       return encodeWallPlanEntry(
         [...(schedules?.unplanned() ?? []), ...planned]

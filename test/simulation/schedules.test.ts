@@ -1,6 +1,6 @@
 /** Cron schedules in a simulated cluster: many at once, across leader changes, and when clocks are set. */
 import { expect } from 'chai';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { OPERATIONS } from '../../protocol/operations.js';
@@ -61,7 +61,7 @@ describe('cron schedules', () => {
     await led(cluster, 's0', leader);
     await cluster.pass(began + 8000 - cluster.date);
     const machine = cluster.replica(await led(cluster), 's0')?.machine;
-    expect(machine?.service(Queues)?.recentQueues()[0]?.ready).to.equal(before + 8 * 20);
+    expect(machine?.service(QueueService)?.recentQueues()[0]?.ready).to.equal(before + 8 * 20);
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 

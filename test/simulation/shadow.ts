@@ -3,7 +3,7 @@ import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition, Outcome } from '../../node/services/machine.js';
 import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
-import { openQueueLines } from '../../node/services/queues/queues.js';
+import { openQueueWaiters } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import type { WaitQueues } from '../../node/services/waiters.js';
 import { decode, encode } from '../../protocol/codec.js';
@@ -121,7 +121,7 @@ class MessageWatch {
   constructor(tables: Tables, machine: GroupMachine, isHere: (queue: string) => boolean) {
     this.#machine = machine;
     this.#isHere = isHere;
-    this.#waiters = openQueueLines(tables);
+    this.#waiters = openQueueWaiters(tables);
   }
 
   readonly applied = (

@@ -10,7 +10,7 @@ import {
 import { FencingTokens, PRUNED_TOKENS_MAX } from '../../node/services/fences.js';
 import { GroupMachine } from '../../node/services/group-machine.js';
 import { createCoordinationMachine, createShardMachine } from '../../node/services/machines.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { formatFence, parseFence } from '../../protocol/fence.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -345,7 +345,7 @@ describe('fenced commands in a Raft group', () => {
     const own = (marks_max: number) => {
       const tables = new Tables();
       const fences = new FencingTokens(tables, marks_max, () => floor);
-      s0 = new Replica(new GroupMachine('s0', tables, [new Queues(tables)], undefined, undefined, fences));
+      s0 = new Replica(new GroupMachine('s0', tables, [new QueueService(tables)], undefined, undefined, fences));
     };
 
     beforeEach(() => {

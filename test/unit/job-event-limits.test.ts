@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { encodeTickEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { RULES_V4 } from '../../node/services/rules.js';
 import { encode } from '../../protocol/codec.js';
 import { answer, Replica } from './replica.js';
@@ -84,7 +84,7 @@ describe('job event limits', () => {
     for (const value of values) produce(value);
     consume(ANN, values.length);
     for (const [i, value] of values.entries()) ask(ANN, 'queue.progress', [i + 1, 1, value]);
-    expect(replica.machine.service(Queues)?.recentQueues()[0]?.progress).to.deep.equal([40]);
+    expect(replica.machine.service(QueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
   });
 
   it('responds to all listeners in one log entry before the switch to v4 rules', () => {

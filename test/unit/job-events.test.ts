@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { TimerHeap } from '../../protocol/alarms.js';
 import { JobEventSubscription } from '../../protocol/client/queues/events.js';
@@ -74,7 +74,7 @@ describe('job events and results', () => {
 
   it('includes the numeric progress of in-flight jobs in the queue status', () => {
     const { produce, consume, ask, ack, replica } = keeping();
-    const shown = () => replica.machine.service(Queues)?.recentQueues()[0]?.progress;
+    const shown = () => replica.machine.service(QueueService)?.recentQueues()[0]?.progress;
     for (const value of ['a', 'b', 'c']) produce(value);
     consume(ANN, 3);
     expect(shown()).to.equal(undefined);

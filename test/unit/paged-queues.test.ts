@@ -5,9 +5,9 @@ import { GroupRows } from '../../node/groups/group-rows.js';
 import { keyPrefixOf } from '../../node/services/cut.js';
 import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../node/services/entry.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { Groups } from '../../node/services/queues/groups.js';
+import { MessageGroups } from '../../node/services/queues/groups.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { RULES_V4, Rules } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
@@ -122,7 +122,7 @@ class Shard {
       replica.look('queue.stacks', [[1, 20, 21]], 'dead'),
       replica.look('queue.schedules', ['s3', 2], 'jobs'),
       replica.machine
-        .service(Queues)
+        .service(QueueService)
         ?.recentQueues()
         .find(({ name }) => name === 'jobs')?.progress,
       [...replica.machine.unplannedSchedules()],
@@ -251,7 +251,7 @@ describe('queue data in the state store', () => {
       const disk = new Disk();
       const open = () => {
         const tables = disk.newTables();
-        const opened = { tables, groups: new Groups(tables), rules: new Rules(tables) };
+        const opened = { tables, groups: new MessageGroups(tables), rules: new Rules(tables) };
         disk.load(tables);
         return opened;
       };
@@ -280,7 +280,7 @@ describe('queue data in the state store', () => {
           disk.checkpoint(state.tables);
           state = open();
         } else for (let i = 0; i < (kind === 'join' ? 2 * count : count / 2); i++) actions[kind]();
-        expect(state.groups.isBusy('q', name)).to.equal(group.turn !== undefined);
+        expect(state.groups.hasActiveMessage('q', name)).to.equal(group.turn !== undefined);
       }
     });
     fc.assert(property, { numRuns: 40 });

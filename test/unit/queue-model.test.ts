@@ -5,7 +5,7 @@ import type { Command, Effects, Position } from '../../node/services/machine.js'
 import { MessageStore } from '../../node/services/messages/messages.js';
 import { OperationDispatcher } from '../../node/services/operations.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/limits.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
 import { answer, bodyOf } from './replica.js';
@@ -55,7 +55,7 @@ describe('queues of a shard under random operations', () => {
     bytes_max: 100,
     waiters_max: 5,
     queues_max: 3,
-    full_max: 2,
+    full_queues_max: 2,
   };
 
   interface Waiting {
@@ -155,7 +155,7 @@ describe('queues of a shard under random operations', () => {
   class Shard {
     readonly messages = new MessageStore();
     readonly #tables = new Tables();
-    readonly service = new Queues(this.#tables, this.messages, limits);
+    readonly service = new QueueService(this.#tables, this.messages, limits);
     readonly #operations = new OperationDispatcher([this.service]);
 
     run<N extends 'queue.enqueue' | 'queue.dequeue'>(

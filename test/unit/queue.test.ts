@@ -297,7 +297,7 @@ describe('multiple queues in a shard', () => {
   });
 
   it('enforces per-queue limits and a combined limit for the shard', () => {
-    const { enqueue, dequeue } = shard({ messages_max: 2, bytes_max: 100, waiters_max: 2, full_max: 2 });
+    const { enqueue, dequeue } = shard({ messages_max: 2, bytes_max: 100, waiters_max: 2, full_queues_max: 2 });
     for (const name of ['a', 'a', 'b']) expect(answer(enqueue(A, 1, name).outcome)).to.be.a('number');
     expect(refused(enqueue(A, 1, 'a').outcome)).to.equal('queue a is full (maximum: 2 messages)');
     enqueue(A, 1, 'c');

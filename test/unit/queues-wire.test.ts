@@ -1,7 +1,13 @@
 /** What queues read and write by hand is what the codec would read and write. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { readAck, readConsume, readProduce, writeAcked, writeProduced } from '../../node/services/queues/wire.js';
+import {
+  decodeAck,
+  decodeConsume,
+  decodeProduce,
+  encodeAckResults,
+  encodeProduceResults,
+} from '../../node/services/queues/wire.js';
 import { readArgument } from '../../node/services/values.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -23,9 +29,9 @@ describe('hand-written decoders of queue arguments', () => {
   it('accepts and rejects the same input as the generic codec', () => {
     fc.assert(
       fc.property(anyBody(argument), (bytes) => {
-        expect(readProduce(bytes)).to.deep.equal(readArgument('queue.produce', bytes));
-        expect(readConsume(bytes)).to.deep.equal(readArgument('queue.consume', bytes));
-        expect(readAck(bytes)).to.deep.equal(readArgument('queue.ack', bytes));
+        expect(decodeProduce(bytes)).to.deep.equal(readArgument('queue.produce', bytes));
+        expect(decodeConsume(bytes)).to.deep.equal(readArgument('queue.consume', bytes));
+        expect(decodeAck(bytes)).to.deep.equal(readArgument('queue.ack', bytes));
       }),
       { numRuns: 1000 },
     );
@@ -36,8 +42,8 @@ describe('hand-written encoders of queue results', () => {
   it('produces the same bytes as the generic codec', () => {
     fc.assert(
       fc.property(some(fc.tuple(u53, fc.boolean())), some(fc.tuple(u32, u32)), (produced, acked) => {
-        expect(writeProduced(produced)).to.deep.equal(encode(produced));
-        expect(writeAcked(acked)).to.deep.equal(encode(acked));
+        expect(encodeProduceResults(produced)).to.deep.equal(encode(produced));
+        expect(encodeAckResults(acked)).to.deep.equal(encode(acked));
       }),
     );
   });

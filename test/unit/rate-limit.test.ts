@@ -1,12 +1,12 @@
 import { expect } from 'chai';
-import { SLOTS_MAX, withDelivery } from '../../node/services/queues/rate-window.js';
-import { Rates } from '../../node/services/queues/rates.js';
+import { WINDOW_SLOTS_MAX, withDelivery } from '../../node/services/queues/rate-window.js';
+import { RateLimiter } from '../../node/services/queues/rates.js';
 import { RULES_V3, RULES_V4 } from '../../node/services/rules.js';
 import { Tables } from '../../node/services/tables.js';
 
 /** The limiter of one queue, and the times of the deliveries that it allowed. */
 class Limiter {
-  readonly rates = new Rates(new Tables());
+  readonly rates = new RateLimiter(new Tables());
   readonly times: number[] = [];
   time = 5003;
   readonly #rules: number;
@@ -24,10 +24,10 @@ class Limiter {
   drain(ms: number, pause_ms = 1): number {
     const [before, end] = [this.times.length, this.time + ms];
     while (this.time < end) {
-      while (this.rates.shift(this.time) !== undefined);
-      const free = this.rates.free('q', this.time);
+      while (this.rates.shiftUnthrottled(this.time) !== undefined);
+      const free = this.rates.allowedDeliveries('q', this.time);
       for (let i = 0; i < free; i++) {
-        this.rates.take('q', this.time, this.#rules);
+        this.rates.recordDelivery('q', this.time, this.#rules);
         this.times.push(this.time);
       }
       // Only the deadline wakes a waiting worker.
@@ -97,7 +97,7 @@ describe('queue rate limit', () => {
     let window = withDelivery([], 0);
     for (let time = 1; time < 3000; time++) {
       window = withDelivery(window, time);
-      if (window.length > SLOTS_MAX) expect.fail(`${window.length} slots at ${time} ms`);
+      if (window.length > WINDOW_SLOTS_MAX) expect.fail(`${window.length} slots at ${time} ms`);
     }
   });
 

@@ -2,12 +2,12 @@
 import { expect } from 'chai';
 import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { Replica } from './replica.js';
 
 describe('recently active queues', () => {
-  const shown = (machine: GroupMachine) => machine.service(Queues)?.recentQueues() ?? [];
+  const shown = (machine: GroupMachine) => machine.service(QueueService)?.recentQueues() ?? [];
 
   it('lists at most the eight most recently active queues that have messages or workers', () => {
     const machine = createShardMachine('s0');

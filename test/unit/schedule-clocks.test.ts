@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { CronPlanner } from '../../node/leader/planner.js';
 import { findCronProblem } from '../../node/requests/cron-check.js';
 import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../node/services/entry.js';
-import { Queues } from '../../node/services/queues/queues.js';
+import { QueueService } from '../../node/services/queues/queues.js';
 import { encode } from '../../protocol/codec.js';
 import { TimeZone, UnknownTimeZoneError } from '../../protocol/cron/time-zone.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
@@ -289,7 +289,7 @@ describe('queue listing', () => {
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(P, 'queue.unschedule', ['b']);
     expect(names(leader)).to.deep.equal([]);
-    expect(leader.replica.machine.service(Queues)?.schedules.hasPlanned).to.equal(false);
+    expect(leader.replica.machine.service(QueueService)?.schedules.hasPlanned).to.equal(false);
   });
 
   it('includes a queue whose only setting is `keep_ms`', () => {

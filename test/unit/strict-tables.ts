@@ -9,7 +9,7 @@ import { VALUES_TABLE } from '../../node/services/cache/entries.js';
 import { CheckpointView, keyPrefixOf } from '../../node/services/cut.js';
 import type { KeyCodec } from '../../node/services/keys.js';
 import { MESSAGES_TABLE, MessageStore } from '../../node/services/messages/messages.js';
-import { IDS_TABLE } from '../../node/services/queues/recent-ids.js';
+import { DEDUP_IDS_TABLE } from '../../node/services/queues/recent-ids.js';
 import { type RowCodec, StoredTable } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
 import { encode } from '../../protocol/codec.js';
@@ -18,7 +18,7 @@ import { encode } from '../../protocol/codec.js';
 export type StoreRows = ReadonlyMap<string, string>;
 
 /** How the keys of messages begin, in hex. */
-const STORES = [MESSAGES_TABLE, VALUES_TABLE, IDS_TABLE].map((name) => keyPrefixOf(name).toString('hex'));
+const STORES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((name) => keyPrefixOf(name).toString('hex'));
 const isMessage = (key: string) => STORES.some((store) => key.startsWith(store));
 
 /** Tables of a group. */

@@ -1,12 +1,12 @@
 /** The lines of commands that wait: who leaves one leaves nothing behind. */
 import { expect } from 'chai';
-import { openQueueLines } from '../../node/services/queues/queues.js';
+import { openQueueWaiters } from '../../node/services/queues/queues.js';
 import { Tables } from '../../node/services/tables.js';
 
 describe('wait queues of blocked commands', () => {
   it('leaves no rows after waiters are served, cancelled, timed out or ended with their session', () => {
     const tables = new Tables();
-    const lines = openQueueLines(tables);
+    const lines = openQueueWaiters(tables);
     const empty = tables.fingerprint();
     for (let logIndex = 1; logIndex <= 6; logIndex++)
       lines.add({ name: 'jobs', logIndex, session: (logIndex % 3) + 1, lane: logIndex, deadline: 100 + logIndex });
@@ -27,7 +27,7 @@ describe('wait queues of blocked commands', () => {
   });
 
   it('orders waiters per queue, but expires them in deadline order across all queues', () => {
-    const lines = openQueueLines(new Tables());
+    const lines = openQueueWaiters(new Tables());
     lines.add({ name: 'b', logIndex: 1, session: 1, lane: 1, deadline: 30 });
     lines.add({ name: 'a', logIndex: 2, session: 1, lane: 2, deadline: 20 });
     lines.add({ name: 'b', logIndex: 3, session: 2, lane: 1, deadline: 10 });
@@ -43,7 +43,7 @@ describe('wait queues of blocked commands', () => {
 
   it('restores its waiters from stored rows', () => {
     const tables = new Tables();
-    const lines = openQueueLines(tables);
+    const lines = openQueueWaiters(tables);
     for (let logIndex = 1; logIndex <= 4; logIndex++)
       lines.add({
         name: logIndex % 2 === 0 ? 'a' : 'b',
@@ -53,7 +53,7 @@ describe('wait queues of blocked commands', () => {
         deadline: 100 - logIndex,
       });
     const copies = new Tables();
-    const copy = openQueueLines(copies);
+    const copy = openQueueWaiters(copies);
     for (const [key, value] of tables.rows()) copies.loadRow(key, value);
     copy.onRestored();
     expect(copy.lengthOf('a')).to.equal(2);

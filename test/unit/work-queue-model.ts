@@ -1,5 +1,5 @@
 /** The plainest work queues there can be: a list of messages that is searched for everything. What it answers the real ones have to answer. */
-import { backOff, jitterDelay } from '../../node/services/queues/settlement.js';
+import { backoffDelay, jitterDelay } from '../../node/services/queues/settlement.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;
@@ -191,7 +191,7 @@ export class WorkQueueModel {
   fail(job: Job, delay: number | null): void {
     job.failures++;
     if (job.failures >= (this.limits.get(job.queue)?.failures ?? 0)) this.die(job);
-    else this.handBack(job, delay ?? backOff(job.queue, job.id, job.failures));
+    else this.handBack(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
   }
 
   /** The session of its worker has ended: a failure of what was alone with it. */

@@ -1,7 +1,7 @@
 /** Work queues: a message is one worker's at a time, and gone once that has acknowledged it. Whatever happens to workers, none is lost. */
 import { expect } from 'chai';
 import { createShardMachine } from '../../node/services/machines.js';
-import { backOff } from '../../node/services/queues/settlement.js';
+import { backoffDelay } from '../../node/services/queues/settlement.js';
 import { Tables } from '../../node/services/tables.js';
 import { writeDeliveries } from '../../node/services/values.js';
 import { encode } from '../../protocol/codec.js';
@@ -79,7 +79,7 @@ describe('a work queue', () => {
       expect(consume(ANN)).to.deep.equal([[1, 'poison', failures, failures - 1]]);
       const [state, ms] = nack(ANN, 1, failures) as [string, number];
       expect(state).to.equal('delayed');
-      expect(ms).to.equal(backOff('jobs', 1, failures));
+      expect(ms).to.equal(backoffDelay('jobs', 1, failures));
       expect(ms).to.be.within(2 ** (failures - 1) * 500, 2 ** (failures - 1) * 1000);
       replica.wait(ms - 1);
       expect(consume(ANN)).to.deep.equal([]);
@@ -456,7 +456,7 @@ describe('a work queue', () => {
     consume(ANN, 1, 1500);
     consume(BEN);
     replica.wait(2000);
-    expect(nack(ANN, 1, 1)).to.deep.equal(['delayed', backOff('jobs', 1, 1)]);
+    expect(nack(ANN, 1, 1)).to.deep.equal(['delayed', backoffDelay('jobs', 1, 1)]);
     expect(nack(ANN, 2, 1, null, true)).to.deep.equal(['ready', 0]);
     end(BEN);
     replica.wait(2000);
@@ -555,9 +555,9 @@ describe('a work queue', () => {
     replica.wait(6500);
     ack(ANN, 1, 2);
     consume(ANN);
-    const { waits, works } = counts.times;
-    expect([waits.count, waits.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
-    expect([works.count, works.sum]).to.deep.equal([1, 7]);
+    const { waiting, processing } = counts.latencies;
+    expect([waiting.count, waiting.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
+    expect([processing.count, processing.sum]).to.deep.equal([1, 7]);
   });
 
   it('supports peeking, removing a message, and purging by state', () => {

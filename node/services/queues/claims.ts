@@ -6,12 +6,16 @@ import type { Effects, Position } from '../machine.js';
 import type { MessageStore } from '../messages/messages.js';
 import type { WaitQueues } from '../waiters.js';
 import { releaseJob } from './settlement.js';
-import type { Stock } from './stock.js';
+import type { MessageLifecycle } from './stock.js';
 
-export function* queueWaits(sessions: ReadonlySet<number>, waiters: WaitQueues, stock: Stock): Iterable<WaitClaim> {
+export function* queueWaitClaims(
+  sessions: ReadonlySet<number>,
+  waiters: WaitQueues,
+  lifecycle: MessageLifecycle,
+): Iterable<WaitClaim> {
   for (const session of sessions) {
     for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writeAccess('queue', name) };
-    for (const { name, lane } of stock.events.listenersOf(session))
+    for (const { name, lane } of lifecycle.events.listenersOf(session))
       yield { session, lane, need: readAccess('queue', name) };
   }
 }
@@ -20,27 +24,27 @@ export function* queueWaits(sessions: ReadonlySet<number>, waiters: WaitQueues, 
  * In-flight messages, and message groups that wait for the handler of a removed job. A message from `queue.take` is
  * not a hold: its caller may have it already, and must be the only one. `serve` delivers what has become available.
  */
-export function* queueHolds(
+export function* queueHoldClaims(
   sessions: ReadonlySet<number>,
   messages: MessageStore,
-  stock: Stock,
-  serve: (queue: string, at: Position, effects: Effects) => void,
+  lifecycle: MessageLifecycle,
+  serveWaiters: (queue: string, at: Position, effects: Effects) => void,
 ): Iterable<HoldClaim> {
-  const claim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
+  const createClaim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
     session,
     need: writeAccess('queue', queue),
     end(at, effects) {
       messages.setTime(at.time);
       release(at);
-      serve(queue, at, effects);
+      serveWaiters(queue, at, effects);
     },
   });
   for (const session of sessions)
-    for (const [queue, id] of stock.holds.ofSession(session))
-      yield claim(session, queue, () => stock.endHold(queue, id));
+    for (const [queue, id] of lifecycle.groupHolds.jobsOfSession(session))
+      yield createClaim(session, queue, () => lifecycle.endGroupHold(queue, id));
   for (const [queue, id, session] of messages.inFlightMessagesOf(sessions))
-    yield claim(session, queue, (at) => {
-      const spot = messages.find(queue)?.find(id);
-      if (spot !== undefined) releaseJob(stock, queue, spot, 0, at);
+    yield createClaim(session, queue, (at) => {
+      const location = messages.find(queue)?.find(id);
+      if (location !== undefined) releaseJob(lifecycle, queue, location, 0, at);
     });
 }

@@ -1,6 +1,6 @@
 /** What the queues count while they work: plain numbers since this process began, for metrics. They decide nothing. */
 
-import { MessageTimes } from './times.js';
+import { MessageLatencies } from './times.js';
 
 /** Why a message has failed: its worker said so, its time was up, or the worker's session ended. */
 export const FAILURE_CAUSES = ['nack', 'timeout', 'lost'] as const;
@@ -20,11 +20,11 @@ export class QueueCounts {
   acknowledged = 0;
   readonly failures: Record<FailureCause, number> = { nack: 0, timeout: 0, lost: 0 };
   /** That came to be dead. */
-  dead = 0;
+  deadLettered = 0;
   redriven = 0;
   /** Gone by themselves before anybody had taken them. */
   expired = 0;
   /** Receipts of messages that were given to somebody else since. */
-  stale = 0;
-  readonly times = new MessageTimes();
+  staleReceipts = 0;
+  readonly latencies = new MessageLatencies();
 }

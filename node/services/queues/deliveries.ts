@@ -5,32 +5,32 @@ import { numberRow } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
-export class Deliveries {
+export class DeliveryNumbers {
   /** (queue, id) -> how often its word was full. */
-  readonly #rounds: Table<TupleKey<readonly ['string', 'number']>, number>;
+  readonly #wraps: Table<TupleKey<readonly ['string', 'number']>, number>;
 
   constructor(tables: Tables) {
-    this.#rounds = tables.open('queues.deliveries', tupleKey('string', 'number'), { ...numberRow, since: 4 });
+    this.#wraps = tables.open('queues.deliveries', tupleKey('string', 'number'), { ...numberRow, since: 4 });
   }
 
   /** How often a message was given to somebody, which is the number of its last delivery. */
-  of(queue: string, id: number, word: number): number {
-    return deliveriesOf(word) + DELIVERIES_MAX * this.#roundsOf(queue, id);
+  lastNumber(queue: string, id: number, bits: number): number {
+    return deliveriesOf(bits) + DELIVERIES_MAX * this.#wrapCountOf(queue, id);
   }
 
   /** The word of a message that is about to be given to somebody: it has room for one more. */
-  makeRoom(queue: string, id: number, word: number): number {
-    if (deliveriesOf(word) < DELIVERIES_MAX) return word;
-    this.#rounds.put([queue, id], this.#roundsOf(queue, id) + 1);
-    return resetDeliveries(word);
+  wrapIfFull(queue: string, id: number, bits: number): number {
+    if (deliveriesOf(bits) < DELIVERIES_MAX) return bits;
+    this.#wraps.put([queue, id], this.#wrapCountOf(queue, id) + 1);
+    return resetDeliveries(bits);
   }
 
   /** The message is gone. */
-  forget(queue: string, id: number): void {
-    if (this.#rounds.size > 0) this.#rounds.delete([queue, id]);
+  remove(queue: string, id: number): void {
+    if (this.#wraps.size > 0) this.#wraps.delete([queue, id]);
   }
 
-  #roundsOf(queue: string, id: number): number {
-    return this.#rounds.size === 0 ? 0 : (this.#rounds.get([queue, id]) ?? 0);
+  #wrapCountOf(queue: string, id: number): number {
+    return this.#wraps.size === 0 ? 0 : (this.#wraps.get([queue, id]) ?? 0);
   }
 }

@@ -8,149 +8,155 @@ import type { Tables } from '../tables.js';
 import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
 
 /** One round answers at most this many listeners, and stops at this many response bytes. The next entry continues. */
-const ROUND_LISTENERS_MAX = 1000;
-const ROUND_BYTES_MAX = 1 << 20;
+const BATCH_LISTENERS_MAX = 1000;
+const BATCH_BYTES_MAX = 1 << 20;
 
-export interface Listener extends Waiter {
+export interface JobEventListener extends Waiter {
   /** Number of the queue's last event when the listener began to wait. */
   readonly after: number;
-  readonly most: number;
+  readonly limit: number;
   /** True for `queue.events`. False for `queue.listen`, which returns only the kinds of release 0.2.0. */
   readonly allKinds: boolean;
 }
 
 /** The events that listeners wait for. */
-export interface EventSource {
+export interface JobEventSource {
   /** Number of the queue's last event, or 0. */
-  last(queue: string): number;
+  lastEventNumber(queue: string): number;
   /** The response to `queue.listen`. */
-  page(queue: string, after: number, most: number, allKinds: boolean, at: Position): Outcome;
+  readPage(queue: string, after: number, limit: number, allKinds: boolean, at: Position): Outcome;
 }
 
-const LISTENER = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
-const LISTENER_ROW: WaiterCodec<Listener> = {
+const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
+const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
   // The longer form is of version 5. Only `queue.events` writes it, which is not accepted before the switch.
-  pack: ({ session, lane, deadline, after, most, allKinds }) =>
-    allKinds ? [session, lane, deadline, after, most, true] : [session, lane, deadline, after, most],
+  pack: ({ session, lane, deadline, after, limit, allKinds }) =>
+    allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline, after, most, allKinds = false] = LISTENER.check(packed);
-    return { name, logIndex, session, lane, deadline, after, most, allKinds };
+    const [session, lane, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline, after, limit, allKinds };
   },
 };
 
 export class EventListeners {
-  readonly #waiters: WaitQueues<Listener>;
-  readonly #source: EventSource;
+  readonly #waiters: WaitQueues<JobEventListener>;
+  readonly #source: JobEventSource;
   /**
    * Derived: the queues whose first listener has unread events. `after` never falls along a line, so such listeners
    * come first. This decides when entries are due, so it must always be exactly what `restored` would compute.
    */
-  readonly #unread: SortedIndex<string, null> = createIndex(compareStrings);
+  readonly #queuesWithUnread: SortedIndex<string, null> = createIndex(compareStrings);
 
-  constructor(tables: Tables, source: EventSource) {
+  constructor(tables: Tables, source: JobEventSource) {
     this.#waiters = new WaitQueues(tables, 'queues.listeners', LISTENER_ROW);
     this.#source = source;
   }
 
   restored(): void {
     this.#waiters.onRestored();
-    for (const queue of this.#waiters.names()) this.#review(queue);
+    for (const queue of this.#waiters.names()) this.#updateUnread(queue);
   }
 
   get size(): number {
     return this.#waiters.size;
   }
 
-  isWaiting(queue: string): boolean {
+  hasListeners(queue: string): boolean {
     return this.#waiters.lengthOf(queue) > 0;
   }
 
-  add(listener: Listener): void {
+  add(listener: JobEventListener): void {
     this.#waiters.add(listener);
   }
 
   /** Called after an event was recorded for the queue. */
-  wake(queue: string): void {
-    if (this.isWaiting(queue)) this.#unread.put(queue, null);
+  onEventRecorded(queue: string): void {
+    if (this.hasListeners(queue)) this.#queuesWithUnread.put(queue, null);
   }
 
   /** Answers listeners that have unread events, by queue name and then in line order. */
-  answerUnread(at: Position, effects: Effects): void {
-    if (this.#unread.size === 0) return;
-    const round = new Round(this.#source, at);
-    for (const [queue] of this.#unread.scan()) {
-      const last = this.#source.last(queue);
+  respondToUnread(at: Position, effects: Effects): void {
+    if (this.#queuesWithUnread.size === 0) return;
+    const batch = new ResponseBatch(this.#source, at);
+    for (const [queue] of this.#queuesWithUnread.scan()) {
+      const last = this.#source.lastEventNumber(queue);
       for (const listener of this.#waiters.waitersFor(queue)) {
-        if (listener.after === last || round.isOver) break;
+        if (listener.after === last || batch.isFull) break;
         this.#waiters.remove(listener);
-        effects.settle(listener.session, listener.lane, round.answer(listener, effects.hasCapacity(listener.session)));
+        effects.settle(
+          listener.session,
+          listener.lane,
+          batch.buildResponse(listener, effects.hasCapacity(listener.session)),
+        );
       }
-      this.#review(queue);
-      if (round.isOver) return;
+      this.#updateUnread(queue);
+      if (batch.isFull) return;
     }
   }
 
   /** Answers listeners whose wait has timed out. */
-  answerExpired(at: Position, effects: Effects): void {
-    const round = new Round(this.#source, at);
-    while (!round.isOver) {
+  respondToExpired(at: Position, effects: Effects): void {
+    const batch = new ResponseBatch(this.#source, at);
+    while (!batch.isFull) {
       const listener = this.#waiters.shiftExpired(at.time);
       if (listener === undefined) return;
       const { name, session, lane, after } = listener;
-      const hasRoom = at.rules < RULES_V4 || after === this.#source.last(name) || effects.hasCapacity(session);
-      effects.settle(session, lane, round.answer(listener, hasRoom));
-      this.#review(name);
+      const hasCapacity =
+        at.rules < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
+      effects.settle(session, lane, batch.buildResponse(listener, hasCapacity));
+      this.#updateUnread(name);
     }
   }
 
-  ofSession(session: number): Iterable<Listener> {
+  ofSession(session: number): Iterable<JobEventListener> {
     return this.#waiters.ofSession(session);
   }
 
   abandon(session: number, lane: number): void {
     const listener = this.#waiters.cancel(session, lane);
-    if (listener !== undefined) this.#review(listener.name);
+    if (listener !== undefined) this.#updateUnread(listener.name);
   }
 
   endSession(session: number): void {
-    for (const { name } of this.#waiters.removeSession(session)) this.#review(name);
+    for (const { name } of this.#waiters.removeSession(session)) this.#updateUnread(name);
   }
 
   /** The cluster time at which a listener must be answered: 0 if one has unread events, Infinity if none waits. */
   deadline(): number {
-    return this.#unread.size > 0 ? 0 : this.#waiters.deadline();
+    return this.#queuesWithUnread.size > 0 ? 0 : this.#waiters.deadline();
   }
 
-  #review(queue: string): void {
+  #updateUnread(queue: string): void {
     const first = this.#waiters.first(queue);
-    if (first !== undefined && first.after < this.#source.last(queue)) this.#unread.put(queue, null);
-    else this.#unread.delete(queue);
+    if (first !== undefined && first.after < this.#source.lastEventNumber(queue))
+      this.#queuesWithUnread.put(queue, null);
+    else this.#queuesWithUnread.delete(queue);
   }
 }
 
 /** The responses that one entry gives in a row. No event is recorded meanwhile, so equal requests share one page. */
-class Round {
-  readonly #source: EventSource;
+class ResponseBatch {
+  readonly #source: JobEventSource;
   readonly #at: Position;
   readonly #pages = new Map<string, Outcome>();
-  #listeners = 0;
+  #listenerCount = 0;
   #bytes = 0;
 
-  constructor(source: EventSource, at: Position) {
+  constructor(source: JobEventSource, at: Position) {
     this.#source = source;
     this.#at = at;
   }
 
-  get isOver(): boolean {
-    return this.#at.rules >= RULES_V4 && (this.#listeners >= ROUND_LISTENERS_MAX || this.#bytes >= ROUND_BYTES_MAX);
+  get isFull(): boolean {
+    return this.#at.rules >= RULES_V4 && (this.#listenerCount >= BATCH_LISTENERS_MAX || this.#bytes >= BATCH_BYTES_MAX);
   }
 
-  answer({ name, after, most, allKinds }: Listener, hasRoom: boolean): Outcome {
-    this.#listeners++;
-    if (!hasRoom) return TOO_MANY_UNCONFIRMED;
-    const key = `${after} ${Math.min(most, this.#source.last(name) - after)} ${allKinds} ${name}`;
-    const page = this.#pages.get(key) ?? this.#source.page(name, after, most, allKinds, this.#at);
+  buildResponse({ name, after, limit, allKinds }: JobEventListener, hasCapacity: boolean): Outcome {
+    this.#listenerCount++;
+    if (!hasCapacity) return TOO_MANY_UNCONFIRMED;
+    const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${allKinds} ${name}`;
+    const page = this.#pages.get(key) ?? this.#source.readPage(name, after, limit, allKinds, this.#at);
     this.#pages.set(key, page);
     if (page.form === 'result') this.#bytes += page.bytes.length;
     return page;

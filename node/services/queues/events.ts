@@ -22,68 +22,68 @@ import { RULES_V4 } from '../rules.js';
 import type { RowCodec } from '../stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
-import { EventListeners, type Listener } from './event-listeners.js';
-import { EventLog, spanOf } from './event-log.js';
+import { EventListeners, type JobEventListener } from './event-listeners.js';
+import { JobEventLog, spanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 import { UsageRanking } from './usage-ranking.js';
 
 /** Most bytes of values in an answer. A single value may be longer. */
-const ANSWER_BYTES_MAX = 500_000;
+const RESPONSE_BYTES_MAX = 500_000;
 const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The longest response of release 0.2.0 that the codec accepted: 5 items for each event and 4 around them. */
 const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Most events that are removed before an entry is applied. The others are removed before the next entry. */
-const FORGOTTEN_MAX = 1000;
+const REMOVALS_PER_ENTRY_MAX = 1000;
 /** After the switch, removal also stops at this many bytes of values, because they are read from the state store. */
-const FORGOTTEN_BYTES_MAX = 4 << 20;
+const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** After the switch, a new event evicts at most this many old ones at once. `advance` evicts the rest. */
-const EVICTED_MAX = 8;
+const EVICTIONS_PER_EVENT_MAX = 8;
 /** The stored kind of a marker that no response includes. It makes waiting listeners return and ask again. */
-const WAKE_UP = 255;
+const WAKE_UP_KIND = 255;
 
 /** The last event of a job, as responses have it. */
-export type Report = readonly [event: JobEvent, ago_ms: number, value: Buffer | null];
+export type LastJobEvent = readonly [event: JobEvent, ago_ms: number, value: Buffer | null];
 
 type EventRow = readonly [id: number, event: JobEvent | undefined, ago_ms: number, value: Buffer | null];
 
 /** How long a queue keeps events, and the numbers of the first and the last one; first > last when there is none. */
-interface Keeping {
+interface Retention {
   readonly keep_ms: number;
   readonly first: number;
   readonly last: number;
 }
 
-const KEEPING = tuple(u53, u53, u53);
-const KEEPING_ROW: RowCodec<unknown, Keeping> = {
+const RETENTION_FIELDS = tuple(u53, u53, u53);
+const RETENTION_ROW: RowCodec<unknown, Retention> = {
   since: 4,
   pack: ({ keep_ms, first, last }) => [keep_ms, first, last],
   unpack(packed) {
-    const [keep_ms, first, last] = KEEPING.check(packed);
+    const [keep_ms, first, last] = RETENTION_FIELDS.check(packed);
     return { keep_ms, first, last };
   },
 };
-const BY_DATE = tupleKey('number', 'string').compare;
+const compareExpiryKeys = tupleKey('number', 'string').compare;
 
 export class JobEvents {
-  readonly #queues: Table<string, Keeping>;
-  readonly #log: EventLog;
+  readonly #retentions: Table<string, Retention>;
+  readonly #log: JobEventLog;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
   // Derived from the rows.
   /** (date at which the first event of a queue expires, queue). */
-  readonly #expiring: SortedIndex<readonly [number, string], null> = createIndex(BY_DATE);
+  readonly #byExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #byCount = new UsageRanking((queue) => {
-    const { first, last } = this.#queues.get(queue) ?? { first: 1, last: 0 };
+    const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
     return last - first + 1;
   });
-  readonly #byBytes = new UsageRanking((queue) => this.#log.bytesOf(queue));
+  readonly #byBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.#queues = tables.open('queues.kept', stringKey, KEEPING_ROW);
-    this.#log = new EventLog(tables);
+    this.#retentions = tables.open('queues.kept', stringKey, RETENTION_ROW);
+    this.#log = new JobEventLog(tables);
     this.#listeners = new EventListeners(tables, {
-      last: (queue) => this.#queues.get(queue)?.last ?? 0,
-      page: (queue, after, most, allKinds, at) => this.#page(queue, after, most, allKinds, at),
+      lastEventNumber: (queue) => this.#retentions.get(queue)?.last ?? 0,
+      readPage: (queue, after, limit, allKinds, at) => this.#readPage(queue, after, limit, allKinds, at),
     });
     this.#limits = limits;
   }
@@ -91,130 +91,130 @@ export class JobEvents {
   restored(): void {
     this.#listeners.restored();
     for (const [queue, oldest] of this.#log.restored()) {
-      this.#plan(queue, undefined, endOf(oldest, this.keptBy(queue)));
-      this.#usageChanged(queue);
+      this.#updateExpiry(queue, undefined, expiryOf(oldest, this.retentionOf(queue)));
+      this.#onUsageChanged(queue);
     }
   }
 
   /** How long a queue keeps events, ms; 0 when it records none. */
-  keptBy(queue: string): number {
-    return this.#queues.size === 0 ? 0 : (this.#queues.get(queue)?.keep_ms ?? 0);
+  retentionOf(queue: string): number {
+    return this.#retentions.size === 0 ? 0 : (this.#retentions.get(queue)?.keep_ms ?? 0);
   }
 
   /** The queues that keep events, by name. */
-  *names(): IterableIterator<string> {
-    for (const [queue, { keep_ms }] of this.#queues.scan()) if (keep_ms > 0) yield queue;
+  *retainingQueues(): IterableIterator<string> {
+    for (const [queue, { keep_ms }] of this.#retentions.scan()) if (keep_ms > 0) yield queue;
   }
 
   /** False if the queue has never retained events, and the shard has reached its limit of queues that have. */
-  canKeep(queue: string): boolean {
-    return this.#queues.size < this.#limits.queues_max || this.#queues.get(queue) !== undefined;
+  canRetain(queue: string): boolean {
+    return this.#retentions.size < this.#limits.queues_max || this.#retentions.get(queue) !== undefined;
   }
 
   /** Sets the retention period. Event numbers continue after a change, because clients may be listening. */
-  keep(queue: string, keep_ms: number, at: Instant): void {
+  setRetention(queue: string, keep_ms: number, at: Instant): void {
     // Otherwise listeners would learn only at their timeout that no more events will come.
-    if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.isWaiting(queue))
-      this.#append(queue, 0, WAKE_UP, null, at);
-    const before = this.#queues.get(queue);
-    if (before === undefined && keep_ms === 0) return;
-    const { first, last } = before ?? { first: 1, last: 0 };
-    this.#queues.put(queue, { keep_ms, first, last });
-    const oldest = this.#log.oldest(queue);
-    this.#plan(queue, endOf(oldest, before?.keep_ms ?? 0), endOf(oldest, keep_ms));
+    if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.hasListeners(queue))
+      this.#append(queue, 0, WAKE_UP_KIND, null, at);
+    const previous = this.#retentions.get(queue);
+    if (previous === undefined && keep_ms === 0) return;
+    const { first, last } = previous ?? { first: 1, last: 0 };
+    this.#retentions.put(queue, { keep_ms, first, last });
+    const oldest = this.#log.oldestTimestamp(queue);
+    this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
 
   /** Records an event. `value` is copied. */
-  note(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
-    if (this.#queues.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+  record(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
+    if (this.#retentions.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
   }
 
   /** Records an event that release 0.2.0 did not record, so only after the switch. */
-  noteV4(queue: string, id: number, event: JobEvent, at: Instant): void {
-    if (at.rules >= RULES_V4) this.note(queue, id, event, null, at);
+  recordV4(queue: string, id: number, event: JobEvent, at: Instant): void {
+    if (at.rules >= RULES_V4) this.record(queue, id, event, null, at);
   }
 
   /** Records an event for many jobs after the switch. Neighbouring jobs share a range event, to spare the store. */
-  noteMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
-    if (at.rules < RULES_V4 || this.keptBy(queue) === 0) return;
+  recordMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
+    if (at.rules < RULES_V4 || this.retentionOf(queue) === 0) return;
     const sorted = [...ids].sort((a, b) => a - b);
     for (let from = 0, to = 0; from < sorted.length; from = to) {
       const first = sorted[from] as number;
       while (to < sorted.length && spanOf(sorted[to] as number) === spanOf(first)) to++;
-      this.note(queue, first, event, to - from === 1 ? null : encodeIdBitmap(sorted.slice(from, to)), at);
+      this.record(queue, first, event, to - from === 1 ? null : encodeIdBitmap(sorted.slice(from, to)), at);
     }
   }
 
-  #append(queue: string, id: number, event: number, value: Buffer | null, { date, rules }: Instant): void {
-    const keeping = this.#queues.get(queue);
-    if (keeping === undefined || keeping.keep_ms === 0) return;
-    const { keep_ms, first } = keeping;
-    const last = keeping.last + 1;
-    this.#log.append(queue, last, { date, event, id, value: value && Buffer.from(value) });
-    this.#queues.put(queue, { keep_ms, first, last });
-    this.#usageChanged(queue);
-    if (first === last) this.#plan(queue, undefined, endOf(date, keep_ms));
+  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date: timestamp, rules }: Instant): void {
+    const retention = this.#retentions.get(queue);
+    if (retention === undefined || retention.keep_ms === 0) return;
+    const { keep_ms, first } = retention;
+    const last = retention.last + 1;
+    this.#log.append(queue, last, { timestamp, kind, jobId, value: value && Buffer.from(value) });
+    this.#retentions.put(queue, { keep_ms, first, last });
+    this.#onUsageChanged(queue);
+    if (first === last) this.#updateExpiry(queue, undefined, expiryOf(timestamp, keep_ms));
     if (rules >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
-    else while (this.#isOverLimit && this.#drop(queue));
-    this.#listeners.wake(queue);
+    else while (this.#isOverLimit && this.#removeOldest(queue));
+    this.#listeners.onEventRecorded(queue);
   }
 
   /** Returns the events after a number, and waits when there are none. With null it returns only the last number, from which a client can go on. */
   listen(
     queue: string,
-    who: Command,
-    [after, most, wait_ms]: readonly [number | null, number, number],
+    command: Command,
+    [after, limit, wait_ms]: readonly [number | null, number, number],
     allKinds: boolean,
     at: Position,
     effects: Effects,
   ): Outcome {
-    const keeping = this.#queues.get(queue);
-    if (keeping === undefined || keeping.keep_ms === 0)
+    const retention = this.#retentions.get(queue);
+    if (retention === undefined || retention.keep_ms === 0)
       return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
-    if (after === null) return result(encode([keeping.last, 0, []]));
-    if (after !== keeping.last || wait_ms === 0) return this.#page(queue, after, most, allKinds, at);
-    if (!effects.canWait(who.session)) return TOO_MANY_PENDING;
+    if (after === null) return result(encode([retention.last, 0, []]));
+    if (after !== retention.last || wait_ms === 0) return this.#readPage(queue, after, limit, allKinds, at);
+    if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
-    const { session, lane } = who;
+    const { session, lane } = command;
     const deadline = at.time + wait_ms;
-    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, most, allKinds });
+    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit, allKinds });
     return PENDING;
   }
 
   /** The last event of a job, or null if none is retained. */
-  find(queue: string, id: number, date: number): Report | null {
-    const kept = this.keptBy(queue) === 0 ? undefined : this.#log.newest(queue, id);
-    const event = kept && JOB_EVENTS[kept.event];
-    if (kept === undefined || event === undefined) return null;
-    return [event, Math.max(0, date - kept.date), hasIdBitmap(event, kept.value) ? null : kept.value];
+  lastEventOf(queue: string, id: number, date: number): LastJobEvent | null {
+    const stored = this.retentionOf(queue) === 0 ? undefined : this.#log.lastEventOf(queue, id);
+    const event = stored && JOB_EVENTS[stored.kind];
+    if (stored === undefined || event === undefined) return null;
+    return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
   }
 
   /** The progress of jobs that were reported last, in percent, the newest first. */
-  progress(queue: string): number[] {
-    const keeping = this.#queues.size === 0 ? undefined : this.#queues.get(queue);
-    return keeping === undefined ? [] : this.#log.progress(queue, keeping.first);
+  recentProgress(queue: string): number[] {
+    const retention = this.#retentions.size === 0 ? undefined : this.#retentions.get(queue);
+    return retention === undefined ? [] : this.#log.recentProgress(queue, retention.first);
   }
 
   /** Answers listeners that have new events. Called at the end of each entry that may have recorded some. */
-  tell(at: Position, effects: Effects): void {
-    this.#listeners.answerUnread(at, effects);
+  notifyListeners(at: Position, effects: Effects): void {
+    this.#listeners.respondToUnread(at, effects);
   }
 
   /** Removes evicted and expired events, and answers listeners whose time is over. */
   advance(at: Position, effects: Effects): void {
-    const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.bytes - FORGOTTEN_BYTES_MAX;
-    for (let i = 0; i < FORGOTTEN_MAX && this.#log.bytes > bytes_min; i++) {
-      const [[end, expired]] = this.#expiring.first() ?? [[Number.POSITIVE_INFINITY]];
-      const queue = end <= at.date ? expired : this.#victim();
+    const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
+    for (let i = 0; i < REMOVALS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
+      const [[expiresAt, oldestQueue]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
+      const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
       if (queue === undefined) break;
-      this.#drop(queue);
+      this.#removeOldest(queue);
     }
-    this.#listeners.answerExpired(at, effects);
+    this.#listeners.respondToExpired(at, effects);
   }
 
-  listenersOf(session: number): Iterable<Listener> {
+  listenersOf(session: number): Iterable<JobEventListener> {
     return this.#listeners.ofSession(session);
   }
 
@@ -231,76 +231,78 @@ export class JobEvents {
   }
 
   dateDeadline(): number {
-    return earliest(this.#expiring);
+    return earliest(this.#byExpiry);
   }
 
   /** The response to `queue.listen`: [number of its last event, events missed, [[id, event, ms ago, value]...]]. */
-  #page(queue: string, after: number, most: number, allKinds: boolean, { date, rules }: Position): Outcome {
-    const { first, last } = this.#queues.get(queue) ?? { first: 1, last: 0 };
-    const seen = Math.min(after, last);
-    const begin = Math.max(first, seen + 1);
-    const rowsUpTo = (count: number) => this.#rows(queue, begin, Math.min(last, begin + count - 1), date);
+  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rules }: Position): Outcome {
+    const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
+    const lastSeen = Math.min(after, last);
+    const start = Math.max(first, lastSeen + 1);
+    const rowsUpTo = (count: number) => this.#responseRows(queue, start, Math.min(last, start + count - 1), date);
     // Release 0.2.0 ignored the declared length of the list. Its responses stay as they were unless they crashed it.
-    let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(most, V3_EVENTS_MAX + 1))] : undefined;
+    let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_EVENTS_MAX)
-      rows = fillPage(rowsUpTo(Math.min(most, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
+      rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
     const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isBasicEvent(event)));
-    return result(encode([begin - 1 + rows.length, begin - 1 - seen, visible]));
+    return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
   }
 
   /** The response rows of events `from` to `to` (included), up to ANSWER_BYTES_MAX bytes of values. */
-  *#rows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
+  *#responseRows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
     let bytes = 0;
-    for (let number = from; number <= to; number++) {
-      const kept = this.#log.get(queue, number);
-      bytes += kept?.value?.length ?? 0;
-      if (kept === undefined || (number > from && bytes > ANSWER_BYTES_MAX)) return;
-      yield [kept.id, JOB_EVENTS[kept.event], Math.max(0, date - kept.date), kept.value];
+    for (let eventNumber = from; eventNumber <= to; eventNumber++) {
+      const stored = this.#log.get(queue, eventNumber);
+      bytes += stored?.value?.length ?? 0;
+      if (stored === undefined || (eventNumber > from && bytes > RESPONSE_BYTES_MAX)) return;
+      yield [stored.jobId, JOB_EVENTS[stored.kind], Math.max(0, date - stored.timestamp), stored.value];
     }
   }
 
   get #isOverLimit(): boolean {
-    return this.#log.size > this.#limits.job_events_max || this.#log.bytes > this.#limits.job_events_bytes_max;
+    return (
+      this.#log.size > this.#limits.job_events_max || this.#log.totalValueBytes > this.#limits.job_events_bytes_max
+    );
   }
 
   /** The queue that must lose its oldest event: it holds the most of the exceeded resource. Undefined within limits. */
-  #victim(): string | undefined {
+  #chooseEvictionQueue(): string | undefined {
     if (this.#log.size > this.#limits.job_events_max) return this.#byCount.largest();
-    return this.#log.bytes > this.#limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
+    return this.#log.totalValueBytes > this.#limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
   }
 
   /** One large value can displace thousands of small events, so the store can exceed its limit until `advance` runs. */
   #evict(): void {
-    for (let i = 0; i < EVICTED_MAX; i++) {
-      const queue = this.#victim();
+    for (let i = 0; i < EVICTIONS_PER_EVENT_MAX; i++) {
+      const queue = this.#chooseEvictionQueue();
       if (queue === undefined) return;
-      this.#drop(queue);
+      this.#removeOldest(queue);
     }
   }
 
-  #usageChanged(queue: string): void {
+  #onUsageChanged(queue: string): void {
     this.#byCount.invalidate(queue);
     this.#byBytes.invalidate(queue);
   }
 
   /** Removes the first event of a queue; false when it has none. */
-  #drop(queue: string): boolean {
-    const keeping = this.#queues.get(queue);
-    if (keeping === undefined || keeping.first > keeping.last) return false;
-    const { keep_ms, first, last } = keeping;
-    const was = endOf(this.#log.oldest(queue), keep_ms);
-    this.#log.shift(queue, first, first === last);
-    this.#queues.put(queue, { keep_ms, first: first + 1, last });
-    this.#plan(queue, was, endOf(this.#log.oldest(queue), keep_ms));
-    this.#usageChanged(queue);
+  #removeOldest(queue: string): boolean {
+    const retention = this.#retentions.get(queue);
+    if (retention === undefined || retention.first > retention.last) return false;
+    const { keep_ms, first, last } = retention;
+    const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
+    this.#log.removeOldest(queue, first, first === last);
+    this.#retentions.put(queue, { keep_ms, first: first + 1, last });
+    this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
+    this.#onUsageChanged(queue);
     return true;
   }
 
   /** Moves a queue in `expiring`. Undefined: the queue has no events. */
-  #plan(queue: string, was: number | undefined, is: number | undefined): void {
-    if (was === is) return;
-    if (was !== undefined) this.#expiring.delete([was, queue]);
-    if (is !== undefined) this.#expiring.put([is, queue], null);
+  #updateExpiry(queue: string, oldExpiry: number | undefined, newExpiry: number | undefined): void {
+    if (oldExpiry === newExpiry) return;
+    if (oldExpiry !== undefined) this.#byExpiry.delete([oldExpiry, queue]);
+    if (newExpiry !== undefined) this.#byExpiry.put([newExpiry, queue], null);
   }
 }
 
@@ -310,6 +312,6 @@ export function isBasicEvent(event: JobEvent): boolean {
 }
 
 /** The date at which an event of that date expires. */
-function endOf(date: number | undefined, keep_ms: number): number | undefined {
-  return date === undefined ? undefined : Math.min(date + keep_ms, Number.MAX_SAFE_INTEGER);
+function expiryOf(timestamp: number | undefined, keep_ms: number): number | undefined {
+  return timestamp === undefined ? undefined : Math.min(timestamp + keep_ms, Number.MAX_SAFE_INTEGER);
 }

@@ -13,45 +13,45 @@ export interface GroupHold {
   readonly session: number;
   readonly delivery: number;
   /** Cluster time at which the delivery times out, ms. */
-  readonly until: number;
+  readonly expiresAt: number;
 }
 
-const JOB = tupleKey('string', 'number');
-type Job = TupleKey<readonly ['string', 'number']>;
-const BY_NUMBER = tupleKey('number', 'string', 'number').compare;
-type ByNumber = TupleKey<readonly ['number', 'string', 'number']>;
+const JOB_KEY = tupleKey('string', 'number');
+type JobKey = TupleKey<readonly ['string', 'number']>;
+const compareIndexKeys = tupleKey('number', 'string', 'number').compare;
+type IndexKey = TupleKey<readonly ['number', 'string', 'number']>;
 
-const HOLD = tuple(u53, u53, u53);
+const HOLD_FIELDS = tuple(u53, u53, u53);
 const HOLD_ROW: RowCodec<unknown, GroupHold> = {
   since: 5,
-  pack: ({ session, delivery, until }) => [session, delivery, until],
+  pack: ({ session, delivery, expiresAt }) => [session, delivery, expiresAt],
   unpack(packed) {
-    const [session, delivery, until] = HOLD.check(packed);
-    return { session, delivery, until };
+    const [session, delivery, expiresAt] = HOLD_FIELDS.check(packed);
+    return { session, delivery, expiresAt };
   },
 };
 
 export class GroupHolds {
-  readonly #table: Table<Job, GroupHold>;
+  readonly #table: Table<JobKey, GroupHold>;
   readonly #holds_max: number;
   // Derived from the rows.
-  readonly #byDeadline: SortedIndex<ByNumber, Job> = createIndex(BY_NUMBER);
-  readonly #bySession: SortedIndex<ByNumber, Job> = createIndex(BY_NUMBER);
+  readonly #byDeadline: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
+  readonly #bySession: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
 
   constructor(tables: Tables, holds_max: number) {
-    this.#table = tables.open('queues.groups.holds', JOB, HOLD_ROW);
+    this.#table = tables.open('queues.groups.holds', JOB_KEY, HOLD_ROW);
     this.#holds_max = holds_max;
   }
 
   restored(): void {
-    for (const [job, hold] of this.#table.scan()) this.#index(job, hold);
+    for (const [job, hold] of this.#table.scan()) this.#indexHold(job, hold);
   }
 
   /** Returns false if the shard has the maximum number of holds. */
   add(queue: string, id: number, hold: GroupHold): boolean {
     if (this.#table.size >= this.#holds_max) return false;
     this.#table.put([queue, id], hold);
-    this.#index([queue, id], hold);
+    this.#indexHold([queue, id], hold);
     return true;
   }
 
@@ -61,27 +61,27 @@ export class GroupHolds {
   }
 
   /** Makes a hold end at `until`, unless it ends earlier. */
-  shorten(queue: string, id: number, until: number): void {
+  shorten(queue: string, id: number, expiresAt: number): void {
     const hold = this.#table.get([queue, id]);
-    if (hold === undefined || hold.until <= until) return;
+    if (hold === undefined || hold.expiresAt <= expiresAt) return;
     this.delete(queue, id);
-    this.add(queue, id, { ...hold, until });
+    this.add(queue, id, { ...hold, expiresAt });
   }
 
   delete(queue: string, id: number): void {
     const hold = this.#table.get([queue, id]);
     if (hold === undefined) return;
     this.#table.delete([queue, id]);
-    this.#byDeadline.delete([hold.until, queue, id]);
+    this.#byDeadline.delete([hold.expiresAt, queue, id]);
     this.#bySession.delete([hold.session, queue, id]);
   }
 
-  ofSession(session: number): Job[] {
+  jobsOfSession(session: number): JobKey[] {
     return Array.from(this.#bySession.scan([session, '', 0], [session + 1, '', 0]), ([, job]) => job);
   }
 
   /** The job whose hold timed out first, if any has. */
-  firstExpired(time: number): Job | undefined {
+  firstExpired(time: number): JobKey | undefined {
     if (this.deadline() > time) return undefined;
     const [, job] = this.#byDeadline.first() ?? [];
     return job;
@@ -91,8 +91,8 @@ export class GroupHolds {
     return earliest(this.#byDeadline);
   }
 
-  #index(job: Job, { session, until }: GroupHold): void {
-    this.#byDeadline.put([until, ...job], job);
+  #indexHold(job: JobKey, { session, expiresAt }: GroupHold): void {
+    this.#byDeadline.put([expiresAt, ...job], job);
     this.#bySession.put([session, ...job], job);
   }
 }

@@ -9,159 +9,169 @@ import type { SortedIndex } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** The state of a message in its group. `turn`: workers may take it. */
-const PLACE = { waits: 0, turn: 1, dead: 2 } as const;
+const MEMBER_STATE = { blocked: 0, active: 1, dead: 2 } as const;
 
-interface Member {
+interface GroupMember {
   readonly group: string;
-  readonly place: number;
+  readonly state: number;
 }
 
 /** A busy message group: one of its messages has its turn. */
-interface Line {
+interface BlockedList {
   /** The lowest ids of its waiting messages, ascending. Not empty while any message waits. */
-  readonly next: readonly number[];
+  readonly nextIds: readonly number[];
   /** Number of its other waiting messages, which are in the overflow table. */
-  readonly overflow: number;
+  readonly overflowCount: number;
 }
 
 /** Length of `Line.next`. A range scan of the state store is slow, so one scan serves this many turns. */
-const NEXT_MAX = 32;
-const EMPTY_LINE: Line = { next: [], overflow: 0 };
+const NEXT_IDS_MAX = 32;
+const EMPTY_BLOCKED_LIST: BlockedList = { nextIds: [], overflowCount: 0 };
 
-const MESSAGE = tupleKey('string', 'number');
-type Message = TupleKey<readonly ['string', 'number']>;
-const GROUP = tupleKey('string', 'string');
-type Group = TupleKey<readonly ['string', 'string']>;
-const IN_GROUP = tupleKey('string', 'string', 'number');
-type InGroup = TupleKey<readonly ['string', 'string', 'number']>;
+const MESSAGE_KEY = tupleKey('string', 'number');
+type MessageKey = TupleKey<readonly ['string', 'number']>;
+const GROUP_KEY = tupleKey('string', 'string');
+type GroupKey = TupleKey<readonly ['string', 'string']>;
+const OVERFLOW_KEY = tupleKey('string', 'string', 'number');
+type OverflowKey = TupleKey<readonly ['string', 'string', 'number']>;
 
-const ROW = tuple(text(LIMITS.name_length_max), u32);
-const MEMBER_ROW: PagedRowCodec<Message, Member> = {
+const MEMBER_FIELDS = tuple(text(LIMITS.name_length_max), u32);
+const MEMBER_ROW: PagedRowCodec<MessageKey, GroupMember> = {
   since: 4,
   bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
-  pack: ({ group, place }) => [group, place],
+  pack: ({ group, state }) => [group, state],
   unpack(packed) {
-    const [group, place] = ROW.check(packed);
-    return { group, place };
+    const [group, state] = MEMBER_FIELDS.check(packed);
+    return { group, state };
   },
 };
-const LINE = tuple(list(u53, NEXT_MAX), u53);
-const LINE_ROW: PagedRowCodec<Group, Line> = {
-  bytesOf: ([queue, group], { next }) => 120 + queue.length + group.length + 8 * next.length,
-  pack: ({ next, overflow }) => [next, overflow],
+const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_IDS_MAX), u53);
+const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
+  bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
+  pack: ({ nextIds, overflowCount }) => [nextIds, overflowCount],
   unpack(packed) {
-    const [next, overflow] = LINE.check(packed);
-    return { next, overflow };
+    const [nextIds, overflowCount] = BLOCKED_LIST_FIELDS.check(packed);
+    return { nextIds, overflowCount };
   },
 };
-const OVERFLOW_ROW: PagedRowCodec<InGroup, number> = {
+const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
   ...numberRow,
   bytesOf: ([queue, group]) => 40 + queue.length + group.length,
 };
 
-export class Groups {
+export class MessageGroups {
   /** By queue and id. */
-  readonly #members: PagedIndex<Message, Member>;
+  readonly #members: PagedIndex<MessageKey, GroupMember>;
   /** Derived. How waiting ids are split between the two tables depends on history and must not influence a result. */
-  readonly #lines: SortedIndex<Group, Line>;
-  readonly #overflow: PagedIndex<InGroup, number>;
+  readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
+  readonly #overflow: PagedIndex<OverflowKey, number>;
   /** Derived: the number of members of each queue, so that queues without groups never read the state store. */
-  readonly #counts: SortedIndex<string, number>;
+  readonly #memberCounts: SortedIndex<string, number>;
 
   constructor(tables: Tables) {
-    this.#members = openPagedV5(tables, 'queues.groups', MESSAGE, {
+    this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, {
       ...MEMBER_ROW,
-      index: ([queue, id], { group, place }) => {
-        this.#count(queue, 1);
-        if (place === PLACE.dead) return;
-        const line = this.#lines.get([queue, group]) ?? EMPTY_LINE;
-        this.#lines.put([queue, group], place === PLACE.waits ? this.#with(queue, group, line, id) : line);
+      index: ([queue, id], { group, state }) => {
+        this.#adjustMemberCount(queue, 1);
+        if (state === MEMBER_STATE.dead) return;
+        const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
+        this.#blockedLists.put(
+          [queue, group],
+          state === MEMBER_STATE.blocked ? this.#addBlocked(queue, group, blockedList, id) : blockedList,
+        );
       },
     });
-    this.#lines = openPagedV5(tables, 'queues.groups.lines', GROUP, LINE_ROW, true);
-    this.#overflow = openPagedV5(tables, 'queues.groups.overflow', IN_GROUP, OVERFLOW_ROW, true);
-    this.#counts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
+    this.#blockedLists = openPagedV5(tables, 'queues.groups.lines', GROUP_KEY, BLOCKED_LIST_ROW, true);
+    this.#overflow = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
+    this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
   }
 
   /** True while a message of the group has its turn, so that a new one has to wait. */
-  isBusy(queue: string, group: string): boolean {
-    return this.#lines.get([queue, group]) !== undefined;
+  hasActiveMessage(queue: string, group: string): boolean {
+    return this.#blockedLists.get([queue, group]) !== undefined;
   }
 
   /** Adds a message, which is new or was dead. */
   join(queue: string, group: string, id: number, isNew: boolean): void {
-    const line = this.#lines.get([queue, group]);
-    this.#members.put([queue, id], { group, place: line === undefined ? PLACE.turn : PLACE.waits }, isNew);
-    if (isNew) this.#count(queue, 1);
-    this.#lines.put([queue, group], line === undefined ? EMPTY_LINE : this.#with(queue, group, line, id));
+    const blockedList = this.#blockedLists.get([queue, group]);
+    this.#members.put(
+      [queue, id],
+      { group, state: blockedList === undefined ? MEMBER_STATE.active : MEMBER_STATE.blocked },
+      isNew,
+    );
+    if (isNew) this.#adjustMemberCount(queue, 1);
+    this.#blockedLists.put(
+      [queue, group],
+      blockedList === undefined ? EMPTY_BLOCKED_LIST : this.#addBlocked(queue, group, blockedList, id),
+    );
   }
 
   /** The group of a message, or ''. */
-  of(queue: string, id: number): string {
-    return this.#member(queue, id)?.group ?? '';
+  groupOf(queue: string, id: number): string {
+    return this.#findMember(queue, id)?.group ?? '';
   }
 
   /** A message is dead, or removed when `isGone`. Returns the id of the message whose turn it is now, or undefined. */
-  leave(queue: string, id: number, isGone: boolean): number | undefined {
-    const member = this.#member(queue, id);
+  leave(queue: string, id: number, isRemoved: boolean): number | undefined {
+    const member = this.#findMember(queue, id);
     if (member === undefined) return undefined;
-    const { group, place } = member;
-    if (isGone) {
+    const { group, state } = member;
+    if (isRemoved) {
       this.#members.delete([queue, id]);
-      this.#count(queue, -1);
-    } else this.#members.put([queue, id], { group, place: PLACE.dead });
-    if (place === PLACE.dead) return undefined;
-    const line = this.#lines.get([queue, group]) ?? EMPTY_LINE;
-    if (place === PLACE.waits) {
-      this.#lines.put([queue, group], this.#without(queue, group, line, id));
+      this.#adjustMemberCount(queue, -1);
+    } else this.#members.put([queue, id], { group, state: MEMBER_STATE.dead });
+    if (state === MEMBER_STATE.dead) return undefined;
+    const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
+    if (state === MEMBER_STATE.blocked) {
+      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, blockedList, id));
       return undefined;
     }
-    const [next] = line.next;
-    if (next === undefined) this.#lines.delete([queue, group]);
+    const [nextId] = blockedList.nextIds;
+    if (nextId === undefined) this.#blockedLists.delete([queue, group]);
     else {
-      this.#lines.put([queue, group], this.#without(queue, group, line, next));
-      this.#members.put([queue, next], { group, place: PLACE.turn });
+      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, blockedList, nextId));
+      this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     }
-    return next;
+    return nextId;
   }
 
-  #member(queue: string, id: number): Member | undefined {
-    if (this.#members.size === 0 || this.#counts.get(queue) === undefined) return undefined;
+  #findMember(queue: string, id: number): GroupMember | undefined {
+    if (this.#members.size === 0 || this.#memberCounts.get(queue) === undefined) return undefined;
     return this.#members.get([queue, id]);
   }
 
-  #count(queue: string, change: number): void {
-    const count = (this.#counts.get(queue) ?? 0) + change;
-    if (count === 0) this.#counts.delete(queue);
-    else this.#counts.put(queue, count);
+  #adjustMemberCount(queue: string, delta: number): void {
+    const count = (this.#memberCounts.get(queue) ?? 0) + delta;
+    if (count === 0) this.#memberCounts.delete(queue);
+    else this.#memberCounts.put(queue, count);
   }
 
   /** Returns the line with another waiting message. A redriven message can have a lower id than those that wait. */
-  #with(queue: string, group: string, { next, overflow }: Line, id: number): Line {
-    const isLast = id > (next.at(-1) ?? 0);
-    if (isLast && (overflow > 0 || next.length === NEXT_MAX)) {
+  #addBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+    const isLast = id > (nextIds.at(-1) ?? 0);
+    if (isLast && (overflowCount > 0 || nextIds.length === NEXT_IDS_MAX)) {
       this.#overflow.put([queue, group, id], 0, true);
-      return { next, overflow: overflow + 1 };
+      return { nextIds, overflowCount: overflowCount + 1 };
     }
-    const ids = [...next, id];
+    const ids = [...nextIds, id];
     if (!isLast) ids.sort((a, b) => a - b);
-    if (ids.length <= NEXT_MAX) return { next: ids, overflow };
+    if (ids.length <= NEXT_IDS_MAX) return { nextIds: ids, overflowCount };
     this.#overflow.put([queue, group, ids.pop() as number], 0, true);
-    return { next: ids, overflow: overflow + 1 };
+    return { nextIds: ids, overflowCount: overflowCount + 1 };
   }
 
   /** Returns the line without a waiting message. */
-  #without(queue: string, group: string, { next, overflow }: Line, id: number): Line {
-    if (!next.includes(id)) {
+  #removeBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+    if (!nextIds.includes(id)) {
       this.#overflow.delete([queue, group, id]);
-      return { next, overflow: overflow - 1 };
+      return { nextIds, overflowCount: overflowCount - 1 };
     }
-    const ids = next.filter((one) => one !== id);
-    if (ids.length > 0 || overflow === 0) return { next: ids, overflow };
+    const ids = nextIds.filter((otherId) => otherId !== id);
+    if (ids.length > 0 || overflowCount === 0) return { nextIds: ids, overflowCount };
     // Starting at `id` skips the deleted rows of earlier turns.
-    for (const [[, , waiting]] of this.#overflow.scan([queue, group, id]))
-      if (ids.push(waiting) === Math.min(overflow, NEXT_MAX)) break;
-    for (const one of ids) this.#overflow.delete([queue, group, one]);
-    return { next: ids, overflow: overflow - ids.length };
+    for (const [[, , blockedId]] of this.#overflow.scan([queue, group, id]))
+      if (ids.push(blockedId) === Math.min(overflowCount, NEXT_IDS_MAX)) break;
+    for (const otherId of ids) this.#overflow.delete([queue, group, otherId]);
+    return { nextIds: ids, overflowCount: overflowCount - ids.length };
   }
 }

@@ -14,7 +14,7 @@ export interface QueueLimits {
   /** Queues that have messages or a line, and as many with settings; then QUEUE_LIMIT. */
   readonly queues_max: number;
   /** All queues together hold no more than so many full ones would: the index of messages has to stay in memory. */
-  readonly full_max: number;
+  readonly full_queues_max: number;
   /** Bytes of the ids by which producers have called the messages of a queue; then QUEUE_FULL for those that have one. */
   readonly dedup_bytes_max: number;
   /** Such ids of messages that come again and again; before dates, of all messages. */
@@ -40,7 +40,7 @@ export const QUEUE_LIMITS: QueueLimits = {
   bytes_max: limits.queue_bytes_max.value,
   waiters_max: limits.queue_waiters_max.value,
   queues_max: limits.queues_max.value,
-  full_max: 4,
+  full_queues_max: 4,
   dedup_bytes_max: limits.dedup_bytes_max.value,
   dedup_ids_max: limits.dedup_ids_max.value,
   reasons_max: limits.reasons_max.value,

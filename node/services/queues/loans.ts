@@ -10,76 +10,76 @@ import type { Tables } from '../tables.js';
  * How messages are asked for. `dequeue`: one, which is gone at once. `take` one, `takeAll` several: they are gone once the command is confirmed.
  * `work`: several, which the worker has to acknowledge.
  */
-export const FORMS = { dequeue: 0, take: 1, takeAll: 2, work: 3 } as const;
+export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, work: 3 } as const;
 
 /** What a command asks for. */
-export interface Request {
-  readonly form: number;
+export interface ConsumeRequest {
+  readonly mode: number;
   /** Messages, at most. */
-  readonly most: number;
+  readonly messages_max: number;
   /** How long a worker has for them. */
   readonly visibility_ms: number;
 }
 
 /** What a command was given. */
-export interface Loan {
+export interface UnconfirmedDelivery {
   readonly queue: string;
-  readonly request: Request;
+  readonly request: ConsumeRequest;
   /** Id and delivery of each message, one behind the other. Nothing: it waits; or has confirmed what it had, and may not have more. */
   readonly messages: readonly number[];
   /** It was not given at once: then it is confirmed by name, not with all that came before another command. */
   readonly waited: boolean;
 }
 
-const NOTHING: readonly number[] = [];
-const NO_LOANS: readonly Loan[] = [];
-const CLOSED: Loan = {
+const NO_MESSAGES: readonly number[] = [];
+const NO_DELIVERIES: readonly UnconfirmedDelivery[] = [];
+const CONFIRMED_PLACEHOLDER: UnconfirmedDelivery = {
   queue: '',
-  request: { form: FORMS.take, most: 0, visibility_ms: 0 },
-  messages: NOTHING,
+  request: { mode: CONSUME_MODES.take, messages_max: 0, visibility_ms: 0 },
+  messages: NO_MESSAGES,
   waited: false,
 };
 
-const LOAN = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
-const LOAN_ROW: RowCodec<unknown, Loan> = {
-  pack: ({ queue, request: { form, most, visibility_ms }, messages, waited }) => [
+const DELIVERY_FIELDS = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
+const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
+  pack: ({ queue, request: { mode, messages_max, visibility_ms }, messages, waited }) => [
     queue,
-    form,
-    most,
+    mode,
+    messages_max,
     visibility_ms,
     messages,
     waited,
   ],
   unpack(packed) {
-    const [queue, form, most, visibility_ms, messages, waited] = LOAN.check(packed);
-    return { queue, request: { form, most, visibility_ms }, messages, waited };
+    const [queue, mode, messages_max, visibility_ms, messages, waited] = DELIVERY_FIELDS.check(packed);
+    return { queue, request: { mode, messages_max, visibility_ms }, messages, waited };
   },
   since: 3,
 };
 
 /** Loans by (session, lane number). As bounded as the answers that a session leaves unconfirmed. */
-export class Loans {
-  readonly #table: Table<readonly [number, number], Loan>;
+export class UnconfirmedDeliveries {
+  readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
   /** Told from the table: by session the numbers of those that did not wait, ascending. */
-  readonly #atOnce = new Map<number, number[]>();
+  readonly #immediateBySession = new Map<number, number[]>();
 
   constructor(tables: Tables) {
-    this.#table = tables.open('queues.loans', pairKey, LOAN_ROW);
+    this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
   }
 
   /** The table was read back. */
   restored(): void {
-    for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#note(session, lane);
+    for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#indexImmediate(session, lane);
   }
 
-  get(session: number, lane: number): Loan | undefined {
+  get(session: number, lane: number): UnconfirmedDelivery | undefined {
     return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
   }
 
   /** A command was given something, or has begun to wait. Numbers of a session rise, but for those that waited. */
-  put(session: number, lane: number, loan: Loan): void {
-    this.#table.put([session, lane], loan);
-    if (!loan.waited) this.#note(session, lane);
+  put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
+    this.#table.put([session, lane], delivery);
+    if (!delivery.waited) this.#indexImmediate(session, lane);
   }
 
   /** A command that waited has nothing any more. */
@@ -88,43 +88,43 @@ export class Loans {
   }
 
   /** A command that did not wait may have nothing any more, and its number stays known: it is not as if it had never been given anything. */
-  close(session: number, lane: number): void {
-    this.#table.put([session, lane], CLOSED);
+  markConfirmed(session: number, lane: number): void {
+    this.#table.put([session, lane], CONFIRMED_PLACEHOLDER);
   }
 
   /** Takes out what was lent at once to commands up to a number. */
-  upTo(session: number, lane: number): readonly Loan[] {
-    const numbers = this.#atOnce.get(session);
-    if (numbers === undefined) return NO_LOANS;
-    const loans: Loan[] = [];
-    const count = numbers.findIndex((number) => number > lane);
-    for (const number of numbers.splice(0, count === -1 ? numbers.length : count)) {
-      const loan = this.#table.get([session, number]);
-      this.#table.delete([session, number]);
-      if (loan !== undefined) loans.push(loan);
+  removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
+    const sequenceNumbers = this.#immediateBySession.get(session);
+    if (sequenceNumbers === undefined) return NO_DELIVERIES;
+    const deliveries: UnconfirmedDelivery[] = [];
+    const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
+    for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
+      const delivery = this.#table.get([session, sequence]);
+      this.#table.delete([session, sequence]);
+      if (delivery !== undefined) deliveries.push(delivery);
     }
-    if (numbers.length === 0) this.#atOnce.delete(session);
-    return loans;
+    if (sequenceNumbers.length === 0) this.#immediateBySession.delete(session);
+    return deliveries;
   }
 
   /** Takes out all that these sessions have. */
-  end(sessions: readonly number[]): Loan[] {
+  removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
     // Numbers may be left of commands that have nothing any more.
-    if (this.#table.size === 0 && this.#atOnce.size === 0) return [];
-    const loans: Loan[] = [];
+    if (this.#table.size === 0 && this.#immediateBySession.size === 0) return [];
+    const deliveries: UnconfirmedDelivery[] = [];
     for (const session of sessions) {
-      for (const [key, loan] of this.#table.scan([session, 0], [session + 1, 0])) {
+      for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
         this.#table.delete(key);
-        loans.push(loan);
+        deliveries.push(delivery);
       }
-      this.#atOnce.delete(session);
+      this.#immediateBySession.delete(session);
     }
-    return loans;
+    return deliveries;
   }
 
-  #note(session: number, lane: number): void {
-    const numbers = this.#atOnce.get(session);
-    if (numbers === undefined) this.#atOnce.set(session, [lane]);
-    else numbers.push(lane);
+  #indexImmediate(session: number, lane: number): void {
+    const sequenceNumbers = this.#immediateBySession.get(session);
+    if (sequenceNumbers === undefined) this.#immediateBySession.set(session, [lane]);
+    else sequenceNumbers.push(lane);
   }
 }

@@ -5,57 +5,62 @@ import { NEW_RECORD } from '../messages/chunk.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import { BLOCKED_DUE_TIME, resetFailures, STATES, withState } from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
-import { SHOWN, stateAt } from './state-names.js';
-import type { Stock } from './stock.js';
+import { STATE_MASKS, stateNameAt } from './state-names.js';
+import type { MessageLifecycle } from './stock.js';
 
 /** The most messages, and bytes of bodies, that one call of `repairPriorities` moves. */
 const REPAIRED_MAX = 1000;
 const REPAIRED_BYTES_MAX = 4 << 20;
 
 /** Requeues up to `most` dead letters with a failure count of 0, while the queue has capacity. Returns their number. */
-export function redriveDeadLetters(stock: Stock, queue: string, most: number, at: Instant): number {
-  const of = stock.messages.find(queue);
-  if (of === undefined || of.countInState(STATES.dead) === 0) return 0;
+export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, limit: number, at: Instant): number {
+  const messageQueue = lifecycle.messages.find(queue);
+  if (messageQueue === undefined || messageQueue.countInState(STATES.dead) === 0) return 0;
   const ids: number[] = [];
-  for (const id of firstIds(of, SHOWN.dead, most)) {
-    const spot = of.find(id);
-    if (spot === undefined) continue;
-    const load = { messages: 1, bytes: spot.page.lengthAt(spot.slot) };
-    if (at.hasTimestamp && stock.room.whyNot(queue, load, at) !== undefined) break;
+  for (const id of firstMessageIds(messageQueue, STATE_MASKS.dead, limit)) {
+    const location = messageQueue.find(id);
+    if (location === undefined) continue;
+    const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
+    if (at.hasTimestamp && lifecycle.capacity.checkAdd(queue, volume, at) !== undefined) break;
     ids.push(id);
-    const { bits } = spot.page.recordAt(spot.slot);
-    stock.ends.forget(queue, id);
-    const group = stock.groups.of(queue, id);
-    const waits = group !== '' && stock.groups.isBusy(queue, group);
-    if (group !== '') stock.groups.join(queue, group, id, false);
-    const state = waits ? STATES.delayed : STATES.ready;
-    of.setState(spot, {
+    const { bits } = location.page.recordAt(location.slot);
+    lifecycle.deadLetterReasons.remove(queue, id);
+    const group = lifecycle.groups.groupOf(queue, id);
+    const isBlocked = group !== '' && lifecycle.groups.hasActiveMessage(queue, group);
+    if (group !== '') lifecycle.groups.join(queue, group, id, false);
+    const state = isBlocked ? STATES.delayed : STATES.ready;
+    messageQueue.setState(location, {
       ...NEW_RECORD,
       bits: withState(resetFailures(bits), state),
-      due: waits ? BLOCKED_DUE_TIME : 0,
+      due: isBlocked ? BLOCKED_DUE_TIME : 0,
     });
-    stock.counts.times.begin(queue, id, stock.messages.time);
+    lifecycle.counts.latencies.startTiming(queue, id, lifecycle.messages.time);
   }
-  stock.events.noteMany(queue, ids, 'redriven', at);
-  stock.counts.redriven += ids.length;
+  lifecycle.events.recordMany(queue, ids, 'redriven', at);
+  lifecycle.counts.redriven += ids.length;
   return ids.length;
 }
 
-export function purgeMessages(stock: Stock, queue: string, ids: readonly number[], at: Instant): void {
+export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], at: Instant): void {
   for (const id of ids) {
-    const spot = stock.messages.find(queue)?.find(id);
-    if (spot !== undefined) stock.cancel(queue, spot, at);
+    const location = lifecycle.messages.find(queue)?.find(id);
+    if (location !== undefined) lifecycle.cancel(queue, location, at);
   }
-  stock.events.noteMany(queue, ids, 'purged', at);
+  lifecycle.events.recordMany(queue, ids, 'purged', at);
 }
 
 /** Returns the state that the message had. Returns undefined if it is gone, or only awaits a confirmation to go. */
-export function removeMessage(stock: Stock, queue: string, id: number, at: Instant): MessageState | undefined {
-  const spot = stock.messages.find(queue)?.find(id);
-  if (spot === undefined || spot.page.stateAt(spot.slot) === STATES.reserved) return undefined;
-  const state = stateAt(spot);
-  stock.events.noteV4(queue, id, 'removed', at);
-  stock.cancel(queue, spot, at);
+export function removeMessage(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  at: Instant,
+): MessageState | undefined {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  if (location === undefined || location.page.stateAt(location.slot) === STATES.reserved) return undefined;
+  const state = stateNameAt(location);
+  lifecycle.events.recordV4(queue, id, 'removed', at);
+  lifecycle.cancel(queue, location, at);
   return state;
 }
 
@@ -63,21 +68,25 @@ export function removeMessage(stock: Stock, queue: string, id: number, at: Insta
  * Makes messages deliverable that a schedule produced before the switch with a priority above the highest. They get
  * the highest priority and new IDs, since no client has seen the old ones. Each call moves a bounded part of them.
  */
-export function repairPriorities(stock: Stock, queue: MessageQueue | undefined, { rules }: Instant): void {
+export function repairPriorities(
+  lifecycle: MessageLifecycle,
+  queue: MessageQueue | undefined,
+  { rules }: Instant,
+): void {
   if (queue?.hasInvalidPriorities !== true || rules < RULES_V4) return;
   for (let count = 0, bytes = 0; count < REPAIRED_MAX && bytes < REPAIRED_BYTES_MAX; count++) {
     const body = queue.shiftInvalidPriority();
     if (body === undefined) return;
-    queue.append(stock.ids.next(queue.name), body, PRIORITY.highest);
+    queue.append(lifecycle.ids.next(queue.name), body, PRIORITY.highest);
     bytes += body.length;
   }
 }
 
 /** The IDs of the first `most` messages whose states are in the bit mask `states`, in delivery order. */
-export function firstIds(queue: MessageQueue | undefined, states: number, most: number): number[] {
+export function firstMessageIds(queue: MessageQueue | undefined, stateMask: number, limit: number): number[] {
   const ids: number[] = [];
-  for (const [{ id }] of queue?.messagesAfter(Number.POSITIVE_INFINITY, 0, states) ?? []) {
-    if (ids.length >= most) break;
+  for (const [{ id }] of queue?.messagesAfter(Number.POSITIVE_INFINITY, 0, stateMask) ?? []) {
+    if (ids.length >= limit) break;
     ids.push(id);
   }
   return ids;

@@ -10,177 +10,193 @@ import { STATES } from '../messages/states.js';
 import type { MessageVolume } from '../messages/tally.js';
 import { RULES_V4 } from '../rules.js';
 import { writeInteger } from '../values.js';
-import { extendDelivery, freeConcurrency } from './dispatch.js';
+import { availableConcurrency, extendDelivery } from './dispatch.js';
 import type { QueueLimits } from './limits.js';
-import { firstIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
-import { loadOf, Producing } from './producing.js';
-import { full, NO_LOAD, sum } from './room.js';
+import { firstMessageIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
+import { ProduceHandler, volumeOf } from './producing.js';
+import { addVolumes, queueFullError, ZERO_VOLUME } from './room.js';
 import { checkReceipt, completeJob, failJob, type ReceiptStatus, rejectJob, releaseJob } from './settlement.js';
-import { BASIC, SHOWN, shownState, stateAt } from './state-names.js';
-import type { Stock } from './stock.js';
-import { writeAcked, writeIds } from './wire.js';
+import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import type { MessageLifecycle } from './stock.js';
+import { encodeAckResults, encodeMessageIds } from './wire.js';
 
 /** An order, and when it is carried out. */
-export interface Order {
+export interface QueueCommandContext {
   readonly queue: string;
   readonly session: number;
   readonly at: Instant;
   /** Serves the commands that wait for messages of a queue, because it may have more. */
-  serve(queue: string): void;
+  serveWaiters(queue: string): void;
 }
 
 const { moves_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
-export const BAD_VISIBILITY = rejection(
+export const INVALID_VISIBILITY_TIMEOUT = rejection(
   'INVALID',
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
 );
 /** The states that a purge without a state removes. */
-const NOT_TAKEN = SHOWN.ready | SHOWN.delayed | SHOWN.blocked | SHOWN.dead;
+const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
 /**
  * A client whose `queue.extend` fails with NOT_FOUND may never settle the delivery. If that delivery holds a message
  * group, its handler has this long to end, ms.
  */
 const HOLD_GRACE_MS = 30_000;
 
-export class Orders {
-  readonly #stock: Stock;
-  readonly #producing: Producing;
+export class QueueCommands {
+  readonly #lifecycle: MessageLifecycle;
+  readonly #produceHandler: ProduceHandler;
 
-  constructor(stock: Stock, limits: QueueLimits) {
-    this.#stock = stock;
-    this.#producing = new Producing(stock, limits);
+  constructor(lifecycle: MessageLifecycle, limits: QueueLimits) {
+    this.#lifecycle = lifecycle;
+    this.#produceHandler = new ProduceHandler(lifecycle, limits);
   }
 
-  produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serve }: Order): Outcome {
-    const outcome = this.#producing.run(queue, argument, at);
-    serve(queue);
+  produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const outcome = this.#produceHandler.produce(queue, argument, at);
+    serveWaiters(queue);
     return outcome;
   }
 
   /** Enqueues each message that fits, so that a client never has to retry part of a batch behind its later commands. */
-  batch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serve }: Order): Outcome {
+  produceBatch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
     for (const body of bodies) {
-      const tooBig = this.#stock.room.whyTooBig(body);
+      const tooBig = this.#lifecycle.capacity.checkBodySize(body);
       if (tooBig !== undefined) return tooBig;
     }
     const ids: number[] = [];
     let accepted = 0;
-    let first: Outcome | undefined;
+    let firstRejection: Outcome | undefined;
     for (const body of bodies) {
-      const refused = this.#stock.room.whyNot(queue, loadOf(body), at);
+      const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
       // The queue cannot be created. That holds for every message, and is expensive to find out.
-      if (refused?.form === 'refusal' && refused.code !== 'QUEUE_FULL') return refused;
-      first ??= refused;
-      if (refused === undefined) accepted++;
-      ids.push(refused === undefined ? this.#stock.add(queue, body) : 0);
+      if (rejection?.form === 'refusal' && rejection.code !== 'QUEUE_FULL') return rejection;
+      firstRejection ??= rejection;
+      if (rejection === undefined) accepted++;
+      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body) : 0);
     }
-    if (accepted === 0 && first !== undefined) return first;
-    serve(queue);
-    return result(writeIds(ids));
+    if (accepted === 0 && firstRejection !== undefined) return firstRejection;
+    serveWaiters(queue);
+    return result(encodeMessageIds(ids));
   }
 
   /** Produces messages that come one after the other. */
-  line([group, products]: ArgumentOf<'queue.line'>, { queue, at, serve }: Order): Outcome {
-    if (group === '' || products.some(([, delay_ms]) => delay_ms > 0))
+  produceToGroup(
+    [group, newMessages]: ArgumentOf<'queue.line'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (group === '' || newMessages.some(([, delay_ms]) => delay_ms > 0))
       return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
-    const outcome = this.#producing.run(queue, [products, 0], at, group);
-    serve(queue);
+    const outcome = this.#produceHandler.produce(queue, [newMessages, 0], at, group);
+    serveWaiters(queue);
     return outcome;
   }
 
   /** Acknowledges messages and produces others in the same entry: all of it or nothing. */
-  acknowledge([receipts, products]: ArgumentOf<'queue.ack'>, { queue, at, serve }: Order): Outcome {
-    if (products.length > 0) {
-      const refused = this.#whyNoReceipts(queue, receipts) ?? this.#whyNoEffects(products, at);
-      if (refused !== undefined) return refused;
+  acknowledge(
+    [receipts, followUps]: ArgumentOf<'queue.ack'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (followUps.length > 0) {
+      const rejection = this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at);
+      if (rejection !== undefined) return rejection;
     }
-    const answer = receipts.map(([id, delivery]): [number, number] => {
-      const { how, delivery: present, spot } = this.#judge(queue, id, delivery);
-      if (spot !== undefined) completeJob(this.#stock, queue, spot, at);
-      else this.#stock.endRemovedDelivery(queue, id, delivery);
-      return [how, present];
+    const results = receipts.map(([id, delivery]): [number, number] => {
+      const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
+      if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);
+      else this.#lifecycle.endRemovedDelivery(queue, id, delivery);
+      return [code, currentDelivery];
     });
-    serve(queue);
-    for (const [to, body, delay_ms, priority] of products) {
-      const name = to || DEFAULT_QUEUE;
-      this.#stock.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
-      serve(name);
+    serveWaiters(queue);
+    for (const [target, body, delay_ms, priority] of followUps) {
+      const name = target || DEFAULT_QUEUE;
+      this.#lifecycle.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
+      serveWaiters(name);
     }
-    return result(writeAcked(answer));
+    return result(encodeAckResults(results));
   }
 
   /** One message is done, and has a result. */
-  finish([id, delivery, value]: ArgumentOf<'queue.finish'>, { queue, at, serve }: Order): Outcome {
-    const { how, delivery: present, spot } = this.#judge(queue, id, delivery);
-    if (spot !== undefined) completeJob(this.#stock, queue, spot, at, value);
-    else this.#stock.endRemovedDelivery(queue, id, delivery);
-    serve(queue);
-    return done([how, present]);
+  acknowledgeWithResult(
+    [id, delivery, value]: ArgumentOf<'queue.finish'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
+    if (location !== undefined) completeJob(this.#lifecycle, queue, location, at, value);
+    else this.#lifecycle.endRemovedDelivery(queue, id, delivery);
+    serveWaiters(queue);
+    return encodeResult([code, currentDelivery]);
   }
 
-  progress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: Order): Outcome {
-    const { events } = this.#stock;
-    const receipt = this.#receipt(queue, id, delivery);
+  reportProgress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
+    const { events } = this.#lifecycle;
+    const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    events.note(queue, id, 'progress', value, at);
-    return done(events.keptBy(queue) > 0);
+    events.record(queue, id, 'progress', value, at);
+    return encodeResult(events.retentionOf(queue) > 0);
   }
 
-  configure([changes]: ArgumentOf<'queue.configure'>, order: Order): Outcome {
-    return this.#change(Object.fromEntries(changes), order) ?? done(this.#stock.settings.list(order.queue, order.at));
-  }
-
-  /** Released behaviour: `queue.set` applies the deduplication window again even if the argument omits it. */
-  set(argument: ArgumentOf<'queue.set'>, order: Order): Outcome {
-    const { settings } = this.#stock;
-    const change = { dedup_window_ms: settings.of(order.queue).dedup_window_ms, ...fromPositional(argument) };
-    return this.#change(change, order) ?? done(toPositional(settings.of(order.queue)));
-  }
-
-  /** Released behaviour: `queue.keep` does not serve waiters. */
-  keep([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: Order): Outcome {
-    return this.#stock.settings.change(queue, { keep_ms }, at) ?? done(keep_ms);
-  }
-
-  rate([rate]: ArgumentOf<'queue.rate'>, order: Order): Outcome {
-    return this.#change({ rate }, order) ?? done(rate);
-  }
-
-  #change(change: QueueSettingsChange, { queue, at, serve }: Order): Outcome | undefined {
-    const refused = this.#stock.settings.change(queue, change, at);
-    if (refused === undefined) serve(queue);
-    return refused;
-  }
-
-  nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, order: Order): Outcome {
-    const { queue, at } = order;
-    return this.#giveBack(order, id, delivery, (spot) => {
-      if (release) releaseJob(this.#stock, queue, spot, delay_ms ?? 0, at);
-      else failJob(this.#stock, queue, spot, 'nack', delay_ms, at);
-    });
-  }
-
-  fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, order: Order): Outcome {
-    return this.#giveBack(order, id, delivery, (spot) =>
-      failJob(this.#stock, order.queue, spot, 'nack', delay_ms, order.at, { reason, stack }),
+  configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {
+    return (
+      this.#changeSettings(Object.fromEntries(changes), context) ??
+      encodeResult(this.#lifecycle.settings.list(context.queue, context.at))
     );
   }
 
-  extend([id, delivery, given_ms]: ArgumentOf<'queue.extend'>, { queue, session, at }: Order): Outcome {
-    const visibility_ms = given_ms || this.#stock.settings.of(queue).visibility_ms;
-    if (visibility_ms > visibility_ms_max.value) return BAD_VISIBILITY;
-    if (this.#stock.holds.has(queue, id, delivery)) this.#stock.holds.shorten(queue, id, at.time + HOLD_GRACE_MS);
-    const receipt = this.#receipt(queue, id, delivery);
+  /** Released behaviour: `queue.set` applies the deduplication window again even if the argument omits it. */
+  setPositional(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
+    const { settings } = this.#lifecycle;
+    const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
+    return this.#changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)));
+  }
+
+  /** Released behaviour: `queue.keep` does not serve waiters. */
+  setRetention([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: QueueCommandContext): Outcome {
+    return this.#lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms);
+  }
+
+  setRate([rate]: ArgumentOf<'queue.rate'>, context: QueueCommandContext): Outcome {
+    return this.#changeSettings({ rate }, context) ?? encodeResult(rate);
+  }
+
+  #changeSettings(change: QueueSettingsChange, { queue, at, serveWaiters }: QueueCommandContext): Outcome | undefined {
+    const rejection = this.#lifecycle.settings.update(queue, change, at);
+    if (rejection === undefined) serveWaiters(queue);
+    return rejection;
+  }
+
+  nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, context: QueueCommandContext): Outcome {
+    const { queue, at } = context;
+    return this.#returnMessage(context, id, delivery, (location) => {
+      if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);
+      else failJob(this.#lifecycle, queue, location, 'nack', delay_ms, at);
+    });
+  }
+
+  fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, context: QueueCommandContext): Outcome {
+    return this.#returnMessage(context, id, delivery, (location) =>
+      failJob(this.#lifecycle, context.queue, location, 'nack', delay_ms, context.at, { reason, stack }),
+    );
+  }
+
+  extend(
+    [id, delivery, requested_ms]: ArgumentOf<'queue.extend'>,
+    { queue, session, at }: QueueCommandContext,
+  ): Outcome {
+    const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+    if (visibility_ms > visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
+    if (this.#lifecycle.groupHolds.has(queue, id, delivery))
+      this.#lifecycle.groupHolds.shorten(queue, id, at.time + HOLD_GRACE_MS);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    const { spot } = receipt;
-    if (spot.page.stateAt(spot.slot) === STATES.dead)
+    const { location } = receipt;
+    if (location.page.stateAt(location.slot) === STATES.dead)
       return rejection('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
         queue,
         id,
       });
     // A redriven job that is blocked must not run next to the job whose turn it is.
-    const isBlocked = at.rules >= RULES_V4 && stateAt(spot) === 'blocked';
-    if (receipt.how === ACK_STATUS.late && (isBlocked || freeConcurrency(this.#stock, queue) <= 0))
+    const isBlocked = at.rules >= RULES_V4 && stateNameAt(location) === 'blocked';
+    if (receipt.code === ACK_STATUS.late && (isBlocked || availableConcurrency(this.#lifecycle, queue) <= 0))
       return rejection(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
@@ -190,138 +206,157 @@ export class Orders {
           delivery,
         },
       );
-    extendDelivery(this.#stock, queue, spot, session, at.time + visibility_ms);
+    extendDelivery(this.#lifecycle, queue, location, session, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
 
-  reject([id, delivery, reason]: ArgumentOf<'queue.reject'>, { queue, at, serve }: Order): Outcome {
-    if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
-    const receipt = this.#receipt(queue, id, delivery);
+  reject(
+    [id, delivery, reason]: ArgumentOf<'queue.reject'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (this.#lifecycle.endRemovedDelivery(queue, id, delivery)) serveWaiters(queue);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
-    const { page, slot } = receipt.spot;
+    const { page, slot } = receipt.location;
     if (
       at.hasTimestamp &&
       page.stateAt(slot) !== STATES.dead &&
-      !this.#stock.room.takesDead(queue, page.lengthAt(slot))
+      !this.#lifecycle.capacity.canAddDeadLetter(queue, page.lengthAt(slot))
     )
-      return full(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
-    rejectJob(this.#stock, queue, receipt.spot, reason, at);
-    serve(queue);
-    return done('dead');
+      return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
+    rejectJob(this.#lifecycle, queue, receipt.location, reason, at);
+    serveWaiters(queue);
+    return encodeResult('dead');
   }
 
-  redrive([most]: ArgumentOf<'queue.redrive'>, { queue, at, serve }: Order): Outcome {
-    const { value: most_max } = moves_per_command_max;
-    const count = redriveDeadLetters(this.#stock, queue, Math.min(most || most_max, most_max), at);
-    const left = this.#stock.count(queue, SHOWN.dead);
-    if (count === 0 && left > 0) return full(queue, `cannot redrive dead letters: queue ${queue} is full`);
-    serve(queue);
-    return done([count, left]);
+  redrive([limit]: ArgumentOf<'queue.redrive'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const { value: limit_max } = moves_per_command_max;
+    const count = redriveDeadLetters(this.#lifecycle, queue, Math.min(limit || limit_max, limit_max), at);
+    const remaining = this.#lifecycle.countInStates(queue, STATE_MASKS.dead);
+    if (count === 0 && remaining > 0)
+      return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
+    serveWaiters(queue);
+    return encodeResult([count, remaining]);
   }
 
-  purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serve }: Order): Outcome {
-    const states = state === '' ? NOT_TAKEN : BASIC[state] & ~(1 << STATES.reserved);
-    const before = this.#stock.count(queue, states);
-    const ids = firstIds(this.#stock.messages.find(queue), states, moves_per_command_max.value);
+  purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const stateMask = state === '' ? DEFAULT_PURGE_MASK : BASIC_STATE_MASKS[state] & ~(1 << STATES.reserved);
+    const countBefore = this.#lifecycle.countInStates(queue, stateMask);
+    const ids = firstMessageIds(this.#lifecycle.messages.find(queue), stateMask, moves_per_command_max.value);
     const count = ids.length;
-    purgeMessages(this.#stock, queue, ids, at);
+    purgeMessages(this.#lifecycle, queue, ids, at);
     // Counted before `serve`, which may give out messages in place of those that were taken. After the switch, jobs that
     // the purge has unblocked do not count as left either, or the client would go on and purge their whole group.
-    const left = at.rules >= RULES_V4 ? before - count : this.#stock.count(queue, states);
-    serve(queue);
-    return done([count, left]);
+    const remaining = at.rules >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
+    serveWaiters(queue);
+    return encodeResult([count, remaining]);
   }
 
   /** Purges from the highest id down, so that later commands of the same purge skip the jobs that it has unblocked. */
-  clear([state, below]: ArgumentOf<'queue.clear'>, { queue, at, serve }: Order): Outcome {
-    const { value: most } = moves_per_command_max;
-    const states = state === '' ? NOT_TAKEN : SHOWN[state];
-    const ids = this.#stock.messages.find(queue)?.idsBelow(below || Number.POSITIVE_INFINITY, states, most) ?? [];
-    purgeMessages(this.#stock, queue, ids, at);
-    serve(queue);
-    return done([ids.length, ids[most - 1] ?? 0]);
+  clear([state, belowId]: ArgumentOf<'queue.clear'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const { value: limit } = moves_per_command_max;
+    const stateMask = state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state];
+    const ids =
+      this.#lifecycle.messages.find(queue)?.idsBelow(belowId || Number.POSITIVE_INFINITY, stateMask, limit) ?? [];
+    purgeMessages(this.#lifecycle, queue, ids, at);
+    serveWaiters(queue);
+    return encodeResult([ids.length, ids[limit - 1] ?? 0]);
   }
 
   /** `allStates`: false for `queue.remove`, whose clients do not know the state `blocked`. */
-  remove([id]: ArgumentOf<'queue.remove'>, { queue, at, serve }: Order, allStates: boolean): Outcome {
-    const state = removeMessage(this.#stock, queue, id, at);
-    if (state === undefined) return notFound(queue, id);
-    serve(queue);
-    return done(state === 'blocked' && !allStates ? 'delayed' : state);
+  remove(
+    [id]: ArgumentOf<'queue.remove'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+    allStates: boolean,
+  ): Outcome {
+    const state = removeMessage(this.#lifecycle, queue, id, at);
+    if (state === undefined) return messageNotFound(queue, id);
+    serveWaiters(queue);
+    return encodeResult(state === 'blocked' && !allStates ? 'delayed' : state);
   }
 
   /** A worker gives a message back: what has become of it, and in how many ms it is ready. */
-  #giveBack({ queue, at, serve }: Order, id: number, delivery: number, how: (spot: MessageLocation) => void): Outcome {
-    if (this.#stock.endRemovedDelivery(queue, id, delivery)) serve(queue);
-    const receipt = this.#receipt(queue, id, delivery);
+  #returnMessage(
+    { queue, at, serveWaiters }: QueueCommandContext,
+    id: number,
+    delivery: number,
+    settle: (location: MessageLocation) => void,
+  ): Outcome {
+    if (this.#lifecycle.endRemovedDelivery(queue, id, delivery)) serveWaiters(queue);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // When the time of the worker was up, the message has failed already and is back in its queue.
-    if (receipt.how === ACK_STATUS.done) how(receipt.spot);
-    const spot = this.#stock.messages.find(queue)?.find(id);
-    const { bits, due } = spot?.page.recordAt(spot.slot) ?? NEW_RECORD;
-    serve(queue);
-    const state = shownState(bits);
-    return done([state, state === 'delayed' ? due - at.date : 0]);
+    if (receipt.code === ACK_STATUS.done) settle(receipt.location);
+    const location = this.#lifecycle.messages.find(queue)?.find(id);
+    const { bits, due } = location?.page.recordAt(location.slot) ?? NEW_RECORD;
+    serveWaiters(queue);
+    const state = basicStateName(bits);
+    return encodeResult([state, state === 'delayed' ? due - at.date : 0]);
   }
 
-  #judge(queue: string, id: number, delivery: number): ReceiptStatus {
-    const judged = checkReceipt(this.#stock, queue, id, delivery);
-    if (judged.how === ACK_STATUS.stale) this.#stock.counts.stale++;
-    return judged;
+  #checkAndCountReceipt(queue: string, id: number, delivery: number): ReceiptStatus {
+    const status = checkReceipt(this.#lifecycle, queue, id, delivery);
+    if (status.code === ACK_STATUS.stale) this.#lifecycle.counts.staleReceipts++;
+    return status;
   }
 
   /** The message of a receipt, or why the receipt is not valid any more. */
-  #receipt(
+  #resolveReceipt(
     queue: string,
     id: number,
     delivery: number,
-  ): (ReceiptStatus & { readonly spot: MessageLocation }) | Outcome {
-    const judged = this.#judge(queue, id, delivery);
-    const { spot } = judged;
-    return spot === undefined ? (whyNotDone(queue, id, judged) ?? notFound(queue, id)) : { ...judged, spot };
+  ): (ReceiptStatus & { readonly location: MessageLocation }) | Outcome {
+    const status = this.#checkAndCountReceipt(queue, id, delivery);
+    const { location } = status;
+    return location === undefined
+      ? (receiptError(queue, id, status) ?? messageNotFound(queue, id))
+      : { ...status, location };
   }
 
   /** Why these cannot all be acknowledged, or undefined. */
-  #whyNoReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
+  #validateReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
     for (const [id, delivery] of receipts) {
-      const judged = this.#judge(queue, id, delivery);
-      const refused = whyNotDone(queue, id, judged);
-      if (refused !== undefined) return refused;
+      const status = this.#checkAndCountReceipt(queue, id, delivery);
+      const rejection = receiptError(queue, id, status);
+      if (rejection !== undefined) return rejection;
       // The message is gone, so somebody has acknowledged it, and produced what was to come of it.
-      if (judged.spot === undefined) return notFound(queue, id);
+      if (status.location === undefined) return messageNotFound(queue, id);
     }
     return undefined;
   }
 
   /** Why messages for several queues cannot all be produced, or undefined. */
-  #whyNoEffects(products: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
-    const loads = new Map<string, MessageVolume>();
-    for (const [to, body, , priority] of products) {
-      const refused = QUEUE_NAMING.isValid(to)
-        ? this.#producing.whyNot(body, priority)
+  #validateFollowUps(
+    followUps: readonly (readonly [string, Buffer, number, number])[],
+    at: Instant,
+  ): Outcome | undefined {
+    const volumes = new Map<string, MessageVolume>();
+    for (const [target, body, , priority] of followUps) {
+      const refused = QUEUE_NAMING.isValid(target)
+        ? this.#produceHandler.validateMessage(body, priority)
         : rejection('INVALID', QUEUE_NAMING.rule);
       if (refused !== undefined) return refused;
-      const queue = to || DEFAULT_QUEUE;
-      loads.set(queue, sum(loads.get(queue) ?? NO_LOAD, loadOf(body)));
+      const queue = target || DEFAULT_QUEUE;
+      volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volumeOf(body)));
     }
-    return this.#stock.room.whyNotAll(loads, at);
+    return this.#lifecycle.capacity.checkAddAll(volumes, at);
   }
 }
 
-function done(value: unknown): Outcome {
+function encodeResult(value: unknown): Outcome {
   return result(encode(value));
 }
 
 /** Why a message cannot be acknowledged, or undefined. */
-function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus): Outcome | undefined {
+function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
-  if (how === ACK_STATUS.unknown)
+  if (code === ACK_STATUS.unknown)
     return rejection(
       'NOT_FOUND',
       `invalid receipt: message ${id} of queue ${queue} has no delivery with that number`,
       details,
     );
-  if (how !== ACK_STATUS.stale) return undefined;
+  if (code !== ACK_STATUS.stale) return undefined;
   return rejection(
     'STALE_RECEIPT',
     `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,
@@ -329,6 +364,6 @@ function whyNotDone(queue: string, id: number, { how, delivery }: ReceiptStatus)
   );
 }
 
-function notFound(queue: string, id: number): Outcome {
+function messageNotFound(queue: string, id: number): Outcome {
   return rejection('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
 }

@@ -6,31 +6,34 @@ import { createIndex, type SortedIndex, type Table } from '../table.js';
 import type { Tables } from '../tables.js';
 
 /** (queue, dedup id). */
-const KEY = tupleKey('string', 'string');
-type Key = TupleKey<readonly ['string', 'string']>;
+const DEDUP_KEY = tupleKey('string', 'string');
+type DedupKey = TupleKey<readonly ['string', 'string']>;
 /** (queue, id of the message). */
-const MESSAGE = tupleKey('string', 'number');
+const MESSAGE_KEY = tupleKey('string', 'number');
 /** (cluster time, queue, dedup id). */
-const END = tupleKey('number', 'string', 'string');
-const ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
+const EXPIRY_KEY = tupleKey('number', 'string', 'string');
+const DEDUP_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
 
 /** Until then an id counts whose message comes again and again: as long as that is there. */
-export const FOREVER = Number.MAX_SAFE_INTEGER;
+export const NEVER_EXPIRES = Number.MAX_SAFE_INTEGER;
 
-export class Produced {
+export class RecurringDedupIds {
   /** -> [id of the message, until when it counts]. */
-  readonly #table: Table<Key, readonly [id: number, until: number]>;
+  readonly #table: Table<DedupKey, readonly [id: number, expiresAt: number]>;
   /** Told from the table; and the dedup ids by message. */
-  readonly #byEnd: SortedIndex<TupleKey<readonly ['number', 'string', 'string']>, null> = createIndex(END.compare);
-  readonly #byMessage: SortedIndex<TupleKey<readonly ['string', 'number']>, string> = createIndex(MESSAGE.compare);
+  readonly #byExpiry: SortedIndex<TupleKey<readonly ['number', 'string', 'string']>, null> = createIndex(
+    EXPIRY_KEY.compare,
+  );
+  readonly #byMessage: SortedIndex<TupleKey<readonly ['string', 'number']>, string> = createIndex(MESSAGE_KEY.compare);
 
   constructor(tables: Tables) {
-    this.#table = tables.open('queues.produced', KEY, ROW);
+    this.#table = tables.open('queues.produced', DEDUP_KEY, DEDUP_ROW);
   }
 
   /** The table was read back. */
   restored(): void {
-    for (const [[queue, dedup], [id, until]] of this.#table.scan()) this.#note(queue, dedup, id, until);
+    for (const [[queue, dedupId], [id, expiresAt]] of this.#table.scan())
+      this.#addToIndexes(queue, dedupId, id, expiresAt);
   }
 
   get size(): number {
@@ -38,50 +41,50 @@ export class Produced {
   }
 
   /** The id of the message that was produced under that one; '' is none. */
-  find(queue: string, dedup: string, time: number): number | undefined {
-    if (dedup === '') return undefined;
-    const [id, until = 0] = this.#table.get([queue, dedup]) ?? [];
-    return until > time ? id : undefined;
+  find(queue: string, dedupId: string, time: number): number | undefined {
+    if (dedupId === '') return undefined;
+    const [id, expiresAt = 0] = this.#table.get([queue, dedupId]) ?? [];
+    return expiresAt > time ? id : undefined;
   }
 
   /** The message that comes again and again under that id. */
-  repeating(queue: string, dedup: string): number | undefined {
-    const [id, until] = this.#table.get([queue, dedup]) ?? [];
-    return until === FOREVER ? id : undefined;
+  findRecurring(queue: string, dedupId: string): number | undefined {
+    const [id, expiresAt] = this.#table.get([queue, dedupId]) ?? [];
+    return expiresAt === NEVER_EXPIRES ? id : undefined;
   }
 
-  add(queue: string, dedup: string, id: number, until: number): void {
-    this.#delete(queue, dedup);
-    this.#table.put([queue, dedup], [id, until]);
-    this.#note(queue, dedup, id, until);
+  add(queue: string, dedupId: string, id: number, expiresAt: number): void {
+    this.#delete(queue, dedupId);
+    this.#table.put([queue, dedupId], [id, expiresAt]);
+    this.#addToIndexes(queue, dedupId, id, expiresAt);
   }
 
   /** So many come: forgets twice as many whose time is over. */
-  tidy(time: number, came: number): void {
-    for (let i = 0; i < 2 * came; i++) {
-      const [[until, queue, dedup]] = this.#byEnd.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
-      if (until > time) return;
-      this.#delete(queue, dedup);
+  removeExpired(time: number, addedCount: number): void {
+    for (let i = 0; i < 2 * addedCount; i++) {
+      const [[expiresAt, queue, dedupId]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY, '', '']];
+      if (expiresAt > time) return;
+      this.#delete(queue, dedupId);
     }
   }
 
   /** Frees the deduplication id of a message, if it has one. */
-  forget(queue: string, message: number): void {
-    const dedup = this.#byMessage.get([queue, message]);
-    if (dedup !== undefined) this.#delete(queue, dedup);
+  removeForMessage(queue: string, messageId: number): void {
+    const dedupId = this.#byMessage.get([queue, messageId]);
+    if (dedupId !== undefined) this.#delete(queue, dedupId);
   }
 
-  #note(queue: string, dedup: string, id: number, until: number): void {
-    this.#byEnd.put([until, queue, dedup], null);
-    this.#byMessage.put([queue, id], dedup);
+  #addToIndexes(queue: string, dedupId: string, id: number, expiresAt: number): void {
+    this.#byExpiry.put([expiresAt, queue, dedupId], null);
+    this.#byMessage.put([queue, id], dedupId);
   }
 
-  #delete(queue: string, dedup: string): void {
-    const known = this.#table.get([queue, dedup]);
-    if (known === undefined) return;
-    const [id, until] = known;
-    this.#table.delete([queue, dedup]);
-    this.#byEnd.delete([until, queue, dedup]);
+  #delete(queue: string, dedupId: string): void {
+    const existing = this.#table.get([queue, dedupId]);
+    if (existing === undefined) return;
+    const [id, expiresAt] = existing;
+    this.#table.delete([queue, dedupId]);
+    this.#byExpiry.delete([expiresAt, queue, dedupId]);
     this.#byMessage.delete([queue, id]);
   }
 }

@@ -51,7 +51,7 @@ import {
   writeMessage,
 } from '../values.js';
 import { type Waiter, type WaiterCodec, WaitQueues } from '../waiters.js';
-import { queueHolds, queueWaits } from './claims.js';
+import { queueHoldClaims, queueWaitClaims } from './claims.js';
 import { QueueCounts } from './counts.js';
 import {
   allowedDeliveries,
@@ -66,152 +66,168 @@ import {
 import { isBasicEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
 import {
-  ANSWER_BYTES_MAX,
-  blockedIn,
-  jobStatus,
-  list,
-  look,
+  blockedCountField,
+  getJobStatus,
+  getStackTraces,
+  listQueues,
+  listSchedules,
+  peekMessages,
   type QueueView,
-  rowOf,
-  schedulesIn,
-  stacks,
-  view,
+  queueStatsRow,
+  RESPONSE_BYTES_MAX,
+  toQueueView,
 } from './listing.js';
-import { FORMS, type Loan, Loans, type Request } from './loans.js';
+import { CONSUME_MODES, type ConsumeRequest, UnconfirmedDeliveries, type UnconfirmedDelivery } from './loans.js';
 import { repairPriorities } from './maintenance.js';
-import { BAD_VISIBILITY, type Order, Orders } from './orders.js';
-import type { Choice } from './returned.js';
-import { Room } from './room.js';
+import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './orders.js';
+import type { DeliveryChoice } from './returned.js';
+import { QueueCapacity } from './room.js';
 import { Schedules } from './schedules.js';
 import { checkReceipt, failJob, fireTimer, recoverJob } from './settlement.js';
-import { Stock } from './stock.js';
-import { readAck, readBatch, readConsume, readProduce } from './wire.js';
+import { MessageLifecycle } from './stock.js';
+import { decodeAck, decodeBatch, decodeConsume, decodeProduce } from './wire.js';
 
-const { limits: declared } = QUEUE_SERVICE;
-const SINGLE: Record<'dequeue' | 'take', Request> = {
-  dequeue: { form: FORMS.dequeue, most: 1, visibility_ms: 0 },
-  take: { form: FORMS.take, most: 1, visibility_ms: 0 },
+const { limits: declaredLimits } = QUEUE_SERVICE;
+const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
+  dequeue: { mode: CONSUME_MODES.dequeue, messages_max: 1, visibility_ms: 0 },
+  take: { mode: CONSUME_MODES.take, messages_max: 1, visibility_ms: 0 },
 };
 
-const NEWER_SETTING = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
+const SETTING_NOT_AVAILABLE = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
 const NO_MESSAGES = writeDeliveries([]);
 /** Messages and waits that one entry deals with because their time has come. The rest is left for the next entry, which follows at once. */
-const FIRED_MAX = 1000;
+const TIMERS_PER_ENTRY_MAX = 1000;
 
 /** Waiters of a line that are looked at, from the first on, while messages that may kill their workers are kept apart (returned.ts). */
-const LOOKED_AT_MAX = 1000;
+const SCANNED_WAITERS_MAX = 1000;
 
 /** Queues that count as recent after a start. People see these until others have something to do. */
-const RECENT_MAX = 1000;
+const INITIAL_RECENT_QUEUES_MAX = 1000;
 
-const WAITER = tuple(u53, u53, u53);
+const WAITER_FIELDS = tuple(u53, u53, u53);
 const WAITER_ROW: WaiterCodec<Waiter> = {
   pack: ({ session, lane, deadline }) => [session, lane, deadline],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline] = WAITER.check(packed);
+    const [session, lane, deadline] = WAITER_FIELDS.check(packed);
     return { name, logIndex, session, lane, deadline };
   },
 };
 
 /** Those who wait for messages. */
-export function openQueueLines(tables: Tables): WaitQueues {
+export function openQueueWaiters(tables: Tables): WaitQueues {
   return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
 }
 
 /** Queues by name; '' is the default one. */
-export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
+export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
   readonly reservations = this;
   readonly #limits: QueueLimits;
   readonly #messages: MessageStore;
-  readonly #stock: Stock;
-  readonly #room: Room;
-  readonly #orders: Orders;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #capacity: QueueCapacity;
+  readonly #commands: QueueCommands;
   readonly schedules: Schedules;
   /** Commands that wait for messages. None does while there is a message that may be given out. */
   readonly #waiters: WaitQueues;
   /** Messages that were given and are not confirmed, and what waiting commands have asked for. */
-  readonly #loans: Loans;
-  readonly #recent = new RecentNames();
-  readonly #configure = this.#on((argument: ArgumentOf<'queue.configure'>, order) =>
-    this.#orders.configure(argument, order),
+  readonly #unconfirmed: UnconfirmedDeliveries;
+  readonly #recentlyActive = new RecentNames();
+  readonly #configure = this.#wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
+    this.#commands.configure(argument, context),
   );
   readonly readers: ArgumentReaders<typeof QUEUE_SERVICE> = {
     'queue.enqueue': readBytes,
     'queue.take': readInteger,
     'queue.dequeue': readInteger,
-    'queue.consume': readConsume,
-    'queue.produce': readProduce,
-    'queue.batch': readBatch,
-    'queue.ack': readAck,
+    'queue.consume': decodeConsume,
+    'queue.produce': decodeProduce,
+    'queue.batch': decodeBatch,
+    'queue.ack': decodeAck,
   };
   readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
-    'queue.enqueue': ([body], command, at, effects) => this.#enqueue(this.#queueOf(command, at), body, at, effects),
-    'queue.take': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.take, wait_ms, at, effects),
-    'queue.dequeue': ([wait_ms], command, at, effects) => this.#ask(command, SINGLE.dequeue, wait_ms, at, effects),
+    'queue.enqueue': ([body], command, at, effects) =>
+      this.#enqueue(this.#prepareQueue(command, at), body, at, effects),
+    'queue.take': ([wait_ms], command, at, effects) =>
+      this.#deliverOrWait(command, SINGLE_MESSAGE_REQUESTS.take, wait_ms, at, effects),
+    'queue.dequeue': ([wait_ms], command, at, effects) =>
+      this.#deliverOrWait(command, SINGLE_MESSAGE_REQUESTS.dequeue, wait_ms, at, effects),
     'queue.consume': (argument, command, at, effects) => this.#consume(argument, command, at, effects),
-    'queue.produce': this.#on((argument, order) => this.#orders.produce(argument, order)),
-    'queue.ack': this.#on((argument, order) => this.#orders.acknowledge(argument, order)),
-    'queue.nack': this.#on((argument, order) => this.#orders.nack(argument, order)),
-    'queue.fail': this.#on((argument, order) => this.#orders.fail(argument, order)),
-    'queue.extend': this.#on((argument, order) => this.#orders.extend(argument, order)),
-    'queue.reject': this.#on((argument, order) => this.#orders.reject(argument, order)),
-    'queue.redrive': this.#on((argument, order) => this.#orders.redrive(argument, order)),
-    'queue.purge': this.#on((argument, order) => this.#orders.purge(argument, order)),
-    'queue.remove': this.#on((argument, order) => this.#orders.remove(argument, order, false)),
-    'queue.discard': this.#on((argument, order) => this.#orders.remove(argument, order, true)),
-    'queue.clear': this.#on((argument, order) => this.#orders.clear(argument, order)),
-    'queue.set': this.#on((argument, order) => this.#orders.set(argument, order)),
+    'queue.produce': this.#wrapHandler((argument, context) => this.#commands.produce(argument, context)),
+    'queue.ack': this.#wrapHandler((argument, context) => this.#commands.acknowledge(argument, context)),
+    'queue.nack': this.#wrapHandler((argument, context) => this.#commands.nack(argument, context)),
+    'queue.fail': this.#wrapHandler((argument, context) => this.#commands.fail(argument, context)),
+    'queue.extend': this.#wrapHandler((argument, context) => this.#commands.extend(argument, context)),
+    'queue.reject': this.#wrapHandler((argument, context) => this.#commands.reject(argument, context)),
+    'queue.redrive': this.#wrapHandler((argument, context) => this.#commands.redrive(argument, context)),
+    'queue.purge': this.#wrapHandler((argument, context) => this.#commands.purge(argument, context)),
+    'queue.remove': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, false)),
+    'queue.discard': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, true)),
+    'queue.clear': this.#wrapHandler((argument, context) => this.#commands.clear(argument, context)),
+    'queue.set': this.#wrapHandler((argument, context) => this.#commands.setPositional(argument, context)),
     // A replica of an earlier release rejects a newer setting as malformed, before any side effect of `on`.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
       const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rules);
-      return isKnown ? this.#configure(argument, command, at, effects) : NEWER_SETTING;
+      return isKnown ? this.#configure(argument, command, at, effects) : SETTING_NOT_AVAILABLE;
     },
-    'queue.settings': about((_, queue, now) => result(encode(this.#stock.settings.list(queue, now)))),
-    'queue.size': about((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
-    'queue.look': about((argument, queue, now) => result(encode(look(this.#stock, queue, argument, false, now)))),
+    'queue.settings': withQueueName((_, queue, now) => result(encode(this.#lifecycle.settings.list(queue, now)))),
+    'queue.size': withQueueName((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
+    'queue.look': withQueueName((argument, queue, now) =>
+      result(encode(peekMessages(this.#lifecycle, queue, argument, false, now))),
+    ),
     // Before the switch, counts and purges include blocked messages in `delayed`. The client then uses `queue.look`.
-    'queue.peek': about((argument, queue, now) =>
+    'queue.peek': withQueueName((argument, queue, now) =>
       now.rules < RULES_V4
         ? rejection('UNKNOWN_COMMAND')
-        : result(encode(look(this.#stock, queue, argument, true, now))),
+        : result(encode(peekMessages(this.#lifecycle, queue, argument, true, now))),
     ),
-    'queue.missing': about(([ids], queue) => {
+    'queue.missing': withQueueName(([ids], queue) => {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
-    'queue.list': (argument, _asked, now) =>
-      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now))),
-    'queue.list_scoped': ([patterns, argument], _asked, now) =>
-      result(encode(list(this.#stock, this.#waiters, this.schedules, argument, now, new ListingScope(patterns)))),
-    'queue.find': about((_, queue, now) => {
-      const { events, rates } = this.#stock;
-      const row = rowOf(this.#stock, this.#waiters, queue, now);
-      return result(encode([...row, events.keptBy(queue), rates.of(queue), ...blockedIn(this.#stock, queue, now)]));
+    'queue.list': (argument, _query, now) =>
+      result(encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now))),
+    'queue.list_scoped': ([patterns, argument], _query, now) =>
+      result(
+        encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now, new ListingScope(patterns))),
+      ),
+    'queue.find': withQueueName((_, queue, now) => {
+      const { events, rates } = this.#lifecycle;
+      const row = queueStatsRow(this.#lifecycle, this.#waiters, queue, now);
+      return result(
+        encode([
+          ...row,
+          events.retentionOf(queue),
+          rates.rateOf(queue),
+          ...blockedCountField(this.#lifecycle, queue, now),
+        ]),
+      );
     }),
-    'queue.recall': about(([id], queue, now) => {
-      const [, report] = jobStatus(this.#stock, queue, id, now);
-      const [event] = report ?? [];
-      return result(encode(event !== undefined && isBasicEvent(event) ? report : null));
+    'queue.recall': withQueueName(([id], queue, now) => {
+      const [, lastEvent] = getJobStatus(this.#lifecycle, queue, id, now);
+      const [event] = lastEvent ?? [];
+      return result(encode(event !== undefined && isBasicEvent(event) ? lastEvent : null));
     }),
-    'queue.report': about(([id], queue, now) => result(encode(jobStatus(this.#stock, queue, id, now)))),
-    'queue.keep': this.#on((argument, order) => this.#orders.keep(argument, order)),
-    'queue.batch': this.#on((argument, order) => this.#orders.batch(argument, order)),
-    'queue.line': this.#on((argument, order) => this.#orders.line(argument, order)),
-    'queue.rate': this.#on((argument, order) => this.#orders.rate(argument, order)),
-    'queue.finish': this.#on((argument, order) => this.#orders.finish(argument, order)),
-    'queue.progress': this.#on((argument, order) => this.#orders.progress(argument, order)),
-    'queue.schedule': (argument, command, at) => this.#schedule(command.name || DEFAULT_QUEUE, argument, at),
-    'queue.unschedule': about(([name], queue) => result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE)),
-    'queue.schedules': about((argument, queue, now) =>
-      result(encode(schedulesIn(this.schedules, queue, argument, now))),
+    'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.#lifecycle, queue, id, now)))),
+    'queue.keep': this.#wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
+    'queue.batch': this.#wrapHandler((argument, context) => this.#commands.produceBatch(argument, context)),
+    'queue.line': this.#wrapHandler((argument, context) => this.#commands.produceToGroup(argument, context)),
+    'queue.rate': this.#wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
+    'queue.finish': this.#wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
+    'queue.progress': this.#wrapHandler((argument, context) => this.#commands.reportProgress(argument, context)),
+    'queue.schedule': (argument, command, at) => this.#setSchedule(command.name || DEFAULT_QUEUE, argument, at),
+    'queue.unschedule': withQueueName(([name], queue) =>
+      result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE),
+    ),
+    'queue.schedules': withQueueName((argument, queue, now) =>
+      result(encode(listSchedules(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
-      this.#stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
+      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
     'queue.events': (argument, command, at, effects) =>
-      this.#stock.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
-    'queue.stacks': about((argument, queue) => stacks(this.#stock, queue, argument)),
+      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
+    'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.#lifecycle, queue, argument)),
   };
 
   /** `messages`: an empty store for the messages of all queues. */
@@ -224,11 +240,11 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     tables.add(MESSAGES_TABLE, messages);
     this.#limits = limits;
     this.#messages = messages;
-    this.#waiters = openQueueLines(tables);
-    this.#loans = new Loans(tables);
-    this.#room = new Room(messages, this.#waiters, limits);
-    this.#stock = new Stock(tables, messages, this.#room, limits, counts);
-    this.#orders = new Orders(this.#stock, limits);
+    this.#waiters = openQueueWaiters(tables);
+    this.#unconfirmed = new UnconfirmedDeliveries(tables);
+    this.#capacity = new QueueCapacity(messages, this.#waiters, limits);
+    this.#lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
+    this.#commands = new QueueCommands(this.#lifecycle, limits);
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
@@ -236,162 +252,170 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     // Before the switch the rate limiter reads this clock. The checkpoint's time is the closest value that is known.
     this.#messages.setTime(time);
     this.#waiters.onRestored();
-    this.#loans.restored();
-    this.#stock.produced.restored();
-    this.#stock.recent.restored();
-    this.#stock.returned.restored();
-    this.#stock.events.restored();
-    this.#stock.holds.restored();
-    this.#stock.rates.restored(time);
+    this.#unconfirmed.restored();
+    this.#lifecycle.recurringDedupIds.restored();
+    this.#lifecycle.dedupWindow.restored();
+    this.#lifecycle.quarantine.restored();
+    this.#lifecycle.events.restored();
+    this.#lifecycle.groupHolds.restored();
+    this.#lifecycle.rates.restored(time);
     let count = 0;
-    for (const { name } of this.#messages.nonEmptyQueues()) if (count++ < RECENT_MAX) this.#recent.touch(name);
+    for (const { name } of this.#messages.nonEmptyQueues())
+      if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentlyActive.touch(name);
   }
 
   /** The queues that had something to do last, and still have messages or workers. */
   recentQueues(): QueueView[] {
-    return [...this.#recent.all()]
-      .map((name) => view(this.#stock, this.#waiters, name))
+    return [...this.#recentlyActive.all()]
+      .map((name) => toQueueView(this.#lifecycle, this.#waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
 
   /** True if that delivery of a message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
-    const { how, spot } = checkReceipt(this.#stock, queue, id, delivery);
-    return how === ACK_STATUS.done && spot?.page.recordAt(spot.slot).holder === session;
+    const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
+    return code === ACK_STATUS.done && location?.page.recordAt(location.slot).holder === session;
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
       this.#waiters.cancel(session, lane);
-      this.#loans.delete(session, lane);
-      this.#stock.events.abandon(session, lane);
+      this.#unconfirmed.delete(session, lane);
+      this.#lifecycle.events.abandon(session, lane);
     }
   }
 
   waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    return queueWaits(sessions, this.#waiters, this.#stock);
+    return queueWaitClaims(sessions, this.#waiters, this.#lifecycle);
   }
 
   holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    return queueHolds(sessions, this.#messages, this.#stock, (queue, at, effects) => {
-      this.#serve(queue, at, effects);
-      this.#ease(at, effects);
+    return queueHoldClaims(sessions, this.#messages, this.#lifecycle, (queue, at, effects) => {
+      this.#serveWaiters(queue, at, effects);
+      this.#serveUnblockedSessions(at, effects);
     });
   }
 
   /** All sessions leave their lines first, so that none of them gets what another one leaves behind. */
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
-    const stock = this.#stock;
+    const lifecycle = this.#lifecycle;
     for (const session of sessions) {
       this.#waiters.removeSession(session);
-      stock.events.endSession(session);
+      lifecycle.events.endSession(session);
     }
-    const touched = new Set<string>();
-    for (const { queue, request, messages } of this.#loans.end(sessions)) {
-      if (request.form === FORMS.work) continue;
-      touched.add(queue);
-      for (const [id, delivery] of pairs(messages)) cancelDelivery(stock, queue, id, delivery, at);
+    const affectedQueues = new Set<string>();
+    for (const { queue, request, messages } of this.#unconfirmed.removeSessions(sessions)) {
+      if (request.mode === CONSUME_MODES.work) continue;
+      affectedQueues.add(queue);
+      for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
     }
-    for (const [queue, id] of sessions.flatMap((session) => stock.holds.ofSession(session))) {
-      touched.add(queue);
-      stock.endHold(queue, id);
+    for (const [queue, id] of sessions.flatMap((session) => lifecycle.groupHolds.jobsOfSession(session))) {
+      affectedQueues.add(queue);
+      lifecycle.endGroupHold(queue, id);
     }
-    const taken = this.#messages.inFlightMessagesOf(new Set(sessions));
-    const alone = new Set(sessions.filter((session) => this.#messages.inFlight.countOf(session) === 1));
-    for (const [queue, id, session] of taken) {
-      touched.add(queue);
-      const spot = this.#messages.find(queue)?.find(id);
-      if (spot === undefined) continue;
-      if (at.hasTimestamp) recoverJob(stock, queue, spot, alone.has(session), at);
-      else failJob(stock, queue, spot, 'lost', 0, at);
+    const inFlight = this.#messages.inFlightMessagesOf(new Set(sessions));
+    const singleMessageSessions = new Set(sessions.filter((session) => this.#messages.inFlight.countOf(session) === 1));
+    for (const [queue, id, session] of inFlight) {
+      affectedQueues.add(queue);
+      const location = this.#messages.find(queue)?.find(id);
+      if (location === undefined) continue;
+      if (at.hasTimestamp) recoverJob(lifecycle, queue, location, singleMessageSessions.has(session), at);
+      else failJob(lifecycle, queue, location, 'lost', 0, at);
     }
-    for (const queue of [...touched].sort(compareStrings)) this.#serve(queue, at, effects);
-    this.#ease(at, effects);
+    for (const queue of [...affectedQueues].sort(compareStrings)) this.#serveWaiters(queue, at, effects);
+    this.#serveUnblockedSessions(at, effects);
   }
 
   /** Deals with messages whose time has come, and with waits that are over, in the order of their times. */
   advance(at: Position, effects: Effects): void {
     this.#messages.setTime(at.time);
-    this.#stock.returned.pass(at.time);
-    for (let fired = 0; fired < FIRED_MAX; fired++) {
+    this.#lifecycle.quarantine.expireIsolations(at.time);
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
-        fireTimer(this.#stock, due, at);
-        this.#recent.touch(due.queue);
-        this.#serve(due.queue, at, effects);
+        fireTimer(this.#lifecycle, due, at);
+        this.#recentlyActive.touch(due.queue);
+        this.#serveWaiters(due.queue, at, effects);
         continue;
       }
       const waiter = this.#waiters.shiftExpired(at.time);
       if (waiter === undefined) break;
       const request = this.#requestOf(waiter);
-      this.#loans.delete(waiter.session, waiter.lane);
-      effects.settle(waiter.session, waiter.lane, nothing(request));
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
+      effects.settle(waiter.session, waiter.lane, emptyResponse(request));
     }
-    const { events, rates, holds } = this.#stock;
-    for (let ended = 0; ended < FIRED_MAX; ended++) {
-      const job = holds.firstExpired(at.time);
+    const { events, rates, groupHolds } = this.#lifecycle;
+    for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX; ended++) {
+      const job = groupHolds.firstExpired(at.time);
       if (job === undefined) break;
       const [queue, id] = job;
-      this.#stock.endHold(queue, id);
-      this.#serve(queue, at, effects);
+      this.#lifecycle.endGroupHold(queue, id);
+      this.#serveWaiters(queue, at, effects);
     }
-    for (let queue = rates.shift(at.time); queue !== undefined; queue = rates.shift(at.time))
-      this.#serve(queue, at, effects);
+    for (let queue = rates.shiftUnthrottled(at.time); queue !== undefined; queue = rates.shiftUnthrottled(at.time))
+      this.#serveWaiters(queue, at, effects);
     events.advance(at, effects);
-    this.#produceDue(at, effects);
-    this.#ease(at, effects);
+    this.#runDueSchedules(at, effects);
+    this.#serveUnblockedSessions(at, effects);
   }
 
   reservedResult(session: number, lane: number): Outcome | undefined {
-    const loan = this.#loans.get(session, lane);
-    if (loan === undefined || (loan.messages.length === 0 && loan.waited)) return undefined;
-    const { queue, request, messages } = loan;
-    const given: DeliveryTuple[] = [];
-    for (const [id, delivery] of pairs(messages)) {
-      const spot = this.#messages.find(queue)?.find(id);
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || (pending.messages.length === 0 && pending.waited)) return undefined;
+    const { queue, request, messages } = pending;
+    const deliveries: DeliveryTuple[] = [];
+    for (const [id, delivery] of toPairs(messages)) {
+      const location = this.#messages.find(queue)?.find(id);
       // A message that the worker has lost for good is no longer part of the answer.
-      if (spot === undefined || (request.form === FORMS.work && !isCurrentDelivery(this.#stock, queue, spot, delivery)))
+      if (
+        location === undefined ||
+        (request.mode === CONSUME_MODES.work && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
+      )
         continue;
-      const { bits } = spot.page.recordAt(spot.slot);
-      given.push([id, spot.backlog.bodyOf(spot.page, spot.slot), delivery, failuresOf(bits)]);
+      const { bits } = location.page.recordAt(location.slot);
+      deliveries.push([id, location.backlog.bodyOf(location.page, location.slot), delivery, failuresOf(bits)]);
     }
-    const isForgotten = messages.length === 0 || (given.length === 0 && request.form === FORMS.take);
-    return isForgotten ? RESPONSE_FORGOTTEN : lent(request, given);
+    const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
+    return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
   }
 
   confirmUpTo(session: number, lane: number, at: Position): void {
-    for (const loan of this.#loans.upTo(session, lane)) this.#received(session, loan, at);
+    for (const pending of this.#unconfirmed.removeUpTo(session, lane)) this.#confirmArrival(session, pending, at);
   }
 
   confirm(session: number, lane: number, at: Position): boolean {
-    const loan = this.#loans.get(session, lane);
-    if (loan === undefined || loan.messages.length === 0) return false;
-    this.#received(session, loan, at);
-    if (!loan.waited) this.#loans.close(session, lane);
-    else this.#loans.delete(session, lane);
-    return loan.waited;
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || pending.messages.length === 0) return false;
+    this.#confirmArrival(session, pending, at);
+    if (!pending.waited) this.#unconfirmed.markConfirmed(session, lane);
+    else this.#unconfirmed.delete(session, lane);
+    return pending.waited;
   }
 
   cancel(session: number, lane: number, at: Position, effects: Effects): void {
-    const loan = this.#loans.get(session, lane);
-    if (loan === undefined || loan.messages.length === 0) return;
-    const { queue, messages } = loan;
-    this.#loans.delete(session, lane);
-    for (const [id, delivery] of pairs(messages)) cancelDelivery(this.#stock, queue, id, delivery, at);
-    this.#serve(queue, at, effects);
-    this.#ease(at, effects);
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || pending.messages.length === 0) return;
+    const { queue, messages } = pending;
+    this.#unconfirmed.delete(session, lane);
+    for (const [id, delivery] of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);
+    this.#serveWaiters(queue, at, effects);
+    this.#serveUnblockedSessions(at, effects);
   }
 
   deadline(): number {
-    const { returned, events, rates, holds } = this.#stock;
-    const messages = Math.min(this.#messages.nextTimerTime(CLOCKS.counted), returned.deadline(), rates.deadline());
-    return Math.min(this.#waiters.deadline(), messages, events.deadline(), holds.deadline());
+    const { quarantine, events, rates, groupHolds } = this.#lifecycle;
+    const messageDeadline = Math.min(
+      this.#messages.nextTimerTime(CLOCKS.counted),
+      quarantine.deadline(),
+      rates.deadline(),
+    );
+    return Math.min(this.#waiters.deadline(), messageDeadline, events.deadline(), groupHolds.deadline());
   }
 
   dateDeadline(): number {
     return Math.min(
       this.#messages.nextTimerTime(CLOCKS.date),
-      this.#stock.events.dateDeadline(),
+      this.#lifecycle.events.dateDeadline(),
       this.schedules.deadline(),
     );
   }
@@ -401,39 +425,46 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
   }
 
   resourceUsage(): ResourceUsage {
-    const { produced, recent } = this.#stock;
-    const { messages_max, bytes_max, waiters_max, queues_max, full_max, dedup_ids_max, dedup_bytes_max } = this.#limits;
+    const { recurringDedupIds, dedupWindow } = this.#lifecycle;
+    const { messages_max, bytes_max, waiters_max, queues_max, full_queues_max, dedup_ids_max, dedup_bytes_max } =
+      this.#limits;
     return {
-      queues: { held: this.#room.queues, limit: queues_max },
+      queues: { held: this.#capacity.queueCount, limit: queues_max },
       queue_messages: {
         held: this.#messages.size - this.#messages.deadLetters.messages,
-        limit: full_max * messages_max,
+        limit: full_queues_max * messages_max,
       },
-      queue_bytes: { held: this.#messages.bytes - this.#messages.deadLetters.bytes, limit: full_max * bytes_max },
-      queue_waiters: { held: this.#waiters.size, limit: full_max * waiters_max },
+      queue_bytes: {
+        held: this.#messages.bytes - this.#messages.deadLetters.bytes,
+        limit: full_queues_max * bytes_max,
+      },
+      queue_waiters: { held: this.#waiters.size, limit: full_queues_max * waiters_max },
       queue_dedup_ids:
-        recent.size === 0
-          ? { held: produced.size, limit: dedup_ids_max }
-          : { held: recent.size, limit: Math.floor((full_max * dedup_bytes_max * recent.size) / recent.bytesOf()) },
+        dedupWindow.size === 0
+          ? { held: recurringDedupIds.size, limit: dedup_ids_max }
+          : {
+              held: dedupWindow.size,
+              limit: Math.floor((full_queues_max * dedup_bytes_max * dedupWindow.size) / dedupWindow.bytesOf()),
+            },
     };
   }
 
   /** The queue that a command is about, and that has something to do now. */
-  #queueOf({ name }: Command, at: Position): string {
+  #prepareQueue({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
     this.#messages.setTime(at.time);
-    repairPriorities(this.#stock, this.#messages.find(queue), at);
-    this.#recent.touch(queue);
+    repairPriorities(this.#lifecycle, this.#messages.find(queue), at);
+    this.#recentlyActive.touch(queue);
     return queue;
   }
 
   /** Carries out an order. Workers may have less to do after it. */
-  #on<A>(carryOut: (argument: A, order: Order) => Outcome) {
+  #wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
-      const queue = this.#queueOf(command, at);
-      const serve = (one: string) => this.#serve(one, at, effects);
-      const outcome = carryOut(argument, { queue, session: command.session, at, serve });
-      this.#ease(at, effects);
+      const queue = this.#prepareQueue(command, at);
+      const serveWaiters = (name: string) => this.#serveWaiters(name, at, effects);
+      const outcome = handle(argument, { queue, session: command.session, at, serveWaiters });
+      this.#serveUnblockedSessions(at, effects);
       return outcome;
     };
   }
@@ -446,166 +477,172 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
     return this.schedules.housekeep(entry, at);
   }
 
-  #schedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
+  #setSchedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
     const [, body] = argument;
-    const refused = this.#room.whyTooBig(body) ?? this.schedules.set(queue, argument, at);
-    return refused ?? result(TRUE_VALUE);
+    const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
+    return rejection ?? result(TRUE_VALUE);
   }
 
   /** Produces what schedules say. One whose queue is full is left out this time. */
-  #produceDue(at: Position, effects: Effects): void {
+  #runDueSchedules(at: Position, effects: Effects): void {
     for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body } = schedule;
       // Release 0.2.0 stored schedules with any priority.
       const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
-      if (this.#room.whyNot(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
-      this.#stock.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
-      this.#recent.touch(queue);
-      this.#serve(queue, at, effects);
+      if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
+      this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
+      this.#recentlyActive.touch(queue);
+      this.#serveWaiters(queue, at, effects);
     }
   }
 
   /** Appends a message: its id. The body is copied. */
   #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
-    const refused = this.#room.whyTooBig(body) ?? this.#room.whyNot(queue, { messages: 1, bytes: body.length }, at);
-    if (refused !== undefined) return refused;
-    const id = this.#stock.add(queue, body);
-    this.#serve(queue, at, effects);
+    const rejection =
+      this.#capacity.checkBodySize(body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
+    if (rejection !== undefined) return rejection;
+    const id = this.#lifecycle.add(queue, body);
+    this.#serveWaiters(queue, at, effects);
     return result(writeInteger(id));
   }
 
   #consume(
-    [most, wait_ms, given_ms, auto_ack]: ArgumentOf<'queue.consume'>,
+    [messages_max, wait_ms, requested_ms, auto_ack]: ArgumentOf<'queue.consume'>,
     command: Command,
     at: Position,
     effects: Effects,
   ): Outcome {
-    if (most === 0) return rejectMalformed('queue.consume');
-    const visibility_ms = given_ms || this.#stock.settings.of(command.name || DEFAULT_QUEUE).visibility_ms;
-    if (visibility_ms > declared.visibility_ms_max.value) return BAD_VISIBILITY;
-    const form = auto_ack ? FORMS.takeAll : FORMS.work;
-    const request = { form, most: Math.min(most, declared.messages_per_command_max.value), visibility_ms };
-    return this.#ask(command, request, wait_ms, at, effects);
+    if (messages_max === 0) return rejectMalformed('queue.consume');
+    const visibility_ms = requested_ms || this.#lifecycle.settings.get(command.name || DEFAULT_QUEUE).visibility_ms;
+    if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
+    const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.work;
+    const request = {
+      mode,
+      messages_max: Math.min(messages_max, declaredLimits.messages_per_command_max.value),
+      visibility_ms,
+    };
+    return this.#deliverOrWait(command, request, wait_ms, at, effects);
   }
 
   /** Gives the command messages. When there are none, it is answered so at once, or waits in line if `wait_ms` > 0. */
-  #ask(who: Command, request: Request, wait_ms: number, at: Position, effects: Effects): Outcome {
-    const queue = this.#queueOf(who, at);
-    const waiting = this.#waiters.lengthOf(queue);
-    const choice = this.#choose(queue, who.session, request, waiting);
-    const given = this.#give(queue, who, request, choice, false, at);
-    if (given !== undefined) {
+  #deliverOrWait(command: Command, request: ConsumeRequest, wait_ms: number, at: Position, effects: Effects): Outcome {
+    const queue = this.#prepareQueue(command, at);
+    const waiterCount = this.#waiters.lengthOf(queue);
+    const choice = this.#chooseDelivery(queue, command.session, request, waiterCount);
+    const outcome = this.#deliverMessages(queue, command, request, choice, false, at);
+    if (outcome !== undefined) {
       // Other workers got nothing until this one was served.
-      if (choice !== 'next') this.#serve(queue, at, effects);
-      return given;
+      if (choice !== 'next') this.#serveWaiters(queue, at, effects);
+      return outcome;
     }
-    if (wait_ms === 0) return nothing(request);
-    const { session, lane } = who;
+    if (wait_ms === 0) return emptyResponse(request);
+    const { session, lane } = command;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const { waiters_max, full_max } = this.#limits;
-    if (waiting >= waiters_max || this.#waiters.size >= full_max * waiters_max)
+    const { waiters_max, full_queues_max } = this.#limits;
+    if (waiterCount >= waiters_max || this.#waiters.size >= full_queues_max * waiters_max)
       return rejection('WAIT_LIMIT', 'too many consumers are waiting for messages');
-    if (waiting === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
-      const refused = this.#room.whyNoQueue();
-      if (refused !== undefined) return refused;
+    if (waiterCount === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
+      const rejection = this.#capacity.checkNewQueue();
+      if (rejection !== undefined) return rejection;
     }
     this.#waiters.add({ name: queue, logIndex: at.index, session, lane, deadline: at.time + wait_ms });
-    if (request.form !== FORMS.dequeue) this.#loans.put(session, lane, { queue, request, messages: [], waited: true });
+    if (request.mode !== CONSUME_MODES.dequeue)
+      this.#unconfirmed.put(session, lane, { queue, request, messages: [], waited: true });
     return PENDING;
   }
 
   /** What a session may be given that has `ahead` others before it in line. Only for workers this may be other than the next message. */
-  #choose(queue: string, session: number, { form }: Request, ahead: number): Choice {
-    const { returned } = this.#stock;
-    if (returned.isEmpty || form !== FORMS.work) return 'next';
-    return returned.choose(queue, session, this.#messages.inFlight.countOf(session), ahead, () => {
-      const of = this.#messages.find(queue);
-      const first = of?.firstReady();
-      return first && { priority: of?.priorityOf(first) ?? 0, id: first.id };
+  #chooseDelivery(queue: string, session: number, { mode }: ConsumeRequest, waitersAhead: number): DeliveryChoice {
+    const { quarantine } = this.#lifecycle;
+    if (quarantine.isEmpty || mode !== CONSUME_MODES.work) return 'next';
+    return quarantine.chooseDelivery(queue, session, this.#messages.inFlight.countOf(session), waitersAhead, () => {
+      const messageQueue = this.#messages.find(queue);
+      const first = messageQueue?.firstReady();
+      return first && { priority: messageQueue?.priorityOf(first) ?? 0, id: first.id };
     });
   }
 
   /** Gives a command what was chosen: the first messages, as many as it asks for and an answer can hold, or one certain message. Undefined when there is nothing to give. */
-  #give(
+  #deliverMessages(
     name: string,
     { session, lane }: CommandId,
-    request: Request,
-    choice: Choice,
+    request: ConsumeRequest,
+    choice: DeliveryChoice,
     waited: boolean,
     at: Position,
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
-    repairPriorities(this.#stock, queue, at);
+    repairPriorities(this.#lifecycle, queue, at);
     let next = choice === 'next' ? queue?.firstReady() : choice === 'later' ? undefined : queue?.findMessage(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const most = Math.min(choice === 'next' ? request.most : 1, allowedDeliveries(this.#stock, name, at));
-    if (most <= 0) return undefined;
-    if (request.form === FORMS.dequeue) {
-      deliverAndDelete(this.#stock, queue, next, at);
+    const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
+    if (limit <= 0) return undefined;
+    if (request.mode === CONSUME_MODES.dequeue) {
+      deliverAndDelete(this.#lifecycle, queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
-    if (choice !== 'next') this.#stock.returned.give(name, next.id, session, at.time);
-    const taking = request.form === FORMS.work ? { session, visibility_ms: request.visibility_ms } : undefined;
-    const given: DeliveryTuple[] = [];
+    if (choice !== 'next') this.#lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
+    const worker = request.mode === CONSUME_MODES.work ? { session, visibility_ms: request.visibility_ms } : undefined;
+    const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && given.length < most; next = queue.firstReady()) {
+    for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
       bytes += next.body.length;
-      if (given.length > 0 && bytes > ANSWER_BYTES_MAX) break;
+      if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
-      const [delivery, failures] = deliver(this.#stock, queue, next, taking, at);
-      given.push([id, body, delivery, failures]);
+      const [delivery, failures] = deliver(this.#lifecycle, queue, next, worker, at);
+      deliveries.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
-    this.#loans.put(session, lane, { queue: name, request, messages, waited });
-    return lent(request, given);
+    this.#unconfirmed.put(session, lane, { queue: name, request, messages, waited });
+    return deliveryResponse(request, deliveries);
   }
 
   /** The session has received what a command was given. */
-  #received(session: number, { queue, request, messages }: Loan, at: Position): void {
-    const { form, visibility_ms } = request;
-    for (const [id, delivery] of pairs(messages))
-      if (form !== FORMS.work) confirmAndDelete(this.#stock, queue, id, at);
-      else if (at.hasTimestamp) confirmDelivery(this.#stock, queue, id, delivery, { session, visibility_ms }, at);
+  #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
+    const { mode, visibility_ms } = request;
+    for (const [id, delivery] of toPairs(messages))
+      if (mode !== CONSUME_MODES.work) confirmAndDelete(this.#lifecycle, queue, id, at);
+      else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
   }
 
   /** Gives messages to the commands that wait for them. Called whenever a queue may have more to give. */
-  #serve(queue: string, at: Position, effects: Effects): void {
+  #serveWaiters(queue: string, at: Position, effects: Effects): void {
     while (
       this.#waiters.lengthOf(queue) > 0 &&
-      hasDeliverable(this.#stock, queue) &&
-      allowedDeliveries(this.#stock, queue, at) > 0
+      hasDeliverable(this.#lifecycle, queue) &&
+      allowedDeliveries(this.#lifecycle, queue, at) > 0
     ) {
-      const next = this.#nextInLine(queue, effects);
+      const next = this.#takeEligibleWaiter(queue, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;
-      const given = this.#give(queue, waiter, this.#requestOf(waiter), choice, true, at);
-      if (given !== undefined) effects.settle(waiter.session, waiter.lane, given);
+      const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
+      if (outcome !== undefined) effects.settle(waiter.session, waiter.lane, outcome);
     }
   }
 
   /** Takes the first waiter out of a line that may be given something now and whose session has room for an outcome. */
-  #nextInLine(queue: string, effects: Effects): readonly [Waiter, Choice] | undefined {
+  #takeEligibleWaiter(queue: string, effects: Effects): readonly [Waiter, DeliveryChoice] | undefined {
     for (;;) {
-      const next = this.#firstInLine(queue);
+      const next = this.#findEligibleWaiter(queue);
       if (next === undefined) return undefined;
       const [waiter] = next;
       this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;
-      this.#loans.delete(waiter.session, waiter.lane);
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
       effects.settle(waiter.session, waiter.lane, TOO_MANY_UNCONFIRMED);
     }
   }
 
   /** The first waiter of a line that may be given something now, and what. */
-  #firstInLine(queue: string): readonly [Waiter, Choice] | undefined {
-    const isReady = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
-    let ahead = 0;
-    let looked = 0;
+  #findEligibleWaiter(queue: string): readonly [Waiter, DeliveryChoice] | undefined {
+    const hasReadyMessages = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
+    let waitersAhead = 0;
+    let scanned = 0;
     for (const waiter of this.#waiters.waitersFor(queue)) {
-      const choice = this.#choose(queue, waiter.session, this.#requestOf(waiter), ahead);
-      if (choice === 'later') ahead++;
-      else if (choice !== 'next' || isReady) return [waiter, choice];
-      if (++looked >= LOOKED_AT_MAX) return undefined;
+      const choice = this.#chooseDelivery(queue, waiter.session, this.#requestOf(waiter), waitersAhead);
+      if (choice === 'later') waitersAhead++;
+      else if (choice !== 'next' || hasReadyMessages) return [waiter, choice];
+      if (++scanned >= SCANNED_WAITERS_MAX) return undefined;
     }
     return undefined;
   }
@@ -614,47 +651,47 @@ export class Queues implements Service<typeof QUEUE_SERVICE>, Reservations {
    * Serves workers from all queues that got nothing while a message was kept apart, and may get something now. Tells those who listen what has become of
    * jobs.
    */
-  #ease(at: Position, effects: Effects): void {
-    this.#stock.events.tell(at, effects);
+  #serveUnblockedSessions(at: Position, effects: Effects): void {
+    this.#lifecycle.events.notifyListeners(at, effects);
     const { decreasedSessions } = this.#messages.inFlight;
-    const { released, isEmpty } = this.#stock.returned;
-    if (isEmpty && released.size === 0) {
+    const { releasedSessions, isEmpty } = this.#lifecycle.quarantine;
+    if (isEmpty && releasedSessions.size === 0) {
       decreasedSessions.clear();
       return;
     }
-    const sessions = isEmpty ? [...released] : [...new Set([...released, ...decreasedSessions])];
-    released.clear();
+    const sessions = isEmpty ? [...releasedSessions] : [...new Set([...releasedSessions, ...decreasedSessions])];
+    releasedSessions.clear();
     decreasedSessions.clear();
     for (const session of sessions)
-      for (const { name } of [...this.#waiters.ofSession(session)]) this.#serve(name, at, effects);
+      for (const { name } of [...this.#waiters.ofSession(session)]) this.#serveWaiters(name, at, effects);
   }
 
   /** What a waiting command has asked for. */
-  #requestOf({ session, lane }: CommandId): Request {
-    return this.#loans.get(session, lane)?.request ?? SINGLE.dequeue;
+  #requestOf({ session, lane }: CommandId): ConsumeRequest {
+    return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
   }
 }
 
 /** The answer when there are no messages. */
-function nothing({ form }: Request): Outcome {
-  return result(form === FORMS.takeAll || form === FORMS.work ? NO_MESSAGES : NULL_VALUE);
+function emptyResponse({ mode }: ConsumeRequest): Outcome {
+  return result(mode === CONSUME_MODES.takeAll || mode === CONSUME_MODES.work ? NO_MESSAGES : NULL_VALUE);
 }
 
 /** The answer with messages that are lent: they are the session's only once it confirms the command. */
-function lent({ form }: Request, given: readonly DeliveryTuple[]): Outcome {
-  const [first] = given;
-  if (form !== FORMS.take || first === undefined)
-    return { form: 'result', bytes: writeDeliveries(given), isReserved: true };
+function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly DeliveryTuple[]): Outcome {
+  const [first] = deliveries;
+  if (mode !== CONSUME_MODES.take || first === undefined)
+    return { form: 'result', bytes: writeDeliveries(deliveries), isReserved: true };
   const [id, body] = first;
   return { form: 'result', bytes: writeMessage(id, body), isReserved: true };
 }
 
-function* pairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {
+function* toPairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {
   for (let i = 0; i < numbers.length; i += 2) yield [numbers[i] as number, numbers[i + 1] as number];
 }
 
 /** A handler that gets the name of the queue. */
-function about<A>(answer: (argument: A, queue: string, now: Instant) => Outcome) {
+function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
   return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): Outcome =>
-    answer(argument, name || DEFAULT_QUEUE, now);
+    handle(argument, name || DEFAULT_QUEUE, now);
 }

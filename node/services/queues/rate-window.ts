@@ -7,15 +7,15 @@
 const WINDOW_MS = 1040;
 /** Longer slots would lower the sustained throughput. */
 const SLOT_MS = 16;
-export const SLOTS_MAX = WINDOW_MS / SLOT_MS + 1;
+export const WINDOW_SLOTS_MAX = WINDOW_MS / SLOT_MS + 1;
 
 /** All deliveries of a slot count as if they had happened at `last_ms` (cluster time), which errs on the safe side. */
-type Slot = readonly [last_ms: number, count: number];
+type WindowSlot = readonly [last_ms: number, count: number];
 /** Oldest slot first. */
-export type RateWindow = readonly Slot[];
+export type RateWindow = readonly WindowSlot[];
 
 /** The number of deliveries that count against the limit at `time`. */
-export function countAt(window: RateWindow, time: number): number {
+export function countDeliveriesAt(window: RateWindow, time: number): number {
   let total = 0;
   for (const [last_ms, count] of window) if (last_ms + WINDOW_MS > time) total += count;
   return total;
@@ -31,10 +31,10 @@ export function withDelivery(window: RateWindow, time: number): RateWindow {
 }
 
 /** The cluster time from which fewer than `rate` deliveries count; 0 if that is always so. */
-export function fullUntil(window: RateWindow, rate: number): number {
+export function windowFullUntil(window: RateWindow, rate: number): number {
   let total = 0;
   for (let i = window.length - 1; i >= 0; i--) {
-    const [last_ms, count] = window[i] as Slot;
+    const [last_ms, count] = window[i] as WindowSlot;
     total += count;
     if (total >= rate) return last_ms + WINDOW_MS;
   }

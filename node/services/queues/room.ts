@@ -5,13 +5,13 @@ import type { MessageVolume } from '../messages/tally.js';
 import type { WaitQueues } from '../waiters.js';
 import type { QueueLimits } from './limits.js';
 
-export const NO_LOAD: MessageVolume = { messages: 0, bytes: 0 };
+export const ZERO_VOLUME: MessageVolume = { messages: 0, bytes: 0 };
 
-export function sum(a: MessageVolume, b: MessageVolume): MessageVolume {
+export function addVolumes(a: MessageVolume, b: MessageVolume): MessageVolume {
   return { messages: a.messages + b.messages, bytes: a.bytes + b.bytes };
 }
 
-export class Room {
+export class QueueCapacity {
   readonly #messages: MessageStore;
   readonly #waiters: WaitQueues;
   readonly #limits: QueueLimits;
@@ -23,7 +23,7 @@ export class Room {
   }
 
   /** Why a body is too long, or undefined. */
-  whyTooBig({ length }: Buffer): Outcome | undefined {
+  checkBodySize({ length }: Buffer): Outcome | undefined {
     const { body_bytes_max } = this.#limits;
     return length > body_bytes_max
       ? rejection('TOO_BIG', `the message body is too large: ${length} bytes (maximum: ${body_bytes_max})`)
@@ -31,21 +31,21 @@ export class Room {
   }
 
   /** Queues that have messages or a line. Looks at all lines. */
-  get queues(): number {
+  get queueCount(): number {
     let { nonEmptyQueueCount } = this.#messages;
     for (const queue of this.#waiters.names()) if (this.#sizeOf(queue) === 0) nonEmptyQueueCount++;
     return nonEmptyQueueCount;
   }
 
   /** Why queues cannot take all that, or undefined. */
-  whyNotAll(loads: ReadonlyMap<string, MessageVolume>, at: Instant): Outcome | undefined {
-    let before = NO_LOAD;
-    let others = 0;
-    for (const [queue, load] of loads) {
-      const refused = this.whyNot(queue, load, at, before, others);
-      if (refused !== undefined) return refused;
-      before = sum(before, load);
-      if (!this.#has(queue)) others++;
+  checkAddAll(volumes: ReadonlyMap<string, MessageVolume>, at: Instant): Outcome | undefined {
+    let pending = ZERO_VOLUME;
+    let newQueues = 0;
+    for (const [queue, volume] of volumes) {
+      const rejection = this.checkAdd(queue, volume, at, pending, newQueues);
+      if (rejection !== undefined) return rejection;
+      pending = addVolumes(pending, volume);
+      if (!this.#queueExists(queue)) newQueues++;
     }
     return undefined;
   }
@@ -54,43 +54,43 @@ export class Room {
    * Why a queue takes no more, or undefined. `before`: what the same command adds to other queues, of which so many are new. Dead messages take no room from
    * those that are to be done; before dates they did.
    */
-  whyNot(
+  checkAdd(
     queue: string,
-    load: MessageVolume,
+    volume: MessageVolume,
     { hasTimestamp }: Instant,
-    before = NO_LOAD,
-    others = 0,
+    pending = ZERO_VOLUME,
+    newQueues = 0,
   ): Outcome | undefined {
-    const { messages_max, bytes_max, full_max } = this.#limits;
-    const known = this.#messages.find(queue);
-    const dead = (hasTimestamp && known?.deadLetters) || NO_LOAD;
-    if ((known?.size ?? 0) - dead.messages + load.messages > messages_max)
-      return full(queue, `queue ${queue} is full (maximum: ${messages_max} messages)`);
-    if ((known?.bytes ?? 0) - dead.bytes + load.bytes > bytes_max)
-      return full(queue, `queue ${queue} is full (maximum: ${bytes_max} bytes)`);
-    const allDead = hasTimestamp ? this.#messages.deadLetters : NO_LOAD;
+    const { messages_max, bytes_max, full_queues_max } = this.#limits;
+    const messageQueue = this.#messages.find(queue);
+    const dead = (hasTimestamp && messageQueue?.deadLetters) || ZERO_VOLUME;
+    if ((messageQueue?.size ?? 0) - dead.messages + volume.messages > messages_max)
+      return queueFullError(queue, `queue ${queue} is full (maximum: ${messages_max} messages)`);
+    if ((messageQueue?.bytes ?? 0) - dead.bytes + volume.bytes > bytes_max)
+      return queueFullError(queue, `queue ${queue} is full (maximum: ${bytes_max} bytes)`);
+    const allDead = hasTimestamp ? this.#messages.deadLetters : ZERO_VOLUME;
     if (
-      this.#messages.size - allDead.messages + before.messages + load.messages > full_max * messages_max ||
-      this.#messages.bytes - allDead.bytes + before.bytes + load.bytes > full_max * bytes_max
+      this.#messages.size - allDead.messages + pending.messages + volume.messages > full_queues_max * messages_max ||
+      this.#messages.bytes - allDead.bytes + pending.bytes + volume.bytes > full_queues_max * bytes_max
     )
-      return full(queue, 'the queues of this shard have reached their combined limit of messages or bytes');
-    return this.#has(queue) ? undefined : this.whyNoQueue(others);
+      return queueFullError(queue, 'the queues of this shard have reached their combined limit of messages or bytes');
+    return this.#queueExists(queue) ? undefined : this.checkNewQueue(newQueues);
   }
 
   /** True while one more message of a queue may be dead, with a body of so many bytes. */
-  takesDead(queue: string, bytes: number): boolean {
-    const { messages_max, bytes_max, full_max } = this.#limits;
-    const { deadLetters } = this.#messages.find(queue) ?? { deadLetters: NO_LOAD };
-    const all = this.#messages.deadLetters;
+  canAddDeadLetter(queue: string, bytes: number): boolean {
+    const { messages_max, bytes_max, full_queues_max } = this.#limits;
+    const { deadLetters } = this.#messages.find(queue) ?? { deadLetters: ZERO_VOLUME };
+    const allDead = this.#messages.deadLetters;
     return (
       deadLetters.messages < messages_max &&
       deadLetters.bytes + bytes <= bytes_max &&
-      all.messages < full_max * messages_max &&
-      all.bytes + bytes <= full_max * bytes_max
+      allDead.messages < full_queues_max * messages_max &&
+      allDead.bytes + bytes <= full_queues_max * bytes_max
     );
   }
 
-  #has(queue: string): boolean {
+  #queueExists(queue: string): boolean {
     return this.#sizeOf(queue) > 0 || this.#waiters.lengthOf(queue) > 0;
   }
 
@@ -99,12 +99,12 @@ export class Room {
   }
 
   /** Why there cannot be one more queue, or undefined. `others`: new ones of the same command. */
-  whyNoQueue(others = 0): Outcome | undefined {
+  checkNewQueue(newQueues = 0): Outcome | undefined {
     const { queues_max } = this.#limits;
     // Those with both count twice at first: as long as that is few enough nothing has to be looked at.
     if (
-      this.#messages.nonEmptyQueueCount + this.#waiters.nameCount + others < queues_max ||
-      this.queues + others < queues_max
+      this.#messages.nonEmptyQueueCount + this.#waiters.nameCount + newQueues < queues_max ||
+      this.queueCount + newQueues < queues_max
     )
       return undefined;
     return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
@@ -112,6 +112,6 @@ export class Room {
 }
 
 /** A queue takes no more, and why. */
-export function full(queue: string, why: string): Outcome {
-  return rejection('QUEUE_FULL', why, { queue });
+export function queueFullError(queue: string, message: string): Outcome {
+  return rejection('QUEUE_FULL', message, { queue });
 }

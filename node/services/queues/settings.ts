@@ -20,91 +20,93 @@ import type { RowCodec } from '../stored-table.js';
 import type { Table } from '../table.js';
 import type { Tables } from '../tables.js';
 import type { JobEvents } from './events.js';
-import type { Rates } from './rates.js';
+import type { RateLimiter } from './rates.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
 /** The positional settings, and then any others that differ from their defaults, in name order. */
-const ROW = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
+const SETTINGS_FIELDS = either(POSITIONAL_SETTINGS, tuple(u32, u32, u32, u32, flag, NAMED_SETTINGS));
 const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   since: 3,
   pack(settings) {
-    const named = customEntries(settings)
+    const named = nonDefaultEntries(settings)
       .filter(([name]) => !POSITIONAL_NAMES.some((positional) => positional === name))
       .sort(([a], [b]) => compareStrings(a, b));
     return named.length === 0 ? toPositional(settings) : [...toPositional(settings), named];
   },
   unpack(packed) {
-    const [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused, named = []] = ROW.check(packed);
+    const [concurrency, max_deliver, visibility_ms, dedup_window_ms, paused, named = []] =
+      SETTINGS_FIELDS.check(packed);
     const positional = { concurrency, max_deliver, visibility_ms, dedup_window_ms, paused };
     return { ...QUEUE_DEFAULTS, ...positional, ...Object.fromEntries(named) };
   },
 };
 
 /** The parts of a shard that a change of settings affects. */
-interface Dependents {
+interface SettingsDependents {
   readonly events: JobEvents;
-  readonly rates: Rates;
-  dedupWindowChanged(queue: string): void;
+  readonly rates: RateLimiter;
+  onDedupWindowChanged(queue: string): void;
 }
 
-export class QueueSettings {
+export class QueueSettingsStore {
   readonly #table: Table<string, RowSettings>;
   readonly #queues_max: number;
-  readonly #dependents: Dependents;
+  readonly #dependents: SettingsDependents;
 
-  constructor(tables: Tables, queues_max: number, dependents: Dependents) {
+  constructor(tables: Tables, queues_max: number, dependents: SettingsDependents) {
     this.#table = tables.open('queues.settings', stringKey, SETTINGS_ROW);
     this.#queues_max = queues_max;
     this.#dependents = dependents;
   }
 
   /** The settings in the queue's row. Allocates nothing. */
-  of(queue: string): RowSettings {
+  get(queue: string): RowSettings {
     return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);
   }
 
   /** `[[name, value]...]` of the settings that all replicas know. The response to a command is stored in a row. */
   list(queue: string, { rules }: Instant): unknown[] {
     const { events, rates } = this.#dependents;
-    const values = { ...this.of(queue), keep_ms: events.keptBy(queue), rate: rates.of(queue) };
+    const values = { ...this.get(queue), keep_ms: events.retentionOf(queue), rate: rates.rateOf(queue) };
     return SETTING_ENTRIES.filter(([, { since }]) => since <= rules).map(([name]) => [name, values[name]]);
   }
 
   /** The queues that have a row, in name order. */
-  *names(): IterableIterator<string> {
+  *configuredQueues(): IterableIterator<string> {
     for (const [queue] of this.#table.scan()) yield queue;
   }
 
   /** Applies all of `change`, or returns an error and changes nothing. */
-  change(queue: string, change: QueueSettingsChange, at: Instant): Outcome | undefined {
+  update(queue: string, change: QueueSettingsChange, at: Instant): Outcome | undefined {
     const { events, rates } = this.#dependents;
-    const { keep_ms, rate, ...others } = change;
-    const before = this.of(queue);
-    const row = { ...before, ...others };
-    const isCustom = customEntries(row).length > 0;
+    const { keep_ms, rate, ...rowChanges } = change;
+    const previous = this.get(queue);
+    const row = { ...previous, ...rowChanges };
+    const isCustom = nonDefaultEntries(row).length > 0;
     const invalid = checkBounds(change);
     if (invalid !== undefined) return invalid;
-    if (isCustom && before === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
-      return this.#limitReached('have custom settings');
-    if (keep_ms && !events.canKeep(queue))
-      return this.#limitReached('retain job events; set keep_ms to 0 on another queue');
-    if (rate && rates.of(queue) === 0 && rates.size >= this.#queues_max) return this.#limitReached('have a rate limit');
+    if (isCustom && previous === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
+      return this.#limitError('have custom settings');
+    if (keep_ms && !events.canRetain(queue))
+      return this.#limitError('retain job events; set keep_ms to 0 on another queue');
+    if (rate && rates.rateOf(queue) === 0 && rates.size >= this.#queues_max)
+      return this.#limitError('have a rate limit');
 
     if (!isCustom) this.#table.delete(queue);
-    else if (Object.keys(others).length > 0) this.#table.put(queue, row);
-    if (change.dedup_window_ms !== undefined) this.#dependents.dedupWindowChanged(queue);
-    if (keep_ms !== undefined) events.keep(queue, keep_ms, at);
+    else if (Object.keys(rowChanges).length > 0) this.#table.put(queue, row);
+    if (change.dedup_window_ms !== undefined) this.#dependents.onDedupWindowChanged(queue);
+    if (keep_ms !== undefined) events.setRetention(queue, keep_ms, at);
     if (rate !== undefined) rates.set(queue, rate, at.time, at.rules);
     return undefined;
   }
 
-  #limitReached(what: string): Outcome {
-    return rejection('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${what}`);
+  #limitError(feature: string): Outcome {
+    return rejection('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${feature}`);
   }
 }
 
-function customEntries(settings: RowSettings): [string, unknown][] {
+function nonDefaultEntries(settings: RowSettings): [string, unknown][] {
   return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as QueueSettingName]);
 }
 

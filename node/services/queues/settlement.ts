@@ -10,23 +10,23 @@ import type { DueMessage } from '../messages/messages.js';
 import { failuresOf, incrementFailures, isUnconfirmed, STATES, stateOf, withExpiryFlag } from '../messages/states.js';
 import { RULES_V4 } from '../rules.js';
 import type { FailureCause } from './counts.js';
-import type { End } from './ends.js';
-import { dueAfter, type Stock } from './stock.js';
+import type { FailureDetails } from './ends.js';
+import { dueTimeAfter, type MessageLifecycle } from './stock.js';
 
 export interface ReceiptStatus {
   /** One of ACKED. */
-  readonly how: number;
+  readonly code: number;
   /** The number of the message's last delivery, or the receipt's number if the message is gone. */
   readonly delivery: number;
   /** The message's location. Absent if the message is gone, or if the receipt is stale or unknown. */
-  readonly spot?: MessageLocation;
+  readonly location?: MessageLocation;
 }
 
 const BACKOFF_MIN_MS = 1000;
 const BACKOFF_MAX_MS = 300_000;
 
 /** The reasons of dead letters for which no worker has reported one. */
-const DEFAULT_REASONS: Readonly<Record<FailureCause, End>> = {
+const DEFAULT_REASONS: Readonly<Record<FailureCause, FailureDetails>> = {
   nack: { reason: '', stack: '' },
   timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
   lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
@@ -39,149 +39,178 @@ const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
   lost: { reason: 'the session of its worker ended, which had nothing else', stack: '' },
 };
 
-export function checkReceipt(stock: Stock, queue: string, id: number, delivery: number): ReceiptStatus {
-  const spot = stock.messages.find(queue)?.find(id);
-  if (spot === undefined) {
-    const hasExisted = id > 0 && delivery > 0 && id <= stock.ids.last(queue);
-    return { how: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };
+export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  if (location === undefined) {
+    const hasExisted = id > 0 && delivery > 0 && id <= lifecycle.ids.last(queue);
+    return { code: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };
   }
-  const { bits } = spot.page.recordAt(spot.slot);
-  const current = stock.deliveries.of(queue, id, bits);
-  if (delivery === 0 || delivery > current) return { how: ACK_STATUS.unknown, delivery: current };
-  if (delivery < current || stateOf(bits) === STATES.reserved) return { how: ACK_STATUS.stale, delivery: current };
-  return { how: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, spot };
+  const { bits } = location.page.recordAt(location.slot);
+  const current = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
+  if (delivery === 0 || delivery > current) return { code: ACK_STATUS.unknown, delivery: current };
+  if (delivery < current || stateOf(bits) === STATES.reserved) return { code: ACK_STATUS.stale, delivery: current };
+  return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
 }
 
 /** `value`: the job's result. */
 export function completeJob(
-  stock: Stock,
+  lifecycle: MessageLifecycle,
   queue: string,
-  spot: MessageLocation,
+  location: MessageLocation,
   at: Instant,
-  value: Buffer | null = null,
+  jobResult: Buffer | null = null,
 ): void {
-  const { times } = stock.counts;
-  stock.events.note(queue, spot.id, 'completed', value, at);
-  if (spot.page.stateAt(spot.slot) === STATES.taken) times.end(queue, spot.id, stock.messages.time, times.works);
-  stock.drop(queue, spot);
-  stock.counts.acknowledged++;
+  const { latencies } = lifecycle.counts;
+  lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
+  if (location.page.stateAt(location.slot) === STATES.taken)
+    latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processing);
+  lifecycle.deleteMessage(queue, location);
+  lifecycle.counts.acknowledged++;
 }
 
 /** Retries the message after `delay_ms` (null: exponential backoff), or makes it a dead letter with the reason `end`. */
 export function failJob(
-  stock: Stock,
+  lifecycle: MessageLifecycle,
   queue: string,
-  spot: MessageLocation,
+  location: MessageLocation,
   cause: FailureCause,
   delay_ms: number | null,
   at: Instant,
-  end: End = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
+  details: FailureDetails = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
 ): void {
-  const of = stock.messages.getOrCreate(queue);
-  const word = withoutExpiry(incrementFailures(spot.page.recordAt(spot.slot).bits));
-  stock.counts.failures[cause]++;
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const bits = withoutExpiry(incrementFailures(location.page.recordAt(location.slot).bits));
+  lifecycle.counts.failures[cause]++;
   // A worker that reports a failure has survived the message, so it is not a poison message.
-  if (cause === 'nack') stock.returned.forget(queue, spot.id);
-  const { max_deliver } = stock.settings.of(queue);
-  const failures = failuresOf(word);
+  if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
+  const { max_deliver } = lifecycle.settings.get(queue);
+  const failures = failuresOf(bits);
   // While the dead-letter queue is full, the message is retried instead.
-  const canDie = !at.hasTimestamp || stock.room.takesDead(queue, spot.page.lengthAt(spot.slot));
-  const isDead = max_deliver > 0 && failures >= max_deliver && canDie;
-  if (stock.events.keptBy(queue) > 0)
-    stock.events.note(queue, spot.id, isDead ? 'dead' : 'failed', encode(end.reason), at);
+  const canDeadLetter =
+    !at.hasTimestamp || lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot));
+  const isDead = max_deliver > 0 && failures >= max_deliver && canDeadLetter;
+  if (lifecycle.events.retentionOf(queue) > 0)
+    lifecycle.events.record(queue, location.id, isDead ? 'dead' : 'failed', encode(details.reason), at);
   if (isDead) {
-    stock.moveToDeadLetters(of, spot, word);
-    if (at.hasTimestamp) stock.ends.keep(queue, spot.id, end);
-  } else stock.requeue(of, spot, word, at, delay_ms ?? backOff(queue, spot.id, failures));
+    lifecycle.moveToDeadLetters(messageQueue, location, bits);
+    if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details);
+  } else lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(queue, location.id, failures));
 }
 
 /**
  * Handles a message whose worker's session has ended. If it was the worker's only message (`alone`), that counts as a
  * failure, so that a poison message becomes a dead letter. One of several, or one that never arrived, is not blamed.
  */
-export function recoverJob(stock: Stock, queue: string, spot: MessageLocation, alone: boolean, at: Instant): void {
-  const of = stock.messages.getOrCreate(queue);
-  const { bits } = spot.page.recordAt(spot.slot);
-  if (isUnconfirmed(bits) && !stock.returned.unconfirmed(queue, spot.id)) {
-    stock.requeue(of, spot, bits, at);
+export function recoverJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  wasAlone: boolean,
+  at: Instant,
+): void {
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const { bits } = location.page.recordAt(location.slot);
+  if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {
+    lifecycle.requeue(messageQueue, location, bits, at);
     return;
   }
-  stock.returned.lost(queue, { priority: of.priorityOf(spot), id: spot.id }, alone);
+  lifecycle.quarantine.recordWorkerLoss(
+    queue,
+    { priority: messageQueue.priorityOf(location), id: location.id },
+    wasAlone,
+  );
   // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
-  const delay_ms = jitterDelay(queue, spot.id, stock.deliveries.of(queue, spot.id, bits));
-  if (!alone) stock.events.noteV4(queue, spot.id, 'released', at);
-  if (alone) failJob(stock, queue, spot, 'lost', delay_ms, at);
-  else stock.requeue(of, spot, withoutExpiry(bits), at, delay_ms);
+  const delay_ms = jitterDelay(queue, location.id, lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits));
+  if (!wasAlone) lifecycle.events.recordV4(queue, location.id, 'released', at);
+  if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);
+  else lifecycle.requeue(messageQueue, location, withoutExpiry(bits), at, delay_ms);
 }
 
 /** Requeues a message without counting a failure. */
-export function releaseJob(stock: Stock, queue: string, spot: MessageLocation, delay_ms: number, at: Instant): void {
-  stock.returned.forget(queue, spot.id);
-  stock.events.noteV4(queue, spot.id, 'released', at);
-  stock.requeue(
-    stock.messages.getOrCreate(queue),
-    spot,
-    withoutExpiry(spot.page.recordAt(spot.slot).bits),
+export function releaseJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  delay_ms: number,
+  at: Instant,
+): void {
+  lifecycle.quarantine.remove(queue, location.id);
+  lifecycle.events.recordV4(queue, location.id, 'released', at);
+  lifecycle.requeue(
+    lifecycle.messages.getOrCreate(queue),
+    location,
+    withoutExpiry(location.page.recordAt(location.slot).bits),
     at,
     delay_ms,
   );
 }
 
 /** Makes a message a dead letter without a retry. */
-export function rejectJob(stock: Stock, queue: string, spot: MessageLocation, reason: string, at: Instant): void {
-  const { bits } = spot.page.recordAt(spot.slot);
+export function rejectJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  reason: string,
+  at: Instant,
+): void {
+  const { bits } = location.page.recordAt(location.slot);
   if (stateOf(bits) !== STATES.dead) {
-    if (stock.events.keptBy(queue) > 0) stock.events.note(queue, spot.id, 'dead', encode(reason), at);
-    stock.moveToDeadLetters(stock.messages.getOrCreate(queue), spot, bits);
+    if (lifecycle.events.retentionOf(queue) > 0)
+      lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
+    lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
   }
-  stock.ends.keep(queue, spot.id, { reason, stack: '' });
+  lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' });
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */
-export function fireTimer(stock: Stock, { queue, id, overdue_ms }: DueMessage, at: Instant): void {
-  const of = stock.messages.getOrCreate(queue);
-  const spot = of.find(id);
-  if (spot === undefined) return;
-  const fate = spot.page.recordAt(spot.slot);
-  switch (stateOf(fate.bits)) {
+export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }: DueMessage, at: Instant): void {
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const location = messageQueue.find(id);
+  if (location === undefined) return;
+  const record = location.page.recordAt(location.slot);
+  switch (stateOf(record.bits)) {
     case STATES.taken:
-      if (isUnconfirmed(fate.bits)) stock.requeue(of, spot, fate.bits, at, 0, true);
-      else failJob(stock, queue, spot, 'timeout', 0, at);
+      if (isUnconfirmed(record.bits)) lifecycle.requeue(messageQueue, location, record.bits, at, 0, true);
+      else failJob(lifecycle, queue, location, 'timeout', 0, at);
       break;
     case STATES.delayed:
-      if (fate.holder > 0) recur(stock, of, spot, fate, overdue_ms, at);
-      else stock.requeue(of, spot, fate.bits, at, stock.returned.wait(queue, id));
+      if (record.holder > 0) produceRecurrence(lifecycle, messageQueue, location, record, overdue_ms, at);
+      else lifecycle.requeue(messageQueue, location, record.bits, at, lifecycle.quarantine.toggleIdleWait(queue, id));
       break;
     default:
-      stock.expire(queue, spot, at);
+      lifecycle.expire(queue, location, at);
   }
 }
 
 /** A recurring message stays delayed and adds a copy of itself, unless the queue is full. Missed runs are skipped. */
-function recur(
-  stock: Stock,
-  of: MessageQueue,
-  spot: MessageLocation,
-  fate: StateRecord,
-  late: number,
+function produceRecurrence(
+  lifecycle: MessageLifecycle,
+  messageQueue: MessageQueue,
+  location: MessageLocation,
+  record: StateRecord,
+  overdue_ms: number,
   at: Instant,
 ): void {
-  const every_ms = fate.holder;
-  of.setState(spot, { ...fate, due: dueAfter(at, every_ms - (late % every_ms)) });
-  const body = spot.backlog.bodyOf(spot.page, spot.slot);
-  if (stock.room.whyNot(of.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
-  stock.produce(of.name, { body, delay_ms: 0, priority: of.priorityOf(spot), expire_ms: fate.expiry, every_ms: 0 }, at);
+  const every_ms = record.holder;
+  messageQueue.setState(location, { ...record, due: dueTimeAfter(at, every_ms - (overdue_ms % every_ms)) });
+  const body = location.backlog.bodyOf(location.page, location.slot);
+  if (lifecycle.capacity.checkAdd(messageQueue.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
+  lifecycle.produce(
+    messageQueue.name,
+    { body, delay_ms: 0, priority: messageQueue.priorityOf(location), expire_ms: record.expiry, every_ms: 0 },
+    at,
+  );
 }
 
 /** A message that a worker has received in time no longer expires. */
-function withoutExpiry(word: number): number {
-  return withExpiryFlag(word, false);
+function withoutExpiry(bits: number): number {
+  return withExpiryFlag(bits, false);
 }
 
 /** The retry delay in ms: exponential in `failures`, and up to half shorter so that retries do not arrive together. */
-export function backOff(queue: string, id: number, failures: number): number {
-  const longest = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(failures - 1, 30));
-  return Math.ceil(longest * (1 - jitter(queue, id, failures) / 2));
+export function backoffDelay(queue: string, id: number, failures: number): number {
+  const ceiling_ms = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(failures - 1, 30));
+  return Math.ceil(ceiling_ms * (1 - jitter(queue, id, failures) / 2));
 }
 
 /** A pseudo-random delay of 1 to 1,000 ms. */

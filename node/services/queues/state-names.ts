@@ -4,7 +4,7 @@ import type { MessageLocation } from '../messages/backlog.js';
 import { BLOCKED, STATES, stateOf } from '../messages/states.js';
 
 /** The bit mask of the stored states that each name covers. */
-export const SHOWN = {
+export const STATE_MASKS = {
   ready: 1 << STATES.ready,
   delayed: 1 << STATES.delayed,
   taken: (1 << STATES.taken) | (1 << STATES.reserved),
@@ -13,15 +13,15 @@ export const SHOWN = {
 } as const;
 
 /** The bit masks for the operations of release 0.2.0, in which `delayed` includes blocked messages. */
-export const BASIC = { ...SHOWN, delayed: SHOWN.delayed | SHOWN.blocked } as const;
+export const BASIC_STATE_MASKS = { ...STATE_MASKS, delayed: STATE_MASKS.delayed | STATE_MASKS.blocked } as const;
 
-export function stateAt({ page, slot }: MessageLocation): MessageState {
-  return page.effectiveStateAt(slot) === BLOCKED ? 'blocked' : shownState(page.stateAt(slot));
+export function stateNameAt({ page, slot }: MessageLocation): MessageState {
+  return page.effectiveStateAt(slot) === BLOCKED ? 'blocked' : basicStateName(page.stateAt(slot));
 }
 
 /** The state name for a message's state bits. A blocked message is `delayed`. */
-export function shownState(word: number): BasicState {
-  const state = stateOf(word);
+export function basicStateName(bits: number): BasicState {
+  const state = stateOf(bits);
   if (state === STATES.ready) return 'ready';
   if (state === STATES.delayed) return 'delayed';
   return state === STATES.dead ? 'dead' : 'taken';

@@ -21,21 +21,21 @@ import {
 import { RULES_V4 } from '../rules.js';
 import type { Tables } from '../tables.js';
 import type { QueueCounts } from './counts.js';
-import { Deliveries } from './deliveries.js';
-import { Ends } from './ends.js';
+import { DeliveryNumbers } from './deliveries.js';
+import { DeadLetterReasons } from './ends.js';
 import { JobEvents } from './events.js';
 import { GroupHolds } from './group-holds.js';
-import { Groups } from './groups.js';
+import { MessageGroups } from './groups.js';
 import type { QueueLimits } from './limits.js';
-import { Produced } from './produced.js';
-import { Rates } from './rates.js';
-import { RecentIds } from './recent-ids.js';
-import { Returned } from './returned.js';
-import type { Room } from './room.js';
-import { QueueSettings } from './settings.js';
+import { RecurringDedupIds } from './produced.js';
+import { RateLimiter } from './rates.js';
+import { DedupWindow } from './recent-ids.js';
+import { PoisonQuarantine } from './returned.js';
+import type { QueueCapacity } from './room.js';
+import { QueueSettingsStore } from './settings.js';
 
 /** A new message, with its producer's options. */
-export interface Product {
+export interface NewMessage {
   readonly body: Buffer;
   readonly delay_ms: number;
   readonly priority: number;
@@ -47,86 +47,88 @@ export interface Product {
   readonly group?: string;
 }
 
-export class Stock {
+export class MessageLifecycle {
   readonly messages: MessageStore;
-  readonly room: Room;
+  readonly capacity: QueueCapacity;
   readonly counts: QueueCounts;
-  readonly settings: QueueSettings;
+  readonly settings: QueueSettingsStore;
   /** The deduplication IDs of recurring messages, and of all messages until the Raft group has a wall-clock time. */
-  readonly produced: Produced;
+  readonly recurringDedupIds: RecurringDedupIds;
   /** The deduplication IDs that are not in `produced`. */
-  readonly recent: RecentIds;
+  readonly dedupWindow: DedupWindow;
   /** Messages that were in flight when their worker's session ended. */
-  readonly returned: Returned;
+  readonly quarantine: PoisonQuarantine;
   /** The failure reasons of dead letters. */
-  readonly ends: Ends;
+  readonly deadLetterReasons: DeadLetterReasons;
   readonly events: JobEvents;
-  readonly rates: Rates;
-  readonly groups: Groups;
-  readonly holds: GroupHolds;
+  readonly rates: RateLimiter;
+  readonly groups: MessageGroups;
+  readonly groupHolds: GroupHolds;
   readonly ids: MessageIds;
-  readonly deliveries: Deliveries;
+  readonly deliveryNumbers: DeliveryNumbers;
 
-  constructor(tables: Tables, messages: MessageStore, room: Room, limits: QueueLimits, counts: QueueCounts) {
+  constructor(
+    tables: Tables,
+    messages: MessageStore,
+    capacity: QueueCapacity,
+    limits: QueueLimits,
+    counts: QueueCounts,
+  ) {
     this.messages = messages;
-    this.room = room;
+    this.capacity = capacity;
     this.counts = counts;
-    this.produced = new Produced(tables);
-    this.recent = new RecentIds(tables, (queue) => this.settings.of(queue).dedup_window_ms);
-    this.returned = new Returned(tables);
+    this.recurringDedupIds = new RecurringDedupIds(tables);
+    this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);
+    this.quarantine = new PoisonQuarantine(tables);
     this.ids = new MessageIds(tables);
-    this.deliveries = new Deliveries(tables);
-    this.ends = new Ends(tables, limits);
+    this.deliveryNumbers = new DeliveryNumbers(tables);
+    this.deadLetterReasons = new DeadLetterReasons(tables, limits);
     this.events = new JobEvents(tables, limits);
-    this.rates = new Rates(tables);
-    this.groups = new Groups(tables);
-    this.holds = new GroupHolds(tables, limits.group_holds_max);
-    this.settings = new QueueSettings(tables, limits.queues_max, this);
+    this.rates = new RateLimiter(tables);
+    this.groups = new MessageGroups(tables);
+    this.groupHolds = new GroupHolds(tables, limits.group_holds_max);
+    this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
   }
 
   /** A deduplication window of 0 discards all deduplication IDs of the queue. */
-  dedupWindowChanged(queue: string): void {
-    if (this.settings.of(queue).dedup_window_ms === 0) this.recent.forget(queue, this.ids.last(queue));
-    else this.recent.look(queue);
+  onDedupWindowChanged(queue: string): void {
+    if (this.settings.get(queue).dedup_window_ms === 0) this.dedupWindow.invalidateUpTo(queue, this.ids.last(queue));
+    else this.dedupWindow.updateExpiry(queue);
   }
 
   /** Counts the messages of a queue whose states are in the bit mask `states`. */
-  count(queue: string, states: number): number {
-    return this.messages.find(queue)?.countInStates(states) ?? 0;
+  countInStates(queue: string, stateMask: number): number {
+    return this.messages.find(queue)?.countInStates(stateMask) ?? 0;
   }
 
   /** Adds a message and returns its ID. The caller must have checked the queue's capacity. The body is copied. */
-  add(queue: string, body: Buffer, priority?: number, fate?: StateRecord): number {
+  add(queue: string, body: Buffer, priority?: number, record?: StateRecord): number {
     const id = this.ids.next(queue);
-    this.messages.getOrCreate(queue).append(id, body, priority, fate);
+    this.messages.getOrCreate(queue).append(id, body, priority, record);
     this.counts.produced++;
-    if (fate === undefined || stateOf(fate.bits) === STATES.ready)
-      this.counts.times.begin(queue, id, this.messages.time);
+    if (record === undefined || stateOf(record.bits) === STATES.ready)
+      this.counts.latencies.startTiming(queue, id, this.messages.time);
     return id;
   }
 
   /** Calls `add` with the initial state that follows from the producer's options. */
-  produce(queue: string, product: Product, { date, rules }: Instant): number {
-    const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = product;
-    if (group !== '') return this.#addToGroup(queue, group, product, date);
-    const due = delay_ms > 0 || every_ms > 0 ? dueAfter({ date, rules }, delay_ms || every_ms) : 0;
+  produce(queue: string, message: NewMessage, { date, rules }: Instant): number {
+    const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = message;
+    if (group !== '') return this.#addToGroup(queue, group, message, date);
+    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter({ date, rules }, delay_ms || every_ms) : 0;
     // The expiry period starts when the delay ends.
-    const end = expire_ms === 0 || every_ms > 0 ? expire_ms : later(later(date, delay_ms), expire_ms);
-    if (due + end === 0) return this.add(queue, body, priority);
-    const word = withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, end > 0);
-    return this.add(queue, body, priority, { bits: word, due: due || end, holder: every_ms, expiry: end });
+    const expiry =
+      expire_ms === 0 || every_ms > 0 ? expire_ms : saturatingAdd(saturatingAdd(date, delay_ms), expire_ms);
+    if (due + expiry === 0) return this.add(queue, body, priority);
+    const bits = withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, expiry > 0);
+    return this.add(queue, body, priority, { bits, due: due || expiry, holder: every_ms, expiry });
   }
 
-  #addToGroup(queue: string, group: string, { body, priority, expire_ms }: Product, date: number): number {
-    const end = expire_ms === 0 ? 0 : later(date, expire_ms);
-    const waits = this.groups.isBusy(queue, group);
-    const word = withExpiryFlag(waits ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, end > 0);
-    const id = this.add(queue, body, priority, {
-      bits: word,
-      due: waits ? BLOCKED_DUE_TIME : end,
-      holder: 0,
-      expiry: end,
-    });
+  #addToGroup(queue: string, group: string, { body, priority, expire_ms }: NewMessage, date: number): number {
+    const expiry = expire_ms === 0 ? 0 : saturatingAdd(date, expire_ms);
+    const isBlocked = this.groups.hasActiveMessage(queue, group);
+    const bits = withExpiryFlag(isBlocked ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, expiry > 0);
+    const id = this.add(queue, body, priority, { bits, due: isBlocked ? BLOCKED_DUE_TIME : expiry, holder: 0, expiry });
     this.groups.join(queue, group, id, true);
     return id;
   }
@@ -134,24 +136,24 @@ export class Stock {
   /** Makes the next message of a message group ready. If it has expired while blocked, its timer fires immediately. */
   unblock(queue: string, id: number | undefined): void {
     if (id === undefined) return;
-    const of = this.messages.find(queue);
-    const spot = of?.find(id);
-    if (of === undefined || spot === undefined) return;
-    const { bits, expiry } = spot.page.recordAt(spot.slot);
-    of.setState(spot, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
-    this.counts.times.begin(queue, spot.id, this.messages.time);
+    const messageQueue = this.messages.find(queue);
+    const location = messageQueue?.find(id);
+    if (messageQueue === undefined || location === undefined) return;
+    const { bits, expiry } = location.page.recordAt(location.slot);
+    messageQueue.setState(location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
+    this.counts.latencies.startTiming(queue, location.id, this.messages.time);
   }
 
   /** A worker has settled a delivery of a job that is gone. Returns true if that unblocks a message group. */
   endRemovedDelivery(queue: string, id: number, delivery: number): boolean {
-    if (!this.holds.has(queue, id, delivery)) return false;
-    this.endHold(queue, id);
+    if (!this.groupHolds.has(queue, id, delivery)) return false;
+    this.endGroupHold(queue, id);
     return true;
   }
 
   /** Passes the turn that a removed job has held to the next job of its message group. */
-  endHold(queue: string, id: number): void {
-    this.holds.delete(queue, id);
+  endGroupHold(queue: string, id: number): void {
+    this.groupHolds.delete(queue, id);
     this.unblock(queue, this.groups.leave(queue, id, true));
   }
 
@@ -159,77 +161,98 @@ export class Stock {
    * Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired.
    * `canConfirm`: the message's last worker can still confirm that it has received the message.
    */
-  requeue(of: MessageQueue, spot: MessageLocation, word: number, at: Instant, delay_ms = 0, canConfirm = false): void {
-    const end = hasExpiry(word) ? spot.page.recordAt(spot.slot).expiry : 0;
-    const { times } = this.counts;
-    this.returned.leave(of.name, spot.id);
-    times.end(of.name, spot.id, at.time);
+  requeue(
+    messageQueue: MessageQueue,
+    location: MessageLocation,
+    bits: number,
+    at: Instant,
+    delay_ms = 0,
+    canConfirm = false,
+  ): void {
+    const expiry = hasExpiry(bits) ? location.page.recordAt(location.slot).expiry : 0;
+    const { latencies } = this.counts;
+    this.quarantine.endIsolation(messageQueue.name, location.id);
+    latencies.stopTiming(messageQueue.name, location.id, at.time);
     if (delay_ms > 0) {
-      of.setState(spot, { bits: withState(word, STATES.delayed), due: dueAfter(at, delay_ms), holder: 0, expiry: end });
-    } else if (end > 0 && end <= at.date) {
-      this.expire(of.name, spot, at);
+      messageQueue.setState(location, {
+        bits: withState(bits, STATES.delayed),
+        due: dueTimeAfter(at, delay_ms),
+        holder: 0,
+        expiry,
+      });
+    } else if (expiry > 0 && expiry <= at.date) {
+      this.expire(messageQueue.name, location, at);
     } else {
-      const ready = withState(word, STATES.ready);
-      of.setState(spot, { bits: canConfirm ? markUnconfirmed(ready) : ready, due: end, holder: 0, expiry: end });
-      times.begin(of.name, spot.id, at.time);
+      const readyBits = withState(bits, STATES.ready);
+      messageQueue.setState(location, {
+        bits: canConfirm ? markUnconfirmed(readyBits) : readyBits,
+        due: expiry,
+        holder: 0,
+        expiry,
+      });
+      latencies.startTiming(messageQueue.name, location.id, at.time);
     }
   }
 
-  moveToDeadLetters(of: MessageQueue, spot: MessageLocation, word: number): void {
-    this.returned.forget(of.name, spot.id);
-    of.setState(spot, { ...NEW_RECORD, bits: withState(withExpiryFlag(word, false), STATES.dead) });
-    this.counts.dead++;
-    this.counts.times.end(of.name, spot.id, this.messages.time);
-    this.unblock(of.name, this.groups.leave(of.name, spot.id, false));
+  moveToDeadLetters(messageQueue: MessageQueue, location: MessageLocation, bits: number): void {
+    this.quarantine.remove(messageQueue.name, location.id);
+    messageQueue.setState(location, { ...NEW_RECORD, bits: withState(withExpiryFlag(bits, false), STATES.dead) });
+    this.counts.deadLettered++;
+    this.counts.latencies.stopTiming(messageQueue.name, location.id, this.messages.time);
+    this.unblock(messageQueue.name, this.groups.leave(messageQueue.name, location.id, false));
   }
 
-  expire(queue: string, spot: MessageLocation, at: Instant): void {
-    this.events.noteV4(queue, spot.id, 'expired', at);
-    this.cancel(queue, spot, at);
+  expire(queue: string, location: MessageLocation, at: Instant): void {
+    this.events.recordV4(queue, location.id, 'expired', at);
+    this.cancel(queue, location, at);
     this.counts.expired++;
   }
 
   /** Drops a job that was not completed. After the switch, the same job can be produced again immediately. */
-  cancel(queue: string, spot: MessageLocation, { rules }: Instant): void {
+  cancel(queue: string, location: MessageLocation, { rules }: Instant): void {
     if (rules >= RULES_V4) {
-      this.recent.free(queue, spot.id);
-      this.produced.forget(queue, spot.id);
+      this.dedupWindow.removeForMessage(queue, location.id);
+      this.recurringDedupIds.removeForMessage(queue, location.id);
     }
-    this.drop(queue, spot, rules >= RULES_V4 && this.#holdGroup(queue, spot));
+    this.deleteMessage(queue, location, rules >= RULES_V4 && this.#holdGroup(queue, location));
   }
 
   /** If the job is in flight and has a message group, lets its delivery keep the group's turn and returns true. */
   #holdGroup(queue: string, { id, page, slot }: MessageLocation): boolean {
-    if (page.stateAt(slot) !== STATES.taken || this.groups.of(queue, id) === '') return false;
+    if (page.stateAt(slot) !== STATES.taken || this.groups.groupOf(queue, id) === '') return false;
     const { bits, holder, due } = page.recordAt(slot);
-    return this.holds.add(queue, id, { session: holder, delivery: this.deliveries.of(queue, id, bits), until: due });
+    return this.groupHolds.add(queue, id, {
+      session: holder,
+      delivery: this.deliveryNumbers.lastNumber(queue, id, bits),
+      expiresAt: due,
+    });
   }
 
   /** Deletes a message and its rows in other tables. `keepsTurn`: the message stays in its message group. */
-  drop(queue: string, spot: MessageLocation, keepsTurn = false): void {
-    const { bits, holder } = spot.page.recordAt(spot.slot);
-    if (stateOf(bits) === STATES.dead) this.ends.forget(queue, spot.id);
-    if (stateOf(bits) === STATES.delayed && holder > 0) this.produced.forget(queue, spot.id);
-    this.counts.times.end(queue, spot.id, this.messages.time);
-    const next = this.forget(queue, spot.id, keepsTurn);
-    this.messages.getOrCreate(queue).removeAt(spot);
-    this.unblock(queue, next);
+  deleteMessage(queue: string, location: MessageLocation, holdsGroup = false): void {
+    const { bits, holder } = location.page.recordAt(location.slot);
+    if (stateOf(bits) === STATES.dead) this.deadLetterReasons.remove(queue, location.id);
+    if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, location.id);
+    this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
+    const unblockedId = this.clearDeliveryState(queue, location.id, holdsGroup);
+    this.messages.getOrCreate(queue).removeAt(location);
+    this.unblock(queue, unblockedId);
   }
 
   /** Deletes the delivery state of a message. Returns the message of its message group that is next, if any. */
-  forget(queue: string, id: number, keepsTurn = false): number | undefined {
-    this.returned.forget(queue, id);
-    this.deliveries.forget(queue, id);
-    return keepsTurn ? undefined : this.groups.leave(queue, id, true);
+  clearDeliveryState(queue: string, id: number, holdsGroup = false): number | undefined {
+    this.quarantine.remove(queue, id);
+    this.deliveryNumbers.remove(queue, id);
+    return holdsGroup ? undefined : this.groups.leave(queue, id, true);
   }
 }
 
 /** The date at which a delay ends. After the switch it stays below ITS_TURN, so that the message is not blocked. */
-export function dueAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
+export function dueTimeAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
   return Math.min(date + ms, rules >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
 }
 
 /** Saturates, because times are stored and sent as safe integers. */
-function later(time: number, ms: number): number {
+function saturatingAdd(time: number, ms: number): number {
   return Math.min(time + ms, Number.MAX_SAFE_INTEGER);
 }

@@ -7,9 +7,9 @@ import { createIndex, type SortedIndex } from '../table.js';
  */
 export class UsageRanking {
   readonly #usageOf: (queue: string) => number;
-  readonly #changed = new Set<string>();
+  readonly #changedQueues = new Set<string>();
   /** The usage under which each queue is in `#ranks`. */
-  readonly #ranked = new Map<string, number>();
+  readonly #rankedUsage = new Map<string, number>();
   /** (negated usage, queue). */
   readonly #ranks: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
 
@@ -19,20 +19,20 @@ export class UsageRanking {
 
   /** Must be called whenever the usage of a queue changes. */
   invalidate(queue: string): void {
-    this.#changed.add(queue);
+    this.#changedQueues.add(queue);
   }
 
   /** Undefined if no queue uses the resource. */
   largest(): string | undefined {
-    for (const queue of this.#changed) {
-      const before = this.#ranked.get(queue) ?? 0;
+    for (const queue of this.#changedQueues) {
+      const previous = this.#rankedUsage.get(queue) ?? 0;
       const usage = this.#usageOf(queue);
-      if (usage === before) continue;
-      if (before > 0) this.#ranks.delete([-before, queue]);
+      if (usage === previous) continue;
+      if (previous > 0) this.#ranks.delete([-previous, queue]);
       if (usage > 0) this.#ranks.put([-usage, queue], null);
-      this.#ranked.set(queue, usage);
+      this.#rankedUsage.set(queue, usage);
     }
-    this.#changed.clear();
+    this.#changedQueues.clear();
     const [[, largest]] = this.#ranks.first() ?? [[]];
     return largest;
   }

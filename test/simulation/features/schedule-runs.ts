@@ -3,7 +3,7 @@
  * early, also if the clocks jump. Each expression must be a step of seconds that divides a minute.
  */
 import type { GroupMachine } from '../../../node/services/group-machine.js';
-import { Queues } from '../../../node/services/queues/queues.js';
+import { QueueService } from '../../../node/services/queues/queues.js';
 import { BrokenPromise } from '../promise.js';
 import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
 
@@ -58,16 +58,22 @@ export class CronRuns {
     this.#watched = new Map();
     this.#isCounted = true;
     const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
-    for (const [name, schedule] of machine.service(Queues)?.schedules.of(this.#queue, '', now) ?? []) {
-      const { cron, made, skips, due, wall, byWall } = schedule;
-      if (byWall === undefined && due !== 0) {
+    for (const [name, schedule] of machine.service(QueueService)?.schedules.listForQueue(this.#queue, '', now) ?? []) {
+      const { cron, changedAtIndex, skipsMissed, due, wallTime, wallPlan } = schedule;
+      if (wallPlan === undefined && due !== 0) {
         this.#isCounted = false;
         continue;
       }
       const known = before.get(name);
       const period_ms = 1000 * Number.parseInt(cron.slice('*/'.length), 10);
-      const covered = known?.made === made ? known.covered : 0;
-      this.#watched.set(name, { made, period_ms, skips, next: byWall === undefined ? 0 : wall, covered });
+      const covered = known?.made === changedAtIndex ? known.covered : 0;
+      this.#watched.set(name, {
+        made: changedAtIndex,
+        period_ms,
+        skips: skipsMissed,
+        next: wallPlan === undefined ? 0 : wallTime,
+        covered,
+      });
     }
   }
 }
