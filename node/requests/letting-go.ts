@@ -9,7 +9,7 @@ import { DEFAULT_QUEUE } from '../../protocol/services/queues.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { LockService } from '../services/locks/locks.js';
 import { QueueService } from '../services/queues/queues.js';
-import { Semaphores } from '../services/semaphores/semaphores.js';
+import { SemaphoreService } from '../services/semaphores/semaphores.js';
 import { readArgument } from '../services/values.js';
 
 /** Release 0.2.0 of the client retries these until they consume their sequence number. */
@@ -61,7 +61,7 @@ export function isReleasingOwnHold(
       const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
       const [owner, semaphore] = argument;
-      return (machine.service(Semaphores)?.permitsOf(session, owner, semaphore) ?? 0) > 0;
+      return (machine.service(SemaphoreService)?.permitsOf(session, owner, semaphore) ?? 0) > 0;
     }
     default:
       return false;

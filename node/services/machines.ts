@@ -16,7 +16,7 @@ import { MessageStore } from './messages/messages.js';
 import { QueueCounts } from './queues/counts.js';
 import type { QueueLimits } from './queues/limits.js';
 import { QueueService } from './queues/queues.js';
-import { type SemaphoreLimits, Semaphores } from './semaphores/semaphores.js';
+import { type SemaphoreLimits, SemaphoreService } from './semaphores/semaphores.js';
 import { SessionService } from './sessions.js';
 import { Tables } from './tables.js';
 import { type OnUserChange, type UserLimits, Users } from './users/users.js';
@@ -66,8 +66,9 @@ export function createCoordinationMachine(
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
   const locks = new LockService(tables, clientOf, limits.locks, counts.locks);
-  const semaphores = new Semaphores(tables, clientOf, limits.semaphores);
-  semaphores.onForbidden = (session, owner, name, effects) => locks.notifyPermitsRevoked(session, owner, name, effects);
+  const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
+  semaphores.onPermitsRevoked = (session, owner, name, effects) =>
+    locks.notifyPermitsRevoked(session, owner, name, effects);
   // The floor is asked for while an entry is applied, after `advance`: so holds that have ended by then are already gone.
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);

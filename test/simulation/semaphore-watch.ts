@@ -2,7 +2,7 @@
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult, GroupMachine } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
-import { openPermitLines, openPermits, openSemaphores } from '../../node/services/semaphores/semaphores.js';
+import { openPermits, openPermitWaiters, openSemaphores } from '../../node/services/semaphores/semaphores.js';
 import type { SessionService } from '../../node/services/sessions.js';
 import type { Table } from '../../node/services/table.js';
 import type { Tables } from '../../node/services/tables.js';
@@ -25,7 +25,7 @@ export class SemaphoreWatch {
   readonly #sessions: SessionService;
   readonly #rows: Table<string, Row>;
   readonly #permits: Table<BySession, number>;
-  readonly #lines: ReturnType<typeof openPermitLines>;
+  readonly #lines: ReturnType<typeof openPermitWaiters>;
   /** Commands that have ended: a repeat is answered from the record, even if others are waiting by then. */
   readonly #ended = new Set<string>();
 
@@ -34,7 +34,7 @@ export class SemaphoreWatch {
     this.#sessions = sessions;
     this.#rows = openSemaphores(tables);
     this.#permits = openPermits(tables);
-    this.#lines = openPermitLines(tables);
+    this.#lines = openPermitWaiters(tables);
   }
 
   /** An entry has been applied. @throws BrokenPromise */
