@@ -21,7 +21,7 @@ import type { LockService } from '../services/locks/locks.js';
 import { type MachineLimits, ServiceCounts } from '../services/machines.js';
 import type { MessageStore } from '../services/messages/messages.js';
 import type { SessionService } from '../services/sessions.js';
-import type { Users } from '../services/users/users.js';
+import type { UserService } from '../services/users/users.js';
 import { whyElsewhere } from '../shards/queue-shards.js';
 import { DirtyLimit } from './dirty-limit.js';
 import { createRaftGroup, type SharedRaftOptions } from './group-core.js';
@@ -138,7 +138,7 @@ export class Groups {
   }
 
   /** Users and their rights, as this node has applied them. */
-  get users(): Users {
+  get users(): UserService {
     return this.#machines.services.users;
   }
 

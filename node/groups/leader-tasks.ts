@@ -7,7 +7,7 @@ import { SessionExpirer } from '../leader/session-expiry.js';
 import { SessionSweeper } from '../leader/sweeper.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions.js';
-import type { UserChange, Users } from '../services/users/users.js';
+import type { UserChange, UserService } from '../services/users/users.js';
 
 /** Delay before the tasks of a Raft group run again after one of them has thrown, ms. */
 const TASK_RETRY_MS = 1000;
@@ -19,7 +19,7 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
 }
 
 interface HostedGroups extends SessionsProvider {
-  readonly users: Users;
+  readonly users: UserService;
   readonly requiresLogin: boolean;
   readonly coordination: Replica;
   shards(): Iterable<Replica>;

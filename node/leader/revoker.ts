@@ -11,7 +11,7 @@ import { type Replica, toProposal } from '../replicas/replica.js';
 import { encodeRevokeEntries, type Revocation } from '../services/entry.js';
 import { RULES_V4 } from '../services/rules.js';
 import type { SessionsProvider } from '../services/sessions.js';
-import type { Users } from '../services/users/users.js';
+import type { UserService } from '../services/users/users.js';
 
 /** Delay before a new leader checks again whether it can compare, ms. */
 const CATCH_UP_POLL_MS = 10;
@@ -20,7 +20,7 @@ const POSTPONED_RETRY_MS = 500;
 
 export interface RevokerHost extends SessionsProvider {
   readonly coordination: Replica;
-  readonly users: Users;
+  readonly users: UserService;
   /** True if clients must log in. A restarted node cannot tell that from its users, which it may not have applied. */
   readonly requiresLogin: boolean;
 }

@@ -8,7 +8,7 @@ import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../services/entry.js';
 import type { SessionsProvider } from '../services/sessions.js';
-import type { Users } from '../services/users/users.js';
+import type { UserService } from '../services/users/users.js';
 
 /** Least time between two checks for expired sessions, cluster ms: it limits the work when many sessions expire one by one. */
 const CHECK_INTERVAL_MS = 100;
@@ -21,7 +21,7 @@ const REPROPOSE_MS = 2000;
 const URGENT_TTL_FRACTION = 1 / 2;
 
 interface UserDirectory extends SessionsProvider {
-  readonly users: Users;
+  readonly users: UserService;
 }
 
 export class SessionExpirer {

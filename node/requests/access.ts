@@ -5,14 +5,14 @@ import { hashSecret, parseSecret } from '../../protocol/secret.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login, RequestDescription } from '../network/client.js';
 import type { SessionService } from '../services/sessions.js';
-import { missingOf } from '../services/users/rights.js';
-import type { User, Users } from '../services/users/users.js';
+import { findMissingPermission } from '../services/users/rights.js';
+import type { User, UserService } from '../services/users/users.js';
 
 /** State of `c`, as far as this node has applied it. */
 export interface AccessState {
   /** Up to this index. */
   readonly knownIndex: number;
-  readonly users: Users;
+  readonly users: UserService;
   readonly sessions: SessionService;
 }
 
@@ -35,7 +35,7 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (result
     return;
   }
   const login: Login = { user, hash: hashSecret(secret) };
-  const isKnown = () => !groups.coordination.suspended && groups.users.knows(user, login.hash);
+  const isKnown = () => !groups.coordination.suspended && groups.users.verifySecret(user, login.hash);
   if (isKnown()) done(login);
   else groups.coordination.confirmRead(now + CATCH_UP_MS_MAX, (error) => done(error ?? (isKnown() ? login : failed)));
 }
@@ -50,7 +50,7 @@ export function checkLogin({ users, knownIndex }: AccessState, login: Login): Co
   // Every change replaces the row, so the hashes need to be compared only once per change.
   if (row !== undefined && verifiedRows.get(login) === row) return null;
   if (row === undefined) return userRemovedError(user, knownIndex);
-  if (!users.knows(user, hash))
+  if (!users.verifySecret(user, hash))
     return new ConcordError('STOPPING', `this secret of user ${user} was revoked: reconnect with a current secret`);
   verifiedRows.set(login, row);
   return null;
@@ -73,7 +73,7 @@ export function checkPermissions(
   if (needs.some((need) => 'session' in need && need.session > knownIndex))
     return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
   const ownsSession = (session: number) => !sessions.isOpen(session) || sessions.userOf(session) === user;
-  const missing = missingOf(rights, needs, ownsSession);
+  const missing = findMissingPermission(rights, needs, ownsSession);
   if (missing === undefined) return null;
   const details = { user, operation: description, needs: formatRequirement(missing) };
   return new ConcordError(

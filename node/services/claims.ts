@@ -5,7 +5,7 @@
 import { type AccessRequirement, formatRequirement, type Permission } from '../../protocol/rights.js';
 import type { Revocation } from './entry.js';
 import { type Effects, type Outcome, type Position, rejection } from './machine.js';
-import { missingOf } from './users/rights.js';
+import { findMissingPermission } from './users/rights.js';
 
 export interface Claim {
   readonly session: number;
@@ -45,7 +45,8 @@ export class RevocationCheck {
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)
-      if (missingOf(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined) found.push(claim);
+      if (findMissingPermission(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined)
+        found.push(claim);
     return found;
   }
 }

@@ -19,7 +19,7 @@ import { QueueService } from './queues/queues.js';
 import { type SemaphoreLimits, SemaphoreService } from './semaphores/semaphores.js';
 import { SessionService } from './sessions.js';
 import { Tables } from './tables.js';
-import { type OnUserChange, type UserLimits, Users } from './users/users.js';
+import { type OnUserChange, type UserLimits, UserService } from './users/users.js';
 
 /** Limits. Tests may set lower ones. */
 export interface MachineLimits {
@@ -49,7 +49,7 @@ export interface CoordinationMachine {
   readonly locks: LockService;
   readonly cluster: ClusterMap;
   readonly files: FileService;
-  readonly users: Users;
+  readonly users: UserService;
 }
 
 /**
@@ -73,7 +73,7 @@ export function createCoordinationMachine(
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
-  const users = new Users(tables, sessions, limits.users, onUserChange);
+  const users = new UserService(tables, sessions, limits.users, onUserChange);
   const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };

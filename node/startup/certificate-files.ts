@@ -227,8 +227,8 @@ export function describeLockout(
   previous: Credentials,
   users: Iterable<readonly [name: string, user: User]>,
 ): { count: number; users: string; advice: string } | null {
-  const works = ({ secrets, authorities }: User, { authorities: served }: Credentials) =>
-    secrets.some((_, i) => served.some((id) => id.equals(authorities?.[i] ?? previous.rootId)));
+  const works = ({ secretHashes, authorities }: User, { authorities: served }: Credentials) =>
+    secretHashes.some((_, i) => served.some((id) => id.equals(authorities?.[i] ?? previous.rootId)));
   const names = [...users]
     .filter(([, user]) => !isInvitation(user) && works(user, previous) && !works(user, newer))
     .map(([name]) => name);

@@ -5,7 +5,7 @@ import { keyPrefixOf } from '../../node/services/cut.js';
 import { stringKey } from '../../node/services/keys.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { FAILURES_MAX } from '../../node/services/messages/states.js';
-import { Users } from '../../node/services/users/users.js';
+import { UserService } from '../../node/services/users/users.js';
 import { compileFastValidator } from '../../protocol/accepts.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../protocol/fields.js';
@@ -143,8 +143,8 @@ describe('a committed user.set with a TTL beyond its bound', () => {
       Buffer.concat([keyPrefixOf('users'), stringKey.encode('ann')]),
       encode([[], [], U53_MAX + 1000]),
     );
-    expect(restored.users.find('ann')?.ends).to.equal(U53_MAX);
-    expect(replica.machine.service(Users)?.find('ann')).to.deep.equal(restored.users.find('ann'));
+    expect(restored.users.find('ann')?.expiresAt).to.equal(U53_MAX);
+    expect(replica.machine.service(UserService)?.find('ann')).to.deep.equal(restored.users.find('ann'));
   });
 });
 

@@ -150,9 +150,9 @@ describe('certificate file validation', () => {
       const [older, newer] = [parseCredentials(good), parseCredentials(new Authority('Other').certify(NAME))];
       const user = (...authorities: (Buffer | null)[]) => ({
         rights: [],
-        ends: 0,
+        expiresAt: 0,
         authorities,
-        secrets: authorities.map(() => Buffer.alloc(32)),
+        secretHashes: authorities.map(() => Buffer.alloc(32)),
       });
       const users = Object.entries({ old: user(older.rootId), ready: user(newer.rootId, null), unknown: user(null) });
       expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });

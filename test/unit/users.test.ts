@@ -56,10 +56,14 @@ describe('user service', () => {
   it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {
     expect(run('user.set', ['resizer', JOBS as never, 0, first, 0])).to.deep.equal([JOBS, 1]);
     expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS, 2]);
-    expect([first, second, third].map((hash) => users.knows('resizer', hash))).to.deep.equal([true, true, false]);
+    expect([first, second, third].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([
+      true,
+      true,
+      false,
+    ]);
     expect(run('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS, 1]);
-    expect([first, second].map((hash) => users.knows('resizer', hash))).to.deep.equal([false, true]);
-    expect(users.knows('nobody', first)).to.equal(false);
+    expect([first, second].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([false, true]);
+    expect(users.verifySecret('nobody', first)).to.equal(false);
   });
 
   it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
@@ -86,9 +90,9 @@ describe('user service', () => {
     run('user.set', ['join-1', [['join', '', '']], 0, third, 60_000], 1000);
     expect(machine.deadline()).to.be.at.most(61_000);
     run('user.set', ['other', [], 0, null, 0], 60_999);
-    expect(users.knows('join-1', third)).to.equal(true);
+    expect(users.verifySecret('join-1', third)).to.equal(true);
     run('user.set', ['other', [], 0, null, 0], 61_000);
-    expect(users.knows('join-1', third)).to.equal(false);
+    expect(users.verifySecret('join-1', third)).to.equal(false);
   });
 
   it('records the CA of each secret, and keeps the secret for the other CA on request', () => {
@@ -100,7 +104,7 @@ describe('user service', () => {
     run('user.set', ['dan', [], 0, first, 0], 61_000);
     for (const hash of [second, third]) run('user.secret', ['dan', hash, next, true], 61_000);
     expect(listed()).to.deep.equal([['dan', [next, null]]]);
-    expect([first, second, third].map((hash) => users.knows('dan', hash))).to.deep.equal([true, false, true]);
+    expect([first, second, third].map((hash) => users.verifySecret('dan', hash))).to.deep.equal([true, false, true]);
     run('user.secret', ['dan', second, next, false], 61_000);
     run('user.set', ['dan', JOBS as never, 2, null, 0], 61_000);
     expect(listed()).to.deep.equal([['dan', [next, next]]]);
@@ -114,7 +118,7 @@ describe('user service', () => {
     for (const [key, value] of tables.rows()) again.loadRow(key, value);
     restarted.machine.onRestored(61_000);
     ({ machine, users } = restarted);
-    expect(users.knows('resizer', second)).to.equal(true);
+    expect(users.verifySecret('resizer', second)).to.equal(true);
     expect(users.find('dan')?.authorities).to.have.length(2);
     expect(again.fingerprint()).to.equal(tables.fingerprint());
   });

@@ -3,21 +3,29 @@ import type { AccessRequirement, Permission } from '../../../protocol/rights.js'
 import { matchesGlob } from '../glob.js';
 
 /** The first need that is not met; undefined when all are. `owns`: the session is the user's. */
-export function missingOf(
-  rights: readonly Permission[],
-  needs: readonly AccessRequirement[],
-  owns: (session: number) => boolean,
+export function findMissingPermission(
+  permissions: readonly Permission[],
+  requirements: readonly AccessRequirement[],
+  ownsSession: (session: number) => boolean,
 ): AccessRequirement | undefined {
-  if (rights.some(({ level }) => level === 'operate')) return undefined;
-  return needs.find((need) => !('session' in need ? owns(need.session) : rights.some((right) => allows(right, need))));
+  if (permissions.some(({ level }) => level === 'operate')) return undefined;
+  return requirements.find(
+    (requirement) =>
+      !('session' in requirement
+        ? ownsSession(requirement.session)
+        : permissions.some((permission) => isSatisfiedBy(permission, requirement))),
+  );
 }
 
-function allows({ level, kind, names }: Permission, need: Exclude<AccessRequirement, { session: number }>): boolean {
-  if (!('kind' in need)) return level === need.level;
-  if (level !== need.level && !(level === 'write' && need.level === 'read')) return false;
+function isSatisfiedBy(
+  { level, kind, names }: Permission,
+  requirement: Exclude<AccessRequirement, { session: number }>,
+): boolean {
+  if (!('kind' in requirement)) return level === requirement.level;
+  if (level !== requirement.level && !(level === 'write' && requirement.level === 'read')) return false;
   if (kind === 'all') return true;
-  if (need.kind === 'all' || kind !== need.kind) return false;
-  if (need.name === null) return true;
+  if (requirement.kind === 'all' || kind !== requirement.kind) return false;
+  if (requirement.name === null) return true;
   // Matching a pattern as if it were a name would let `a?` cover `a*`.
-  return need.isPattern ? names === need.name || names === '*' : matchesGlob(need.name, names);
+  return requirement.isPattern ? names === requirement.name || names === '*' : matchesGlob(requirement.name, names);
 }

@@ -39,11 +39,11 @@ import type { Tables } from '../tables.js';
 export interface User {
   readonly rights: readonly Permission[];
   /** SHA-256 of each, the newest first. */
-  readonly secrets: readonly Buffer[];
+  readonly secretHashes: readonly Buffer[];
   /** The ID of the certificate authority of each secret, in the order of `secrets`; null or missing if unknown. */
   readonly authorities?: readonly (Buffer | null)[];
   /** Cluster time at which it is gone, or 0: never. */
-  readonly ends: number;
+  readonly expiresAt: number;
 }
 
 /** A user was created, changed or removed. */
@@ -60,44 +60,48 @@ export type OnUserChange = (change: UserChange) => void;
 export type UserLimits = LimitValues<typeof USER_SERVICE.limits>;
 
 /** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
-const END: Field<number> = {
+const EXPIRY_FIELD: Field<number> = {
   typeName: u53.typeName,
   check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
 };
-const ROW = tuple(PERMISSION_LIST, list(bytes(SECRET_HASH_BYTES), USER_SERVICE.limits.secrets_max.value), END);
+const USER_FIELDS = tuple(
+  PERMISSION_LIST,
+  list(bytes(SECRET_HASH_BYTES), USER_SERVICE.limits.secrets_max.value),
+  EXPIRY_FIELD,
+);
 const USER_ROW: RowCodec<string, User> = {
   since: 4,
   // Only `user.secret` records an authority, so the fourth item (rows version 5) never appears before the switch.
-  pack: ({ rights, secrets, ends, authorities }) => [
+  pack: ({ rights, secretHashes, expiresAt, authorities }) => [
     packPermissions(rights),
-    secrets,
-    ends,
+    secretHashes,
+    expiresAt,
     ...(authorities === undefined ? [] : [authorities]),
   ],
   unpack(packed) {
     const hasAuthorities = Array.isArray(packed) && packed.length === 4;
-    const [rights, secrets, ends] = ROW.check(hasAuthorities ? packed.slice(0, 3) : packed);
+    const [rights, secrets, ends] = USER_FIELDS.check(hasAuthorities ? packed.slice(0, 3) : packed);
     const [, , , authorities] = hasAuthorities ? packed : [];
     const ids = hasAuthorities ? SECRET_AUTHORITIES.check(authorities) : [];
     return {
       rights: unpackPermissions(rights),
       ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
-      ends: saturate(ends),
+      expiresAt: saturate(ends),
     };
   },
 };
 
 /** Compared where there is no such user, so that this takes no less time. */
-const NO_HASH = Buffer.alloc(SECRET_HASH_BYTES);
+const DUMMY_HASH = Buffer.alloc(SECRET_HASH_BYTES);
 
-export class Users implements Service<typeof USER_SERVICE> {
+export class UserService implements Service<typeof USER_SERVICE> {
   readonly declaration = USER_SERVICE;
   readonly #table: Table<string, User>;
   readonly #limits: UserLimits;
   readonly #sessions: SessionService;
-  readonly #changed: OnUserChange;
+  readonly #onChange: OnUserChange;
   /** Told from the rows: when the first of them ends. */
-  #next = Number.POSITIVE_INFINITY;
+  #nextExpiry = Number.POSITIVE_INFINITY;
   readonly handlers: Handlers<typeof USER_SERVICE> = {
     'user.set': (argument, _command, at) => this.#set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
@@ -114,17 +118,18 @@ export class Users implements Service<typeof USER_SERVICE> {
     tables: Tables,
     sessions: SessionService,
     limits: UserLimits = toLimitValues(USER_SERVICE.limits),
-    changed: OnUserChange = () => {},
+    onChange: OnUserChange = () => {},
   ) {
     this.#sessions = sessions;
-    this.#changed = changed;
+    this.#onChange = onChange;
     this.#table = tables.open('users', stringKey, USER_ROW);
     this.#limits = limits;
   }
 
   onRestored(): void {
-    this.#next = Number.POSITIVE_INFINITY;
-    for (const [, { ends }] of this.#table.scan()) if (ends > 0) this.#next = Math.min(this.#next, ends);
+    this.#nextExpiry = Number.POSITIVE_INFINITY;
+    for (const [, { expiresAt }] of this.#table.scan())
+      if (expiresAt > 0) this.#nextExpiry = Math.min(this.#nextExpiry, expiresAt);
   }
 
   get size(): number {
@@ -140,74 +145,89 @@ export class Users implements Service<typeof USER_SERVICE> {
   }
 
   /** Whether the secret with that hash is one of the user's. Takes as long for a name that there is not. */
-  knows(name: string, hash: Buffer): boolean {
-    const [first = NO_HASH, second = NO_HASH] = this.#table.get(name)?.secrets ?? [];
-    const isFirst = timingSafeEqual(first, hash);
-    const isSecond = timingSafeEqual(second, hash);
-    return isFirst || isSecond;
+  verifySecret(name: string, hash: Buffer): boolean {
+    const [first = DUMMY_HASH, second = DUMMY_HASH] = this.#table.get(name)?.secretHashes ?? [];
+    const matchesFirst = timingSafeEqual(first, hash);
+    const matchesSecond = timingSafeEqual(second, hash);
+    return matchesFirst || matchesSecond;
   }
 
   #remove(name: string, at: Position): Outcome {
-    const isGone = this.#table.delete(name);
-    this.#dismissSessions(name, at);
+    const wasRemoved = this.#table.delete(name);
+    this.#revokeSessions(name, at);
     this.onRestored();
-    return result(encode(isGone ? name : null));
+    return result(encode(wasRemoved ? name : null));
   }
 
-  #dismissSessions(user: string, at: Position): void {
-    this.#changed({ user, revocation: { rights: [], sessions: this.#sessions.sessionsOf(user) } });
+  #revokeSessions(user: string, at: Position): void {
+    this.#onChange({ user, revocation: { rights: [], sessions: this.#sessions.sessionsOf(user) } });
     if (at.rules >= RULES_V4) this.#sessions.stopRenewals(user, at);
   }
 
-  #list([after, most]: ArgumentOf<'user.list'>, time: number): ResponsePage {
-    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
-    for (const [name, { rights, secrets, ends }] of this.#table.scan(after)) {
+  #list([after, limit]: ArgumentOf<'user.list'>, time: number): ResponsePage {
+    const page = new ResponsePage(Math.min(limit, this.#limits.user_rows_max));
+    for (const [name, { rights, secretHashes, expiresAt }] of this.#table.scan(after)) {
       if (name === after) continue;
-      if (!page.add([name, packPermissions(rights), secrets.length, ends === 0 ? 0 : Math.max(1, ends - time)])) break;
+      if (
+        !page.add([
+          name,
+          packPermissions(rights),
+          secretHashes.length,
+          expiresAt === 0 ? 0 : Math.max(1, expiresAt - time),
+        ])
+      )
+        break;
     }
     return page;
   }
 
   advance(at: Position): void {
     const { time } = at;
-    if (time < this.#next) return;
-    for (const [name, { ends }] of this.#table.scan()) {
-      if (ends === 0 || ends > time) continue;
+    if (time < this.#nextExpiry) return;
+    for (const [name, { expiresAt }] of this.#table.scan()) {
+      if (expiresAt === 0 || expiresAt > time) continue;
       this.#table.delete(name);
-      this.#dismissSessions(name, at);
+      this.#revokeSessions(name, at);
     }
     this.onRestored();
   }
 
   deadline(): number {
-    return this.#next;
+    return this.#nextExpiry;
   }
 
   resourceUsage(): ResourceUsage {
     return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
-  #set([name, packed, stay, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
+  #set([name, packedPermissions, secretsToKeep, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
-    if (at.rules < RULES_V4 && packed?.some(([level]) => level === 'backup')) return rejectMalformed('user.set');
-    const known = this.#table.get(name);
+    if (at.rules < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
+      return rejectMalformed('user.set');
+    const existing = this.#table.get(name);
     if (!USER_NAME_PATTERN.test(name)) return rejection('INVALID', `a user name must be ${USER_NAME_RULE}`);
     if (hash !== null && hash.length !== SECRET_HASH_BYTES)
       return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
-    const rights = packed === null ? known?.rights : unpackPermissions(packed);
+    const rights = packedPermissions === null ? existing?.rights : unpackPermissions(packedPermissions);
     if (rights === undefined) return rejection('NO_SUCH_USER', `user ${name} does not exist`, { name });
     if (!rights.every(({ names }) => isPrintable(names)))
       return rejection('INVALID', 'the names in a permission must not contain control characters');
-    if (known === undefined && this.#table.size >= this.#limits.users_max)
+    if (existing === undefined && this.#table.size >= this.#limits.users_max)
       return rejection('USER_LIMIT', `user limit reached (${this.#limits.users_max} per cluster): remove a user first`);
-    const kept = known === undefined ? [] : secretsOf(known).slice(0, stay);
+    const kept = existing === undefined ? [] : secretsOf(existing).slice(0, secretsToKeep);
     const secrets = [...(hash === null ? [] : [copySecret(hash, null)]), ...kept].slice(0, this.#limits.secrets_max);
-    this.#table.put(name, { rights, ...packSecrets(secrets), ends: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms) });
+    this.#table.put(name, {
+      rights,
+      ...packSecrets(secrets),
+      expiresAt: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms),
+    });
     // A new user must not inherit the sessions of a removed user with the same name.
-    if (known === undefined) this.#dismissSessions(name, at);
+    if (existing === undefined) this.#revokeSessions(name, at);
     else {
-      const revocation = keepsAll(known.rights, rights) ? null : { rights, sessions: this.#sessions.sessionsOf(name) };
-      this.#changed({ user: name, revocation });
+      const revocation = keepsAllPermissions(existing.rights, rights)
+        ? null
+        : { rights, sessions: this.#sessions.sessionsOf(name) };
+      this.#onChange({ user: name, revocation });
     }
     this.onRestored();
     return result(encode([packPermissions(rights), secrets.length]));
@@ -223,13 +243,13 @@ export class Users implements Service<typeof USER_SERVICE> {
     const others = replaces ? previous.filter((secret) => !secret.authority?.equals(authority)) : [];
     const kept = others.length > 0 ? others : previous;
     const secrets = [copySecret(hash, authority), ...kept].slice(0, this.#limits.secrets_max);
-    this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), ends: user.ends });
-    this.#changed({ user: name, revocation: null });
+    this.#table.put(name, { rights: user.rights, ...packSecrets(secrets), expiresAt: user.expiresAt });
+    this.#onChange({ user: name, revocation: null });
     return result(encode([packPermissions(user.rights), secrets.length]));
   }
 
-  #listAuthorities([after, most]: ArgumentOf<'user.authorities'>): Outcome {
-    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
+  #listAuthorities([after, limit]: ArgumentOf<'user.authorities'>): Outcome {
+    const page = new ResponsePage(Math.min(limit, this.#limits.user_rows_max));
     for (const [name, user] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;
@@ -252,16 +272,19 @@ function copySecret(hash: Buffer, authority: Buffer | null): StoredSecret {
   return { hash: Buffer.from(hash), authority: authority && Buffer.from(authority) };
 }
 
-function secretsOf({ secrets, authorities }: User): StoredSecret[] {
-  return secrets.map((hash, i) => ({ hash, authority: authorities?.[i] ?? null }));
+function secretsOf({ secretHashes, authorities }: User): StoredSecret[] {
+  return secretHashes.map((hash, i) => ({ hash, authority: authorities?.[i] ?? null }));
 }
 
-function packSecrets(secrets: readonly StoredSecret[]): Pick<User, 'secrets' | 'authorities'> {
+function packSecrets(secrets: readonly StoredSecret[]): Pick<User, 'secretHashes' | 'authorities'> {
   const authorities = secrets.map(({ authority }) => authority);
-  return { secrets: secrets.map(({ hash }) => hash), ...(authorities.some((id) => id !== null) && { authorities }) };
+  return {
+    secretHashes: secrets.map(({ hash }) => hash),
+    ...(authorities.some((id) => id !== null) && { authorities }),
+  };
 }
 
-function keepsAll(before: readonly Permission[], after: readonly Permission[]): boolean {
+function keepsAllPermissions(before: readonly Permission[], after: readonly Permission[]): boolean {
   return before.every((old) =>
     after.some(({ level, kind, names }) => level === old.level && kind === old.kind && names === old.names),
   );
