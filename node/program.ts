@@ -301,7 +301,8 @@ const [command, ...args] = process.argv.slice(2);
 if (command === 'recover' || command === 'verify-backup')
   void import('./recover/commands.js').then(({ runOfflineCommand }) => runOfflineCommand(command, args));
 else if (command === 'setup') import('./setup/setup.js').then(({ setUp }) => setUp(args, main)).catch(exitWithError);
-else if (command === 'reset') import('./setup/reset.js').then(({ reset }) => reset(args)).catch(exitWithError);
+else if (command === 'reset')
+  import('./setup/reset.js').then(({ resetMachine }) => resetMachine(args)).catch(exitWithError);
 else void main(process.argv.slice(2));
 
 function exitWithError(error: Error): never {

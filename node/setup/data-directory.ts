@@ -7,12 +7,12 @@ import { usage } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import { realFiles } from '../world/real-files.js';
-import type { Owner } from './files.js';
+import type { FileOwner } from './files.js';
 
 /** Directories with a node's state, including those that it has quarantined. */
-const STATE = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
+const STATE_DIRECTORIES = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
 /** The other entries that a node creates. */
-const OTHER =
+const OTHER_NODE_FILES =
   /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
 
@@ -34,15 +34,15 @@ export function checkUnused(data: string): void {
   if (!existsSync(data)) return;
   const conflict = readdirSync(data, { withFileTypes: true }).find((entry) => {
     const { name } = entry;
-    if (STATE.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
-    return name !== LOST_AND_FOUND && !OTHER.test(name);
+    if (STATE_DIRECTORIES.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
+    return name !== LOST_AND_FOUND && !OTHER_NODE_FILES.test(name);
   })?.name;
   if (conflict !== undefined)
     throw usage(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
 /** Gives the directory and the node's files in it to `owner`. */
-export function chownData(data: string, { uid, gid }: Owner): void {
+export function chownData(data: string, { uid, gid }: FileOwner): void {
   const chownAll = (path: string, isDirectory: boolean) => {
     lchownSync(path, uid, gid);
     if (!isDirectory) return;
@@ -51,7 +51,7 @@ export function chownData(data: string, { uid, gid }: Owner): void {
   };
   // The dot follows a symbolic link to the directory itself.
   lchownSync(`${data}/.`, uid, gid);
-  for (const entry of ownEntries(data)) chownAll(join(data, entry.name), entry.isDirectory());
+  for (const entry of listNodeEntries(data)) chownAll(join(data, entry.name), entry.isDirectory());
 }
 
 /**
@@ -63,7 +63,7 @@ export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
   if ([identityPath(data), deletedIdentityPath(data)].some(isIdentityFile)) return true;
   if (existsSync(restoreMarkerPath(data))) return true;
   const names = readdirSync(data).filter((name) => name !== LOST_AND_FOUND);
-  return names.every((name) => isClaimed && (STATE.test(name) || OTHER.test(name)));
+  return names.every((name) => isClaimed && (STATE_DIRECTORIES.test(name) || OTHER_NODE_FILES.test(name)));
 }
 
 /** Deletes the node's files, and no others, from a directory that setup has claimed or that `isNodeDirectory` accepts. */
@@ -73,7 +73,7 @@ export function clearData(data: string): void {
   // the next reset still recognizes the directory.
   const deleted = deletedIdentityPath(data);
   if (existsSync(identityPath(data))) renameSync(identityPath(data), deleted);
-  const others = ownEntries(data)
+  const others = listNodeEntries(data)
     .map(({ name }) => join(data, name))
     .filter((path) => path !== join(deleted));
   for (const path of [...others, deleted]) rmSync(path, { recursive: true, force: true });
@@ -88,6 +88,8 @@ function isIdentityFile(path: string): boolean {
   return existsSync(path) && /"incarnation":.*"founders":/s.test(readFileSync(path, 'latin1'));
 }
 
-function ownEntries(data: string) {
-  return readdirSync(data, { withFileTypes: true }).filter(({ name }) => STATE.test(name) || OTHER.test(name));
+function listNodeEntries(data: string) {
+  return readdirSync(data, { withFileTypes: true }).filter(
+    ({ name }) => STATE_DIRECTORIES.test(name) || OTHER_NODE_FILES.test(name),
+  );
 }

@@ -12,29 +12,29 @@ import { SETUP_HEADER } from '../startup/founding.js';
  * The folder of certificate and key. It belongs to the node, which replaces them when they are renewed. It is none of the data, which people copy and move, and
  * the settings are not in it: a node can change neither what it is told nor what runs as root.
  */
-export const CERTIFICATES = join(dirname(NODE_CONFIG_FILE), 'certificates');
+export const CERTIFICATE_DIRECTORY = join(dirname(NODE_CONFIG_FILE), 'certificates');
 
 /** Settings, by their names in the configuration file. */
 export type NodeSettings = Readonly<Record<string, unknown>>;
 
 /** The user and group ids of a system user. */
-export interface Owner {
+export interface FileOwner {
   readonly uid: number;
   readonly gid: number;
 }
 
 /** Writes certificate, key and settings. Only `owner` may read the key. The settings are written last: if they exist, the node can start. */
-export function writeNode(files: PemFiles, settings: NodeSettings, owner: Owner): void {
-  mkdirSync(CERTIFICATES, { recursive: true });
-  const paths = pemPathsIn(CERTIFICATES);
+export function writeNodeFiles(files: PemFiles, settings: NodeSettings, owner: FileOwner): void {
+  mkdirSync(CERTIFICATE_DIRECTORY, { recursive: true });
+  const paths = pemPathsIn(CERTIFICATE_DIRECTORY);
   writePemFiles(paths, files);
-  for (const path of [CERTIFICATES, ...Object.values(paths)]) chownSync(path, owner.uid, owner.gid);
-  for (const path of [...Object.values(paths), CERTIFICATES]) syncDirectory(path);
-  replaceFile(NODE_CONFIG_FILE, fileText({ ...settings, ...paths }));
+  for (const path of [CERTIFICATE_DIRECTORY, ...Object.values(paths)]) chownSync(path, owner.uid, owner.gid);
+  for (const path of [...Object.values(paths), CERTIFICATE_DIRECTORY]) syncDirectory(path);
+  replaceFile(NODE_CONFIG_FILE, formatConfigFile({ ...settings, ...paths }));
 }
 
 /** The text of the configuration file. */
-export function fileText(settings: NodeSettings): string {
+export function formatConfigFile(settings: NodeSettings): string {
   return `${SETUP_HEADER} All settings: concord-node --help\n${stringify({ version: 1, ...settings })}`;
 }
 

@@ -11,23 +11,23 @@ import { restoreBackup, restoredText } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
 import { createRealEnvironment } from '../world-real.js';
 import { checkStopped, checkUnused, chownData, readStoredIdentity } from './data-directory.js';
-import { writeNode } from './files.js';
-import { findUser, systemUser } from './operator.js';
-import type { Plan } from './plan.js';
-import { type SetupRecord, undoSetup, writeRecord } from './record.js';
-import { createServiceUser, hasSystemd, nearestExisting, SERVICE_USER, UNIT } from './service.js';
+import { writeNodeFiles } from './files.js';
+import { findUser, requireUser } from './operator.js';
+import type { SetupPlan } from './plan.js';
+import { type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
+import { createServiceUser, hasSystemd, nearestExistingPath, SERVICE_USER, UNIT_FILE } from './service.js';
 
 /** `from`: the backup to restore, or `-` for standard input. @throws ConcordError */
-export async function install({ config, settings, certificate }: Plan, from: string | undefined): Promise<void> {
+export async function install({ config, settings, certificate }: SetupPlan, from: string | undefined): Promise<void> {
   const { data } = config;
   const isFirst = 'peers' in settings;
   const user = hasSystemd() ? SERVICE_USER : 'root';
-  for (const directory of [data, dirname(NODE_CONFIG_FILE), ...(hasSystemd() ? [dirname(UNIT)] : [])])
+  for (const directory of [data, dirname(NODE_CONFIG_FILE), ...(hasSystemd() ? [dirname(UNIT_FILE)] : [])])
     checkWritable(directory);
   await checkStopped(data);
   const stored = await readStoredIdentity(data);
   if (stored === null) checkUnused(data);
-  else if (!isFirst || from !== undefined || !isAlone(stored, config))
+  else if (!isFirst || from !== undefined || !isSoleMember(stored, config))
     throw usage(
       `${data} holds node ${stored.node} of cluster ${clusterName(stored.cluster)}: name an empty directory with --data`,
     );
@@ -35,19 +35,19 @@ export async function install({ config, settings, certificate }: Plan, from: str
   const record: SetupRecord = {
     isFinished: false,
     data: stored === null ? data : null,
-    directories: missingDirectories(data),
+    directories: listMissingDirectories(data),
     createsUser: findUser(user) === null,
   };
   try {
-    writeRecord(record);
+    writeSetupRecord(record);
     // The service user must be able to pass through the parents. A recursive mkdir would never return in /proc.
     for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
     if (from !== undefined) await restore(config, from);
     else if (isFirst && stored === null) await createIdentity(config);
     if (record.createsUser) createServiceUser();
-    const owner = systemUser(user);
+    const owner = requireUser(user);
     chownData(data, owner);
-    writeNode(certificate, settings, owner);
+    writeNodeFiles(certificate, settings, owner);
   } catch (error) {
     await undoSetup(record);
     throw error;
@@ -55,16 +55,16 @@ export async function install({ config, settings, certificate }: Plan, from: str
 }
 
 /** A single node can get a new certificate. A node with fellow members would be locked out by it. */
-function isAlone({ node, cluster, members, firstMembers }: Identity, config: NodeConfig): boolean {
+function isSoleMember({ node, cluster, members, firstMembers }: Identity, config: NodeConfig): boolean {
   const isSame = node === config.id && clusterName(cluster) === config.cluster;
   return isSame && Object.keys(members).length === 0 && firstMembers.every((id) => id === node);
 }
 
 /** The settings forbid a start with an empty directory, so this identity is the node's only licence to bootstrap. */
 async function createIdentity(config: NodeConfig): Promise<void> {
-  const world = createRealEnvironment();
-  const own = await called<Own | null>((done) => ownIdentity(world, config, done));
-  if (own !== null) await called<Identity | null>((done) => keepIdentity(world.files, config.data, own, done));
+  const env = createRealEnvironment();
+  const identity = await called<Own | null>((done) => ownIdentity(env, config, done));
+  if (identity !== null) await called<Identity | null>((done) => keepIdentity(env.files, config.data, identity, done));
 }
 
 async function restore({ id, cluster, advertise: address, data }: NodeConfig, backup: string): Promise<void> {
@@ -74,7 +74,7 @@ async function restore({ id, cluster, advertise: address, data }: NodeConfig, ba
 }
 
 function checkWritable(directory: string): void {
-  const existing = nearestExisting(directory);
+  const existing = nearestExistingPath(directory);
   if (!statSync(existing).isDirectory()) throw usage(`${existing} is not a directory`);
   try {
     accessSync(existing, constants.W_OK);
@@ -83,6 +83,6 @@ function checkWritable(directory: string): void {
   }
 }
 
-function missingDirectories(path: string): string[] {
-  return existsSync(path) ? [] : [path, ...missingDirectories(dirname(path))];
+function listMissingDirectories(path: string): string[] {
+  return existsSync(path) ? [] : [path, ...listMissingDirectories(dirname(path))];
 }

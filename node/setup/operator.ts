@@ -8,7 +8,7 @@ import { addSecret } from '../../protocol/client/user-secrets.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secret.js';
 import { usage } from '../startup/own-identity.js';
 
-const USER_LENGTH_MAX = 64;
+const USER_NAME_LENGTH_MAX = 64;
 
 /** A user of this machine. */
 export interface SystemUser {
@@ -19,12 +19,12 @@ export interface SystemUser {
 }
 
 /** The person who called, also behind sudo. */
-export function caller(): SystemUser {
-  return systemUser(process.env['SUDO_USER'] || 'root');
+export function invokingUser(): SystemUser {
+  return requireUser(process.env['SUDO_USER'] || 'root');
 }
 
 /** @throws ConcordError USAGE if there is no such user */
-export function systemUser(name: string): SystemUser {
+export function requireUser(name: string): SystemUser {
   const user = findUser(name);
   if (user === null) throw usage(`\`getent passwd ${name}\` finds no such user on this machine`);
   return user;
@@ -48,10 +48,10 @@ export function checkOperator({ name, home }: SystemUser): void {
 }
 
 /** Deletes the secret that setup stored for this node, and its entry in `clusters.yaml`. Any other secret stays. */
-export function forgetOperator(who: SystemUser, node: { readonly id: string; readonly cluster: string }): void {
-  const folder = join(who.home, '.config', 'concord');
-  const [secret, clusters] = [join(folder, `${node.cluster}.secret`), join(folder, 'clusters.yaml')];
-  if (!existsSync(secret) || parseSecretList(readFileSync(secret, 'utf8'))?.[0].user !== operatorName(who, node.id))
+export function removeOperatorSecret(user: SystemUser, node: { readonly id: string; readonly cluster: string }): void {
+  const directory = join(user.home, '.config', 'concord');
+  const [secret, clusters] = [join(directory, `${node.cluster}.secret`), join(directory, 'clusters.yaml')];
+  if (!existsSync(secret) || parseSecretList(readFileSync(secret, 'utf8'))?.[0].user !== operatorName(user, node.id))
     return;
   rmSync(secret);
   if (!existsSync(clusters)) return;
@@ -64,34 +64,34 @@ export function forgetOperator(who: SystemUser, node: { readonly id: string; rea
 }
 
 function operatorName({ name }: SystemUser, id: string): string {
-  return `${name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x').slice(0, USER_LENGTH_MAX - id.length - 1)}-${id}`;
+  return `${name.replace(/[^A-Za-z0-9_.-]|^[^A-Za-z]/g, 'x').slice(0, USER_NAME_LENGTH_MAX - id.length - 1)}-${id}`;
 }
 
 /** Makes the caller an operator on this machine. Returns the name of the cluster for `--connect`. */
-export async function introduce(
+export async function createOperator(
   cluster: Cluster,
-  common: Pick<Secret, 'tls_name' | 'authorityId'>,
-  who: SystemUser,
+  tlsIdentity: Pick<Secret, 'tls_name' | 'authorityId'>,
+  user: SystemUser,
   node: { readonly id: string; readonly cluster: string; readonly address: string },
 ): Promise<string> {
   // Each machine has a secret of its own, so that a lost machine can be locked out alone.
-  const secret = generateSecret(operatorName(who, node.id), common);
+  const secret = generateSecret(operatorName(user, node.id), tlsIdentity);
   await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
   // A repeated setup replaces the secret of the interrupted one.
   await addSecret(cluster, secret, true);
-  const folder = join(who.home, '.config', 'concord');
-  for (const path of [join(who.home, '.config'), folder])
+  const directory = join(user.home, '.config', 'concord');
+  for (const path of [join(user.home, '.config'), directory])
     if (!existsSync(path)) {
       mkdirSync(path, { mode: 0o700 });
-      chownSync(path, who.uid, who.gid);
+      chownSync(path, user.uid, user.gid);
     }
-  const keep = (file: string, text: string) => {
-    writeFileSync(join(folder, file), text, { mode: 0o600 });
-    chownSync(join(folder, file), who.uid, who.gid);
+  const writePrivateFile = (file: string, text: string) => {
+    writeFileSync(join(directory, file), text, { mode: 0o600 });
+    chownSync(join(directory, file), user.uid, user.gid);
   };
-  keep(`${node.cluster}.secret`, `${secret.text}\n`);
-  const clusters = join(folder, 'clusters.yaml');
-  keep(
+  writePrivateFile(`${node.cluster}.secret`, `${secret.text}\n`);
+  const clusters = join(directory, 'clusters.yaml');
+  writePrivateFile(
     'clusters.yaml',
     withCluster(existsSync(clusters) ? readFileSync(clusters, 'utf8') : '', node.cluster, node.address),
   );

@@ -12,7 +12,7 @@ export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] 
   readonly updateService?: true;
 };
 
-export function readOptions(words: readonly string[]): SetupOptions {
+export function parseSetupOptions(args: readonly string[]): SetupOptions {
   const command = new Command('concord-node setup')
     .description(
       'Set up a node on this machine. With an invitation on standard input it joins that cluster; otherwise it starts a new one.',
@@ -30,19 +30,19 @@ export function readOptions(words: readonly string[]): SetupOptions {
     .option('--replicas <n>', 'replication factor of a new cluster (default: 3)')
     .option('--from <file>', 'restore a backup as a new cluster; - reads it from standard input')
     .option('--update-service', 'rewrite the systemd unit of a machine that is set up, and change nothing else');
-  return parseCommand<SetupOptions>(command, words);
+  return parseCommand<SetupOptions>(command, args);
 }
 
 /** `--help` ends the process. @throws ConcordError USAGE */
-export function parseCommand<Options extends object>(command: Command, words: readonly string[]): Options {
+export function parseCommand<Options extends object>(command: Command, args: readonly string[]): Options {
   command.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
     if (error.exitCode === 0) process.exit(0);
     throw usage(error.message.replace(/^error: /, ''));
   });
-  return command.parse([...words], { from: 'user' }).opts() as Options;
+  return command.parse([...args], { from: 'user' }).opts() as Options;
 }
 
 /** The options that become settings, as flags of a node. */
-export function flagsOf(options: SetupOptions): string[] {
+export function toNodeFlags(options: SetupOptions): string[] {
   return SETTING_OPTIONS.flatMap((name) => (options[name] === undefined ? [] : [`--${name}=${options[name]}`]));
 }

@@ -16,18 +16,18 @@ import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
 import type { JoinGrant } from '../requests/invited.js';
 import { INVITED_COMMAND } from '../requests/needs.js';
 import { usage } from '../startup/own-identity.js';
-import { CERTIFICATES, type NodeSettings } from './files.js';
-import { DEFAULT_DATA, DEFAULT_PORT, flagsOf, type SetupOptions } from './options.js';
+import { CERTIFICATE_DIRECTORY, type NodeSettings } from './files.js';
+import { DEFAULT_DATA, DEFAULT_PORT, type SetupOptions, toNodeFlags } from './options.js';
 
-const JOIN_MS_MAX = 20_000;
-const REACH_MS_MAX = 5000;
+const JOIN_TIMEOUT_MS = 20_000;
+const CONNECT_TIMEOUT_MS = 5000;
 /** The name of a cluster is also the DNS name in its certificate, and part of every secret. */
 const CLUSTER_NAME = /^[\w-]+(\.[\w-]+)*$/;
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
-const TOO_LATE =
+const INVITATION_EXPIRED_MESSAGE =
   'this invitation is no longer valid (invitations expire after an hour); this machine was not changed. Get a new one with `sudo concord invite` on a machine of the cluster';
 
-export interface Plan {
+export interface SetupPlan {
   readonly config: NodeConfig;
   /** The content of the settings file, without the paths of the certificate files. */
   readonly settings: NodeSettings;
@@ -35,50 +35,52 @@ export interface Plan {
 }
 
 /** Plans the first node of a new cluster. @throws ConcordError */
-export async function planFirstNode(options: SetupOptions): Promise<Plan> {
-  const { cluster } = validate(options);
+export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
+  const { cluster } = validateOptions(options);
   if (options.from !== undefined && options.replicas !== undefined)
     throw usage('a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later');
-  const badName = (why: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${why}`);
+  const badName = (reason: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${reason}`);
   if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
   const certificate = createSelfSigned(cluster);
   await Promise.resolve()
     .then(() => checkCredentials(parseCredentials(certificate, '')))
     .catch((error: Error) => Promise.reject(badName(error.message)));
   const advertise = options.advertise || chooseAddress(options.listen, readHostEnvironment().addresses);
-  const config = validate({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
-  await checkHttp(config, () => checkLoop(config));
+  const config = validateOptions({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
+  await withHttpPort(config, () => checkAdvertisedAddress(config));
   const settings = { ...settingsOf(config, options), peers: { [config.id]: advertise }, bootstrap: false };
   return { config, settings, certificate };
 }
 
 /** Plans a node that joins. A member sends the certificate, and checks that it can reach this machine. */
-export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<Plan> {
+export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<SetupPlan> {
   if (options.from !== undefined) throw usage('a backup starts a new cluster: omit either --from or the invitation');
   if (options.replicas !== undefined)
     throw usage('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
-  validate(options);
+  validateOptions(options);
   const { nodes, secret } = parseInvitation(invitation);
-  await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_MS_MAX }).catch((error: Error) => {
-    throw error instanceof ConcordError && error.code === 'LOGIN_FAILED'
-      ? new ConcordError(error.code, TOO_LATE)
-      : error;
-  });
-  const given = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
+  await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_TIMEOUT_MS }).catch(
+    (error: Error) => {
+      throw error instanceof ConcordError && error.code === 'LOGIN_FAILED'
+        ? new ConcordError(error.code, INVITATION_EXPIRED_MESSAGE)
+        : error;
+    },
+  );
+  const grant = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
     .value as JoinGrant;
-  const advertise = options.advertise || chooseAddress(options.listen, [await localHostTowards(nodes[0] ?? '')]);
+  const advertise = options.advertise || chooseAddress(options.listen, [await findLocalHost(nodes[0] ?? '')]);
   const listen = options.listen ?? (await wildcardFor(advertise));
-  const config = validate({ id: given.id, ...options, cluster: given.cluster, advertise, listen });
-  await checkHttp(config, async () => {
-    const close = await listenWithTls(new TlsNetwork(parseCredentials(given, given.tls_name)), listen);
+  const config = validateOptions({ id: grant.id, ...options, cluster: grant.cluster, advertise, listen });
+  await withHttpPort(config, async () => {
+    const close = await listenWithTls(new TlsNetwork(parseCredentials(grant, grant.tls_name)), listen);
     await cluster.admin(INVITED_COMMAND, { reach: advertise }).finally(close);
   });
-  const settings = { ...settingsOf(config, options), join: given.nodes, tls_name: given.tls_name };
-  return { config, settings, certificate: given };
+  const settings = { ...settingsOf(config, options), join: grant.nodes, tls_name: grant.tls_name };
+  return { config, settings, certificate: grant };
 }
 
 /** Applies the checks of a node's start to the options. Placeholders stand in for what is not known yet. */
-export function validate(options: SetupOptions): NodeConfig {
+export function validateOptions(options: SetupOptions): NodeConfig {
   const listen = options.listen ?? `0.0.0.0:${DEFAULT_PORT}`;
   for (const name of ['listen', 'advertise', 'http'] as const) {
     const address = options[name];
@@ -90,8 +92,8 @@ export function validate(options: SetupOptions): NodeConfig {
       `--advertise ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
     );
   const placeholder = `localhost:${DEFAULT_PORT}`;
-  const flags = flagsOf({ id: 'n1', data: DEFAULT_DATA, ...options, listen, advertise: advertise || placeholder });
-  const files = Object.entries(pemPathsIn(CERTIFICATES)).map(([name, path]) => `--${name}=${path}`);
+  const flags = toNodeFlags({ id: 'n1', data: DEFAULT_DATA, ...options, listen, advertise: advertise || placeholder });
+  const files = Object.entries(pemPathsIn(CERTIFICATE_DIRECTORY)).map(([name, path]) => `--${name}=${path}`);
   return readConfig([...flags, ...files, `--join=${placeholder}`], '');
 }
 
@@ -105,11 +107,11 @@ function settingsOf(config: NodeConfig, options: SetupOptions): NodeSettings {
 export function chooseAddress(listen: string | undefined, hosts: readonly string[]): string {
   const { host, port } = listen === undefined ? { host: '::', port: DEFAULT_PORT } : parseAddress(listen);
   if (listen !== undefined && !WILDCARDS.has(host)) return listen;
-  const ipv4 = hosts.filter((one) => net.isIPv4(one));
+  const ipv4 = hosts.filter((address) => net.isIPv4(address));
   const usable = ipv4.length > 0 || host === '0.0.0.0' ? ipv4 : hosts;
-  const [only, ...others] = usable.map((one) => formatAddress(one, port));
+  const [only, ...others] = usable.map((address) => formatAddress(address, port));
   if (only !== undefined && others.length === 0) return only;
-  const choices = only === undefined ? 'none' : [only, ...others].map((one) => quoteForPasting(one)).join(', ');
+  const choices = only === undefined ? 'none' : [only, ...others].map((address) => quoteForPasting(address)).join(', ');
   throw usage(
     `use --advertise host:port to choose the address at which other machines reach this one; its addresses: ${choices}`,
   );
@@ -123,17 +125,17 @@ async function wildcardFor(advertise: string): Promise<string> {
 }
 
 /** Holds the HTTP port during `task`, so that a clash with `listen` shows too. */
-async function checkHttp({ http }: NodeConfig, task: () => Promise<void>): Promise<void> {
+async function withHttpPort({ http }: NodeConfig, task: () => Promise<void>): Promise<void> {
   const server = http === '' ? null : await openPort(http, '--http');
   await task().finally(() => server?.close());
 }
 
 /** Checks that the port is free, and that the advertised address leads to it. */
-async function checkLoop({ listen, advertise }: NodeConfig): Promise<void> {
+async function checkAdvertisedAddress({ listen, advertise }: NodeConfig): Promise<void> {
   const server = await openPort(listen, '--listen');
   const socket = net.connect(parseAddress(advertise));
   try {
-    const signal = AbortSignal.timeout(REACH_MS_MAX);
+    const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
     await Promise.all([once(server, 'connection', { signal }), once(socket, 'connect', { signal })]);
   } catch (error) {
     const cause = (error as NodeJS.ErrnoException).code?.replace('ABORT_ERR', 'timeout');
@@ -165,7 +167,7 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
 }
 
 /** The address of this machine from which it reaches another one. */
-async function localHostTowards(address: string): Promise<string> {
+async function findLocalHost(address: string): Promise<string> {
   const socket = net.connect(parseAddress(address));
   await once(socket, 'connect');
   const host = socket.localAddress ?? '';

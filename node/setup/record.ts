@@ -8,10 +8,10 @@ import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { checkStopped, clearData } from './data-directory.js';
-import { CERTIFICATES, replaceFile } from './files.js';
+import { CERTIFICATE_DIRECTORY, replaceFile } from './files.js';
 import { removeService, removeServiceUser } from './service.js';
 
-const RECORD = join(dirname(NODE_CONFIG_FILE), 'setup.json');
+const RECORD_FILE = join(dirname(NODE_CONFIG_FILE), 'setup.json');
 
 export interface SetupRecord {
   readonly isFinished: boolean;
@@ -22,13 +22,13 @@ export interface SetupRecord {
   readonly createsUser: boolean;
 }
 
-export function readRecord(): SetupRecord | null {
-  return existsSync(RECORD) ? (JSON.parse(readFileSync(RECORD, 'utf8')) as SetupRecord) : null;
+export function readSetupRecord(): SetupRecord | null {
+  return existsSync(RECORD_FILE) ? (JSON.parse(readFileSync(RECORD_FILE, 'utf8')) as SetupRecord) : null;
 }
 
-export function writeRecord(record: SetupRecord): void {
-  mkdirSync(dirname(RECORD), { recursive: true });
-  replaceFile(RECORD, `${JSON.stringify(record, null, 2)}\n`);
+export function writeSetupRecord(record: SetupRecord): void {
+  mkdirSync(dirname(RECORD_FILE), { recursive: true });
+  replaceFile(RECORD_FILE, `${JSON.stringify(record, null, 2)}\n`);
 }
 
 /** Removes the node from this machine. It can be repeated after an interruption, because the record goes last. */
@@ -39,13 +39,13 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
     clearData(data);
   }
   const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
-  for (const path of [...Object.values(pemPathsIn(CERTIFICATES)), ...addresses]) rmSync(path, { force: true });
+  for (const path of [...Object.values(pemPathsIn(CERTIFICATE_DIRECTORY)), ...addresses]) rmSync(path, { force: true });
   for (const directory of directories) removeIfEmpty(directory);
   // Files that remain must not pass to whichever user gets the same uid next.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
-  for (const path of [NODE_CONFIG_FILE, RECORD])
+  for (const path of [NODE_CONFIG_FILE, RECORD_FILE])
     for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
-  for (const directory of [CERTIFICATES, dirname(NODE_CONFIG_FILE)]) removeIfEmpty(directory);
+  for (const directory of [CERTIFICATE_DIRECTORY, dirname(NODE_CONFIG_FILE)]) removeIfEmpty(directory);
 }
 
 function removeIfEmpty(directory: string): void {

@@ -13,23 +13,23 @@ import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
 import { usage } from '../startup/own-identity.js';
 import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
-import { caller, forgetOperator } from './operator.js';
+import { invokingUser, removeOperatorSecret } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
-import { validate } from './plan.js';
-import { readRecord, undoSetup } from './record.js';
+import { validateOptions } from './plan.js';
+import { readSetupRecord, undoSetup } from './record.js';
 import { hasSystemd } from './service.js';
 
-const ASK_MS = 5000;
+const MEMBERSHIP_TIMEOUT_MS = 5000;
 
 /** @throws ConcordError */
-export async function reset(words: readonly string[]): Promise<void> {
+export async function resetMachine(args: readonly string[]): Promise<void> {
   const command = new Command('concord-node reset')
     .description("Undo setup: delete the node's service, settings, certificate and data from this machine.")
     .option('--yes', 'confirm the deletion')
     .option('--force', 'reset even if the node is still a member, or its cluster does not respond');
-  const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, words);
+  const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, args);
   if (process.getuid?.() !== 0) throw usage('reset changes /etc: run it with sudo');
-  const record = readRecord();
+  const record = readSetupRecord();
   if (record === null && !isSetUp()) {
     process.stdout.write('this machine is not set up: nothing was changed\n');
     return;
@@ -38,19 +38,23 @@ export async function reset(words: readonly string[]): Promise<void> {
     throw usage(`${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
   // The operator may have moved the data since setup, so the settings count, not the record.
   const config = isSetUp() ? readSettings() : null;
-  const named = config?.data ?? record?.data ?? null;
-  const data = named !== null && isNodeDirectory(named, named === record?.data) ? named : null;
-  const kept = data === named ? '' : `Nothing in ${named} is deleted, because it has no identity.json of a node. `;
+  const configuredData = config?.data ?? record?.data ?? null;
+  const data =
+    configuredData !== null && isNodeDirectory(configuredData, configuredData === record?.data) ? configuredData : null;
+  const keptNotice =
+    data === configuredData
+      ? ''
+      : `Nothing in ${configuredData} is deleted, because it has no identity.json of a node. `;
   const warning = config === null || force ? '' : await checkRemoved(config);
-  if (named !== null && !hasSystemd()) await checkStopped(named);
+  if (configuredData !== null && !hasSystemd()) await checkStopped(configuredData);
   if (!yes) {
-    const what = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
-    throw usage(`this deletes ${what}. ${kept}${warning}Confirm with --yes`);
+    const targets = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
+    throw usage(`this deletes ${targets}. ${keptNotice}${warning}Confirm with --yes`);
   }
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
-  if (config !== null) forgetOperator(caller(), config);
+  if (config !== null) removeOperatorSecret(invokingUser(), config);
   process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
-  if (kept !== '') process.stdout.write(`  ${kept}If it holds a node's files, delete them yourself\n`);
+  if (keptNotice !== '') process.stdout.write(`  ${keptNotice}If it holds a node's files, delete them yourself\n`);
 }
 
 /** Release 0.2.0 could write invalid settings, which must not prevent a reset. */
@@ -60,7 +64,7 @@ function readSettings(): NodeConfig {
   } catch (error) {
     const { id, data } = Object(parse(readFileSync(NODE_CONFIG_FILE, 'utf8'))) as Record<string, unknown>;
     if (typeof id !== 'string' || typeof data !== 'string') throw error;
-    return validate({ id, data: resolve(dirname(NODE_CONFIG_FILE), data) });
+    return validateOptions({ id, data: resolve(dirname(NODE_CONFIG_FILE), data) });
   }
 }
 
@@ -86,7 +90,7 @@ async function checkRemoved(config: NodeConfig): Promise<string> {
 
 async function isStillMember(config: NodeConfig, nodes: string[], incarnation: string): Promise<boolean> {
   const env = { ...realEnv(), network: new TlsNetwork(readCredentials(config)) };
-  await using cluster = await connect({ nodes, env, timeout_ms: ASK_MS });
+  await using cluster = await connect({ nodes, env, timeout_ms: MEMBERSHIP_TIMEOUT_MS });
   const { rows } = await listMembers(cluster);
-  return rows.some(([, , known, state]) => known === incarnation && state !== 'removed');
+  return rows.some(([, , memberIncarnation, state]) => memberIncarnation === incarnation && state !== 'removed');
 }

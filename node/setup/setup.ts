@@ -30,58 +30,58 @@ import { usage } from '../startup/own-identity.js';
 import { checkStopped, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { install } from './install.js';
-import { caller, checkOperator, introduce } from './operator.js';
-import { readOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
-import { planFirstNode, planJoiningNode, validate } from './plan.js';
-import { readRecord, type SetupRecord, undoSetup, writeRecord } from './record.js';
-import { hasSystemd, planService, SERVICE, startService, UNIT, writeUnit } from './service.js';
+import { checkOperator, createOperator, invokingUser } from './operator.js';
+import { parseSetupOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
+import { planFirstNode, planJoiningNode, validateOptions } from './plan.js';
+import { readSetupRecord, type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
+import { hasSystemd, planService, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './service.js';
 
 /** Longest time until the node answers, ms: it may have to read its log first. */
-const START_MS_MAX = 60_000;
+const START_TIMEOUT_MS = 60_000;
 /** Longest wait until the new nodes have their copies, ms. */
-const SPREAD_MS_MAX = 60_000;
+const REPLICATION_TIMEOUT_MS = 60_000;
 /** Longest wait for an invitation on a machine that is set up, ms. A supervisor can leave standard input open. */
-const INVITATION_MS_MAX = 2000;
-const LOOK_MS = 500;
-const NODE_WORDS = ['--config', NODE_CONFIG_FILE];
+const INVITATION_TIMEOUT_MS = 2000;
+const POLL_INTERVAL_MS = 500;
+const NODE_ARGS = ['--config', NODE_CONFIG_FILE];
 const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
 const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
 /** Starts a node in this process with the given arguments. */
-type RunNode = (words: string[]) => void;
+type RunNode = (args: string[]) => void;
 
 /** Sets this machine up, or finishes a setup that was interrupted. @throws ConcordError */
-export async function setUp(words: readonly string[], run: RunNode): Promise<void> {
-  const options = readOptions(words);
+export async function setUp(args: readonly string[], run: RunNode): Promise<void> {
+  const options = parseSetupOptions(args);
   if (options.updateService) return updateService();
-  const record = readRecord();
-  if (isSetUp() && !isUnfinished(record)) return await keepSetup(options, run);
+  const record = readSetupRecord();
+  if (isSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
   if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the umask of the caller.
   process.umask(0o022);
-  checkOperator(caller());
-  const requested = validate(options);
+  checkOperator(invokingUser());
+  const requested = validateOptions(options);
   if (record !== null && !record.isFinished && (await canStartOver())) await undoSetup(record);
   if (isSetUp()) {
     checkSameSettings(options, requested);
     await readIgnoredInvitation(options);
   } else {
-    const invitation = STANDARD_INPUT.test(options.from ?? '') ? '' : await invitationIn(process.stdin);
+    const invitation = STANDARD_INPUT.test(options.from ?? '') ? '' : await readInvitationLine(process.stdin);
     const plan = invitation === '' ? await planFirstNode(options) : await planJoiningNode(invitation, options);
     if (hasSystemd()) planService(plan.config);
     await install(plan, options.from);
   }
-  await finish(run);
+  await finishSetup(run);
 }
 
-function say(text: string): void {
+function printLine(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
 /** The settings as the service sees them, without the variables of the caller. */
 function readSettings() {
   try {
-    return resolveConfig(NODE_WORDS, '', { ...readHostEnvironment(), variables: {} });
+    return resolveConfig(NODE_ARGS, '', { ...readHostEnvironment(), variables: {} });
   } catch (error) {
     const advice = 'Correct that file, or undo the setup with `concord-node reset --yes`';
     throw new ConcordError('BAD_CONFIG', `${(error as Error).message}. ${advice}`);
@@ -90,7 +90,7 @@ function readSettings() {
 
 /** Release 0.2.0 kept no record, and wrote the unit after the settings. */
 function isUnfinished(record: SetupRecord | null): boolean {
-  return record === null ? hasSystemd() && !existsSync(UNIT) && isWrittenBySetup() : !record.isFinished;
+  return record === null ? hasSystemd() && !existsSync(UNIT_FILE) && isWrittenBySetup() : !record.isFinished;
 }
 
 /** True if the node of an unfinished setup has never run, so that nothing is lost by undoing that setup. */
@@ -103,31 +103,31 @@ async function canStartOver(): Promise<boolean> {
 
 function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
   const { config } = readSettings();
-  const name = SETTING_OPTIONS.find((one) => options[one] !== undefined && requested[one] !== config[one]);
+  const name = SETTING_OPTIONS.find((option) => options[option] !== undefined && requested[option] !== config[option]);
   if (name === undefined) return;
   const advice = `omit --${name} to finish that setup, or run \`concord-node reset --yes\` to start again`;
   throw usage(`an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
 }
 
 /** Handles a machine that is set up already. */
-async function keepSetup(options: SetupOptions, run: RunNode): Promise<void> {
+async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise<void> {
   const isInvited = await readIgnoredInvitation(options);
   if (process.getuid?.() === 0 && isWrittenBySetup()) {
     const { config } = readSettings();
     const identity = await readStoredIdentity(config.data);
     if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is already set up');
   }
-  say(`this machine is already set up (see ${NODE_CONFIG_FILE}): nothing was changed`);
+  printLine(`this machine is already set up (see ${NODE_CONFIG_FILE}): nothing was changed`);
   if (isInvited || options.from !== undefined)
-    say(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
+    printLine(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
   // If this fails, the node's start reports the reason.
-  if (await isNodeRunning().catch(() => false)) say('its node is already running');
-  else run(NODE_WORDS);
+  if (await isNodeRunning().catch(() => false)) printLine('its node is already running');
+  else run(NODE_ARGS);
 }
 
 async function isNodeRunning(): Promise<boolean> {
-  return await isDirectoryLocked(resolveConfig(NODE_WORDS, '', readHostEnvironment()).config.data, 'node');
+  return await isDirectoryLocked(resolveConfig(NODE_ARGS, '', readHostEnvironment()).config.data, 'node');
 }
 
 /**
@@ -136,8 +136,8 @@ async function isNodeRunning(): Promise<boolean> {
  */
 async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
   if (STANDARD_INPUT.test(from ?? '') || process.stdin.isTTY) return false;
-  const timer = setTimeout(() => process.stdin.destroy(), INVITATION_MS_MAX);
-  const invitation = await invitationIn(process.stdin).catch(() => '');
+  const timer = setTimeout(() => process.stdin.destroy(), INVITATION_TIMEOUT_MS);
+  const invitation = await readInvitationLine(process.stdin).catch(() => '');
   clearTimeout(timer);
   if (invitation === '') return false;
   // Without root, the certificate is unreadable.
@@ -150,42 +150,46 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
 
 async function isFromOtherCluster(invitation: string): Promise<boolean> {
   const { secret } = parseInvitation(invitation);
-  const own = await readCertificates(readSettings().config);
-  return own === null || own.name !== secret.tls_name || !own.authorities.some((id) => id.equals(secret.authorityId));
+  const credentials = await readCertificates(readSettings().config);
+  return (
+    credentials === null ||
+    credentials.name !== secret.tls_name ||
+    !credentials.authorities.some((id) => id.equals(secret.authorityId))
+  );
 }
 
 function updateService(): void {
   if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
-  if (!isSetUp() || !existsSync(UNIT))
+  if (!isSetUp() || !existsSync(UNIT_FILE))
     throw usage('this machine has no service to update: run `concord-node setup` without the flag');
   writeUnit(planService(readSettings().config));
-  say(`✓ ${UNIT} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE}`);
+  printLine(`✓ ${UNIT_FILE} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE_NAME}`);
 }
 
 /** Starts the node and makes the caller an operator. Each step can be repeated. */
-async function finish(run: RunNode): Promise<void> {
-  const told = readSettings();
-  const { config } = told;
-  checkBootstrap(told);
+async function finishSetup(run: RunNode): Promise<void> {
+  const resolved = readSettings();
+  const { config } = resolved;
+  checkBootstrap(resolved);
   if (hasSystemd()) {
     writeUnit(planService(config));
     startService();
   } else {
     await checkStopped(config.data);
-    run(NODE_WORDS);
+    run(NODE_ARGS);
   }
-  const result = await introduced(config, config.peers.has(config.id)).catch((error: Error) => {
-    const log = hasSystemd() ? `\`journalctl -u ${SERVICE}\`` : "the node's log";
+  const result = await completeJoin(config, config.peers.has(config.id)).catch((error: Error) => {
+    const log = hasSystemd() ? `\`journalctl -u ${SERVICE_NAME}\`` : "the node's log";
     const advice = `See ${log}. Then run setup again to finish, or \`concord-node reset --yes\` to undo it`;
     throw new ConcordError('START_FAILED', `the setup of ${config.id} is unfinished: ${error.message}. ${advice}`);
   });
-  const record = readRecord();
-  if (record !== null) writeRecord({ ...record, isFinished: true });
-  say(result);
+  const record = readSetupRecord();
+  if (record !== null) writeSetupRecord({ ...record, isFinished: true });
+  printLine(result);
 }
 
 /** The first line of standard input; '' when that is a terminal or empty. */
-async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
+async function readInvitationLine(input: NodeJS.ReadStream): Promise<string> {
   if (input.isTTY) return '';
   let bytes = Buffer.alloc(0);
   for await (const chunk of input) {
@@ -200,23 +204,23 @@ async function invitationIn(input: NodeJS.ReadStream): Promise<string> {
 }
 
 /** Waits until the node is a member. Returns what to do next, as text for the person. */
-async function introduced(config: NodeConfig, isFirst: boolean): Promise<string> {
+async function completeJoin(config: NodeConfig, isFirst: boolean): Promise<string> {
   const credentials = await readCertificates(config);
   if (credentials === null) throw new ConcordError('START_FAILED', 'the node has no certificate');
   const { id, advertise: address, cluster: name } = config;
-  await using cluster = await connected(credentials, address);
-  const common = { tls_name: credentials.name, authorityId: credentials.rootId };
-  const known = await introduce(cluster, common, caller(), { id, cluster: name, address });
+  await using cluster = await connectWhenJoined(credentials, address);
+  const tlsIdentity = { tls_name: credentials.name, authorityId: credentials.rootId };
+  const connectName = await createOperator(cluster, tlsIdentity, invokingUser(), { id, cluster: name, address });
   if (isFirst)
     return [
-      readRecord()?.data === null
+      readSetupRecord()?.data === null
         ? `✓ ${id} at ${address} resumed the cluster ${name} with the existing data in ${config.data}. ` +
           'Its certificate is new, so clients need new secrets'
         : `✓ ${id} at ${address} started the cluster ${name}`,
-      ...formatJoinInstructions(formatInvitation(await createInvitation(cluster, common)))
+      ...formatJoinInstructions(formatInvitation(await createInvitation(cluster, tlsIdentity)))
         .split('\n')
         .map((line) => `  ${line}`),
-      `  open the TUI:  concord --connect ${known}`,
+      `  open the TUI:  concord --connect ${connectName}`,
     ].join('\n');
   return `✓ ${id} at ${address} is a member. ${await describeSafety(cluster)}`;
 }
@@ -227,28 +231,28 @@ async function describeSafety(cluster: Cluster): Promise<string> {
     return `With a replication factor of ${replicas}, the cluster tolerates no node failure: see \`concord replicas\``;
   return cluster.members.length < 3
     ? 'Add a third machine to tolerate the failure of any one node'
-    : await spread(cluster);
+    : await waitForReplicas(cluster);
 }
 
 /** Waits until three nodes have each shard, so that any one of them may be lost. That takes seconds in a new cluster, and longer in a large one. */
-async function spread(cluster: Cluster): Promise<string> {
+async function waitForReplicas(cluster: Cluster): Promise<string> {
   process.stderr.write('the node has joined; waiting for shard replicas to move to it\n');
-  const end = performance.now() + SPREAD_MS_MAX;
-  while (performance.now() < end) {
+  const deadline = performance.now() + REPLICATION_TIMEOUT_MS;
+  while (performance.now() < deadline) {
     const { value } = await cluster.read('shard.map', []);
-    const isSpread = (value as ResultOf<'shard.map'>).every(
+    const isReplicated = (value as ResultOf<'shard.map'>).every(
       ([, replicas, , , settled]) => settled && replicas.length > 2,
     );
-    if (isSpread) return 'The cluster tolerates the failure of any one node';
-    await sleep(LOOK_MS);
+    if (isReplicated) return 'The cluster tolerates the failure of any one node';
+    await sleep(POLL_INTERVAL_MS);
   }
   return 'The cluster will tolerate the failure of any one node once the replicas have moved: see `concord status`';
 }
 
-async function connected(credentials: Credentials, address: string): Promise<Cluster> {
+async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {
   const env = { ...realEnv(), network: new TlsNetwork(credentials) };
-  const cluster = await connect({ nodes: [address], env, timeout_ms: START_MS_MAX });
+  const cluster = await connect({ nodes: [address], env, timeout_ms: START_TIMEOUT_MS });
   // The node can answer this only after it has joined.
-  await listMembers(cluster, { timeout_ms: START_MS_MAX });
+  await listMembers(cluster, { timeout_ms: START_TIMEOUT_MS });
   return cluster;
 }

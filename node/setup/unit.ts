@@ -11,20 +11,20 @@ export interface UnitOptions {
   /** Other files that the node reads. */
   readonly readable?: readonly string[];
   /** The node listens on a port below 1024. */
-  readonly hasLowPort?: boolean;
+  readonly hasPrivilegedPort?: boolean;
 }
 
 /** systemd expands or rejects these characters, by rules that differ between settings and between its versions. */
-const UNSAFE = /["'\\%$\p{Cc}]/u;
-const HOMES = ['/home', '/root', '/run/user'];
-const TEMPORARY = ['/tmp', '/var/tmp'];
+const UNSAFE_CHARACTERS = /["'\\%$\p{Cc}]/u;
+const HOME_DIRECTORIES = ['/home', '/root', '/run/user'];
+const TEMP_DIRECTORIES = ['/tmp', '/var/tmp'];
 
 /** @throws ConcordError USAGE if a path cannot be written into a unit */
-export function renderUnit({ program, user, writable, readable = [], hasLowPort = false }: UnitOptions): string {
+export function renderUnit({ program, user, writable, readable = [], hasPrivilegedPort = false }: UnitOptions): string {
   const paths = [...program, ...writable, ...readable];
-  const uses = (roots: readonly string[]) =>
+  const usesAny = (roots: readonly string[]) =>
     paths.some((path) => roots.some((root) => `${path}/`.startsWith(`${root}/`)));
-  const capabilities = hasLowPort ? 'CAP_NET_BIND_SERVICE' : '';
+  const capabilities = hasPrivilegedPort ? 'CAP_NET_BIND_SERVICE' : '';
   return `# Written by \`concord-node setup\`. Keep your own changes in a drop-in: systemctl edit concord-node
 [Unit]
 Description=Concord node
@@ -49,8 +49,8 @@ LimitNOFILE=65536
 ProtectSystem=strict
 # With "-", a missing directory is reported by the node, with instructions.
 ReadWritePaths=${writable.map((path) => quote(path, '-')).join(' ')}
-ProtectHome=${uses(HOMES) ? 'read-only' : 'yes'}
-PrivateTmp=${uses(TEMPORARY) ? 'no' : 'yes'}
+ProtectHome=${usesAny(HOME_DIRECTORIES) ? 'read-only' : 'yes'}
+PrivateTmp=${usesAny(TEMP_DIRECTORIES) ? 'no' : 'yes'}
 PrivateDevices=yes
 ProtectClock=yes
 ProtectControlGroups=yes
@@ -82,7 +82,7 @@ WantedBy=multi-user.target
 }
 
 function quote(path: string, prefix = ''): string {
-  const [unsafe] = UNSAFE.exec(path) ?? [];
+  const [unsafe] = UNSAFE_CHARACTERS.exec(path) ?? [];
   if (unsafe !== undefined)
     throw usage(
       `${JSON.stringify(path)} contains ${JSON.stringify(unsafe)}, which is special in a systemd unit: ` +

@@ -8,9 +8,9 @@ import { parse } from 'yaml';
 import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../node/native-error.js';
 import { validateSetting } from '../../node/setting-values.js';
 import { checkUnused, clearData, isNodeDirectory } from '../../node/setup/data-directory.js';
-import { fileText } from '../../node/setup/files.js';
+import { formatConfigFile } from '../../node/setup/files.js';
 import { withCluster } from '../../node/setup/operator.js';
-import { chooseAddress, validate } from '../../node/setup/plan.js';
+import { chooseAddress, validateOptions } from '../../node/setup/plan.js';
 import { renderUnit, type UnitOptions } from '../../node/setup/unit.js';
 import { formatJoinInstructions } from '../../protocol/client/invitation.js';
 import { SETTINGS } from '../../protocol/settings.js';
@@ -31,19 +31,19 @@ describe('concord-node setup', () => {
 
   it('writes settings that a node accepts', () => {
     const settings = { id: 'n1', listen: '0.0.0.0:7101', data: '/var/lib/concord', join: ['10.0.0.11:7101'] };
-    const { version, ...stored } = parse(fileText(settings)) as Record<string, unknown>;
+    const { version, ...stored } = parse(formatConfigFile(settings)) as Record<string, unknown>;
     expect([version, stored]).to.deep.equal([1, settings]);
     for (const name of ['id', 'listen', 'data', 'join'] as const)
       expect(validateSetting(SETTINGS[name], stored[name]), name).to.equal(null);
   });
 
   it('rejects an invalid option before the other settings are known', () => {
-    expect(() => validate({ advertise: '10.0.0.1' })).to.throw(/advertise/);
-    expect(() => validate({ advertise: '0.0.0.0:7101' })).to.throw(/is a wildcard/);
-    expect(() => validate({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
-    expect(() => validate({ id: '1st' })).to.throw(/id: /);
-    expect(() => validate({ replicas: '0' })).to.throw(/replicas: /);
-    expect(validate({ data: 'relative' }).data).to.equal(join(process.cwd(), 'relative'));
+    expect(() => validateOptions({ advertise: '10.0.0.1' })).to.throw(/advertise/);
+    expect(() => validateOptions({ advertise: '0.0.0.0:7101' })).to.throw(/is a wildcard/);
+    expect(() => validateOptions({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
+    expect(() => validateOptions({ id: '1st' })).to.throw(/id: /);
+    expect(() => validateOptions({ replicas: '0' })).to.throw(/replicas: /);
+    expect(validateOptions({ data: 'relative' }).data).to.equal(join(process.cwd(), 'relative'));
   });
 
   it('advertises the only IPv4 address, or else the only IPv6 address', () => {
@@ -135,7 +135,7 @@ describe('the systemd unit', () => {
     expect(linesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
     expect(linesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
     expect(linesOf({ writable: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
-    expect(linesOf({ hasLowPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
+    expect(linesOf({ hasPrivilegedPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
   });
 
   if (existsSync(ANALYZE))
@@ -143,7 +143,7 @@ describe('the systemd unit', () => {
       const folder = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(folder, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];
-      writeFileSync(unit, renderUnit({ ...plain, program, writable: ['/tmp/my data'], hasLowPort: true }));
+      writeFileSync(unit, renderUnit({ ...plain, program, writable: ['/tmp/my data'], hasPrivilegedPort: true }));
       const analyze = (...words: string[]) => spawnSync(ANALYZE, [...words, unit], { encoding: 'utf8' });
       const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
       rmSync(folder, { recursive: true });
