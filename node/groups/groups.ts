@@ -22,7 +22,7 @@ import { type MachineLimits, ServiceCounts } from '../services/machines.js';
 import type { MessageStore } from '../services/messages/messages.js';
 import type { SessionService } from '../services/sessions.js';
 import type { UserService } from '../services/users/users.js';
-import { whyElsewhere } from '../shards/queue-shards.js';
+import { checkShard } from '../shards/queue-shards.js';
 import { DirtyLimit } from './dirty-limit.js';
 import { createRaftGroup, type SharedRaftOptions } from './group-core.js';
 import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
@@ -211,7 +211,7 @@ export class Groups {
       const [messages] = this.messageStoresOf(request.group);
       return this.replica(request.group)?.suspended ? 1 : (messages?.find(queue)?.size ?? 0);
     };
-    return whyElsewhere(request, this.#machines.messageStores.size, messageCount);
+    return checkShard(request, this.#machines.messageStores.size, messageCount);
   }
 
   /**

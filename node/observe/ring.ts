@@ -2,7 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { shardGroupNames } from '../../protocol/shards.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import { explain, whyInWords } from '../shards/explain.js';
+import { describePlacement, explainPlacement } from '../shards/explain.js';
 
 /** What it answers to `ring`. */
 export type RingReport =
@@ -33,7 +33,7 @@ export function buildRingReport(map: ClusterMap, name: string): RingReport {
     return { nodes };
   }
   const activeMembers = members.filter(({ state }) => state === 'member').map(({ id }) => id);
-  const explanation = explain(
+  const explanation = explainPlacement(
     name,
     placements.map(({ replicas, leader }) => ({ replicas, leader: leader || null })),
     activeMembers,
@@ -41,5 +41,5 @@ export function buildRingReport(map: ClusterMap, name: string): RingReport {
   );
   const { group } = explanation;
   const { replicas = [], leader = '', epoch = 0 } = map.placement(group) ?? {};
-  return { name, group, replicas, leader: leader || null, epoch, why: whyInWords(name, explanation) };
+  return { name, group, replicas, leader: leader || null, epoch, why: describePlacement(name, explanation) };
 }

@@ -18,7 +18,7 @@ import {
   type ShardMove,
 } from '../services/entry.js';
 import { planPlacements } from '../shards/plan.js';
-import { votersAmong } from '../shards/voters.js';
+import { chooseVoters } from '../shards/voters.js';
 
 /** Shards whose replicas move at the same time. */
 const CONCURRENT_MOVES_MAX = 2;
@@ -161,8 +161,8 @@ export class PlacementController {
   ): void {
     const { raft } = this.#coordination;
     const { voters: currentVoters } = raft.view().configuration;
-    const voters = votersAmong(
-      staying.map(({ id, since }) => ({ id, since, up: this.#host.isConnected(id), lost: lost.has(id) })),
+    const voters = chooseVoters(
+      staying.map(({ id, since }) => ({ id, since, isUp: this.#host.isConnected(id), isLost: lost.has(id) })),
       currentVoters,
       map.replicas,
       map.zoneOf,

@@ -7,15 +7,15 @@ import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/repli
 
 /** At most `most` replicas are in one failure domain, and at most `fullest` domains have that many. */
 export interface ZoneLimit {
-  readonly most: number;
-  readonly fullest: number;
+  readonly replicas_max: number;
+  readonly fullDomains_max: number;
 }
 
 /** The limit that only the most even spreads of `replicas` over `nodes` satisfy. */
 export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
   const counts = spreadEvenly(domainSizes(nodes, zoneOf), replicas);
-  const [most = 0] = counts;
-  return { most, fullest: counts.filter((count) => count === most).length };
+  const [replicas_max = 0] = counts;
+  return { replicas_max, fullDomains_max: counts.filter((count) => count === replicas_max).length };
 }
 
 /** False if every choice of `nodes` is spread equally well: they share one zone, or no two share any. */
@@ -25,7 +25,7 @@ export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneLookup): boo
 }
 
 /** A node that a shard may be given. */
-export interface Option {
+export interface NodeOption {
   readonly node: string;
   /** Finite; may be negative. */
   readonly cost: number;
@@ -34,31 +34,31 @@ export interface Option {
 }
 
 /** The cost of one more shard on a node that has `load` of them. It must not fall as the load rises. Infinity: the node takes no more. */
-export type Burden = (load: number) => number;
+export type LoadCost = (load: number) => number;
 
 /** An option of a shard. */
-interface Seat {
-  readonly place: NodeSeats;
+interface FlowEdge {
+  readonly vertex: FlowVertex;
   readonly cost: number;
   /** All options of the same shard. */
-  readonly shard: readonly Seat[];
+  readonly shardEdges: readonly FlowEdge[];
   readonly domain: string;
   readonly limit: ZoneLimit | undefined;
-  taken: boolean;
+  isAssigned: boolean;
 }
 
 /** A node. */
-interface NodeSeats {
+interface FlowVertex {
   readonly node: string;
-  readonly seats: Seat[];
+  readonly edges: FlowEdge[];
   load: number;
   /** The least cost of bringing one more shard to this node, where other shards may make room for it; Infinity when there is no way. */
   distance: number;
   /** The last step of the cheapest way: the seat that is taken here, and the seat of the same shard that is given up for it, except in the first step. */
-  take: Seat | undefined;
-  give: Seat | undefined;
+  acquired: FlowEdge | undefined;
+  released: FlowEdge | undefined;
   /** True when `distance` is final. */
-  settled: boolean;
+  isSettled: boolean;
   /** Potentials are chosen such that, after subtracting their difference, no step has a negative cost: Dijkstra's algorithm requires that. */
   potential: number;
 }
@@ -70,102 +70,117 @@ interface NodeSeats {
  * `limits`: by shard. A limit amounts to a layer of capacities between the shard and its nodes, so the problem remains
  * a flow. The layer is not built: it only decides which steps exist.
  */
-export function assign(
-  shards: readonly (readonly Option[])[],
+export function assignReplicas(
+  shards: readonly (readonly NodeOption[])[],
   copies: number,
-  burden: Burden,
+  loadCost: LoadCost,
   limits: readonly ZoneLimit[] = [],
 ): string[][] {
-  const places = new Map<string, NodeSeats>();
-  const table: Seat[][] = [];
+  const vertices = new Map<string, FlowVertex>();
+  const edgesByShard: FlowEdge[][] = [];
   for (const [i, options] of shards.entries()) {
-    const shard: Seat[] = [];
-    table.push(shard);
+    const shardEdges: FlowEdge[] = [];
+    edgesByShard.push(shardEdges);
     for (const { node, cost, domain = '' } of options) {
-      const place = places.get(node) ?? makePlace(node);
-      places.set(node, place);
-      const seat = { place, cost, shard, domain, limit: limits[i], taken: false };
-      shard.push(seat);
-      place.seats.push(seat);
+      const vertex = vertices.get(node) ?? createVertex(node);
+      vertices.set(node, vertex);
+      const edge = { vertex, cost, shardEdges, domain, limit: limits[i], isAssigned: false };
+      shardEdges.push(edge);
+      vertex.edges.push(edge);
     }
   }
   // At any time, the copies that were given out have the least total cost. Adding the next copy in the cheapest way keeps that true.
-  const all = [...places.values()];
-  for (const shard of table) for (let copy = 0; copy < copies; copy++) addCopy(shard, all, burden);
-  return table.map((shard) => shard.filter(({ taken }) => taken).map(({ place }) => place.node));
+  const allVertices = [...vertices.values()];
+  for (const shard of edgesByShard) for (let copy = 0; copy < copies; copy++) addReplica(shard, allVertices, loadCost);
+  return edgesByShard.map((shard) => shard.filter(({ isAssigned }) => isAssigned).map(({ vertex }) => vertex.node));
 }
 
-function makePlace(node: string): NodeSeats {
+function createVertex(node: string): FlowVertex {
   const distance = Number.POSITIVE_INFINITY;
-  return { node, seats: [], load: 0, distance, take: undefined, give: undefined, settled: false, potential: 0 };
+  return {
+    node,
+    edges: [],
+    load: 0,
+    distance,
+    acquired: undefined,
+    released: undefined,
+    isSettled: false,
+    potential: 0,
+  };
 }
 
-function addCopy(shard: readonly Seat[], places: readonly NodeSeats[], burden: Burden): void {
-  for (const place of places) {
-    place.distance = Number.POSITIVE_INFINITY;
-    place.settled = false;
+function addReplica(shard: readonly FlowEdge[], vertices: readonly FlowVertex[], loadCost: LoadCost): void {
+  for (const vertex of vertices) {
+    vertex.distance = Number.POSITIVE_INFINITY;
+    vertex.isSettled = false;
   }
-  const fits = roomIn(shard);
-  for (const seat of shard) if (!seat.taken && fits(seat)) step(seat, undefined, seat.cost);
+  const isAllowed = zoneFilterOf(shard);
+  for (const edge of shard) if (!edge.isAssigned && isAllowed(edge)) relax(edge, undefined, edge.cost);
 
   // A way that ends at this node, or at one that is further ahead, costs at least `ahead(next) + rest`.
-  const rest = Math.min(...places.map(({ potential, load }) => potential + burden(load)));
-  let end: NodeSeats | undefined;
-  let least = Number.POSITIVE_INFINITY;
-  for (let next = nearest(places); next && ahead(next) + rest < least; next = nearest(places)) {
-    next.settled = true;
-    const cost = next.distance + burden(next.load);
-    if (cost < least) [end, least] = [next, cost];
-    for (const give of next.seats) if (give.taken) moveOn(give);
+  const sinkCost = Math.min(...vertices.map(({ potential, load }) => potential + loadCost(load)));
+  let end: FlowVertex | undefined;
+  let bestCost = Number.POSITIVE_INFINITY;
+  for (
+    let next = nearestUnsettled(vertices);
+    next && reducedDistance(next) + sinkCost < bestCost;
+    next = nearestUnsettled(vertices)
+  ) {
+    next.isSettled = true;
+    const cost = next.distance + loadCost(next.load);
+    if (cost < bestCost) [end, bestCost] = [next, cost];
+    for (const released of next.edges) if (released.isAssigned) relaxMovesFrom(released);
   }
   if (!end) throw new Error('no node can take another replica');
-  for (const place of places) place.potential += Math.min(ahead(place), least - rest);
+  for (const vertex of vertices) vertex.potential += Math.min(reducedDistance(vertex), bestCost - sinkCost);
 
   end.load++;
-  for (let place: NodeSeats | undefined = end; place; place = place.give?.place) {
-    if (place.take) place.take.taken = true;
-    if (place.give) place.give.taken = false;
+  for (let vertex: FlowVertex | undefined = end; vertex; vertex = vertex.released?.vertex) {
+    if (vertex.acquired) vertex.acquired.isAssigned = true;
+    if (vertex.released) vertex.released.isAssigned = false;
   }
 }
 
 /** Looks for other nodes that the shard of a seat could take instead, to make room there. */
-function moveOn(give: Seat): void {
-  const left = give.place.distance - give.cost;
-  const fits = roomIn(give.shard, give);
-  for (const take of give.shard)
-    if (!take.taken && left + take.cost < take.place.distance && fits(take)) step(take, give, left + take.cost);
+function relaxMovesFrom(released: FlowEdge): void {
+  const baseDistance = released.vertex.distance - released.cost;
+  const isAllowed = zoneFilterOf(released.shardEdges, released);
+  for (const acquired of released.shardEdges)
+    if (!acquired.isAssigned && baseDistance + acquired.cost < acquired.vertex.distance && isAllowed(acquired))
+      relax(acquired, released, baseDistance + acquired.cost);
 }
 
-const ALWAYS = () => true;
+const ALLOW_ALL = () => true;
 
 /** Returns whether the shard's zone limit allows one more seat, after the shard has given up `give`. */
-function roomIn(shard: readonly Seat[], give?: Seat): (take: Seat) => boolean {
+function zoneFilterOf(shard: readonly FlowEdge[], released?: FlowEdge): (acquired: FlowEdge) => boolean {
   const limit = shard[0]?.limit;
-  if (limit === undefined) return ALWAYS;
+  if (limit === undefined) return ALLOW_ALL;
   const counts = new Map<string, number>();
-  let full = 0;
-  for (const seat of shard) {
-    if (!seat.taken || seat === give) continue;
-    const count = (counts.get(seat.domain) ?? 0) + 1;
-    counts.set(seat.domain, count);
-    if (count === limit.most) full++;
+  let fullDomains = 0;
+  for (const edge of shard) {
+    if (!edge.isAssigned || edge === released) continue;
+    const count = (counts.get(edge.domain) ?? 0) + 1;
+    counts.set(edge.domain, count);
+    if (count === limit.replicas_max) fullDomains++;
   }
-  const most = full < limit.fullest ? limit.most : limit.most - 1;
-  return ({ domain }) => (counts.get(domain) ?? 0) < most;
+  const allowed = fullDomains < limit.fullDomains_max ? limit.replicas_max : limit.replicas_max - 1;
+  return ({ domain }) => (counts.get(domain) ?? 0) < allowed;
 }
 
-function step(take: Seat, give: Seat | undefined, distance: number): void {
-  take.place.distance = distance;
-  take.place.take = take;
-  take.place.give = give;
+function relax(acquired: FlowEdge, released: FlowEdge | undefined, distance: number): void {
+  acquired.vertex.distance = distance;
+  acquired.vertex.acquired = acquired;
+  acquired.vertex.released = released;
 }
 
-function ahead({ distance, potential }: NodeSeats): number {
+function reducedDistance({ distance, potential }: FlowVertex): number {
   return distance - potential;
 }
 
-function nearest(places: readonly NodeSeats[]): NodeSeats | undefined {
-  let first: NodeSeats | undefined;
-  for (const place of places) if (!place.settled && (!first || ahead(place) < ahead(first))) first = place;
-  return first;
+function nearestUnsettled(vertices: readonly FlowVertex[]): FlowVertex | undefined {
+  let best: FlowVertex | undefined;
+  for (const vertex of vertices)
+    if (!vertex.isSettled && (!best || reducedDistance(vertex) < reducedDistance(best))) best = vertex;
+  return best;
 }

@@ -5,41 +5,42 @@
 import { crc32 } from 'node:zlib';
 
 /** Points of each node. With 256 points, the largest share of nine nodes is some 9 % above the mean. */
-const POINTS = 256;
+const POINTS_PER_NODE = 256;
 
 /** A ring. It does not depend on the order in which its nodes were named. */
-export interface Ring {
+export interface HashRing {
   /** Ids, sorted. */
   readonly nodes: readonly string[];
   /** All points in the order of the circle. Each number is the position times the number of nodes, plus the index of the node in `nodes`. */
   readonly points: Float64Array;
 }
 
-export function makeRing(ids: Iterable<string>): Ring {
+export function createHashRing(ids: Iterable<string>): HashRing {
   const nodes = [...new Set(ids)].sort();
-  const points = new Float64Array(nodes.length * POINTS);
+  const points = new Float64Array(nodes.length * POINTS_PER_NODE);
   nodes.forEach((id, node) => {
-    for (let i = 0; i < POINTS; i++) points[node * POINTS + i] = positionOf(`${id}#${i}`) * nodes.length + node;
+    for (let i = 0; i < POINTS_PER_NODE; i++)
+      points[node * POINTS_PER_NODE + i] = ringPositionOf(`${id}#${i}`) * nodes.length + node;
   });
   return { nodes, points: points.sort() };
 }
 
 /** All nodes of the ring, in the order in which they follow `key`. */
-export function nodesBehind({ nodes, points }: Ring, key: string): string[] {
-  const start = firstFrom(points, positionOf(key) * nodes.length);
-  const met = new Set<string>();
-  for (let i = start; met.size < nodes.length; i++) {
+export function nodesAfter({ nodes, points }: HashRing, key: string): string[] {
+  const start = lowerBound(points, ringPositionOf(key) * nodes.length);
+  const seen = new Set<string>();
+  for (let i = start; seen.size < nodes.length; i++) {
     const point = points[i % points.length] ?? 0;
-    met.add(nodes[point % nodes.length] ?? '');
+    seen.add(nodes[point % nodes.length] ?? '');
   }
-  return [...met];
+  return [...seen];
 }
 
 /**
  * The position of a text on the circle, 0 to 2^32 - 1. CRC-32 alone is linear: the points of `n1` and `n2` would have the same pattern, and one of nine nodes
  * would get 1.3 times its share. The last step of MurmurHash3 (Appleby, public domain) breaks the pattern.
  */
-export function positionOf(text: string): number {
+export function ringPositionOf(text: string): number {
   let hash = crc32(text);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
@@ -47,7 +48,7 @@ export function positionOf(text: string): number {
 }
 
 /** The first index whose value is not below `bound`; the length when there is none. */
-function firstFrom(sorted: Float64Array, bound: number): number {
+function lowerBound(sorted: Float64Array, bound: number): number {
   let low = 0;
   let high = sorted.length;
   while (low < high) {

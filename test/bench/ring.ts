@@ -3,7 +3,7 @@
  * up on a ring of its own, with as many points a node. `npm run ring`.
  */
 import HashRing from 'hashring';
-import { type Placement, planPlacements } from '../../node/shards/plan.js';
+import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
 import { SHARDS_DEFAULT, shardOf } from '../../protocol/shards.js';
 
 const NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
@@ -17,12 +17,12 @@ function cluster(size: number): string[] {
 }
 
 /** The plan after a first start, when every node holds every shard. */
-function founded(shards: number, nodes: readonly string[]): Placement[] {
+function founded(shards: number, nodes: readonly string[]): ShardPlacement[] {
   const everywhere = Array.from({ length: shards }, () => ({ replicas: nodes, leader: null }));
   return planPlacements(everywhere, nodes, COPIES);
 }
 
-function byShard(placements: readonly Placement[]): Homes {
+function byShard(placements: readonly ShardPlacement[]): Homes {
   const homes = placements.map(({ replicas, leader }) => [...new Set([leader ?? '', ...replicas])]);
   return (name) => homes[shardOf(name, placements.length)] ?? [];
 }
@@ -71,7 +71,7 @@ function printSpread(size: number): void {
 }
 
 /** Prints what moves when a cluster grows or shrinks to `size`, and returns the shards as they are then. */
-function printChange(before: readonly Placement[], from: number, size: number): Placement[] {
+function printChange(before: readonly ShardPlacement[], from: number, size: number): ShardPlacement[] {
   const after = planPlacements(before, cluster(size), COPIES);
   const isNew = (shard: number) => (node: string) => !before[shard]?.replicas.includes(node);
   const replicas = after.flatMap((placement, shard) => placement.replicas.filter(isNew(shard)));

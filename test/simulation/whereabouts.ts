@@ -2,7 +2,7 @@
 import { isQuorum } from '../../node/raft/quorum.js';
 import type { Member } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
-import { votersAmong } from '../../node/shards/voters.js';
+import { chooseVoters } from '../../node/shards/voters.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { domainSizes, spreadEvenly } from '../../protocol/replication.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -50,8 +50,8 @@ function votersWanted(cluster: SimulatedCluster, group: string): readonly string
 
 /** The wanted voters of `c` with these members. */
 function votersOfAll(cluster: SimulatedCluster, members: readonly Member[]): readonly string[] {
-  return votersAmong(
-    members.map(({ id, since }) => ({ id, since, up: cluster.isUp(id), lost: false })),
+  return chooseVoters(
+    members.map(({ id, since }) => ({ id, since, isUp: cluster.isUp(id), isLost: false })),
     cluster.judge.configuration(COORDINATION_GROUP).voters,
     cluster.map?.replicas,
     cluster.map?.zoneOf,

@@ -1,7 +1,7 @@
 /** What is shared out costs the least, whatever it costs: held against all ways that there are. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { assign, type Option } from '../../node/shards/assignment.js';
+import { assignReplicas, type NodeOption } from '../../node/shards/assignment.js';
 
 const nodes = ['a', 'b', 'c', 'd'];
 
@@ -12,7 +12,7 @@ function choices<T>(items: readonly T[], count: number): T[][] {
 }
 
 /** What a way costs, with burdens that grow by what `burdens` says; Infinity when a node has more than there are burdens. */
-function costOf(way: readonly (readonly Option[])[], burdens: readonly number[]): number {
+function costOf(way: readonly (readonly NodeOption[])[], burdens: readonly number[]): number {
   const loads = new Map<string, number>();
   let sum = 0;
   for (const { node, cost } of way.flat()) {
@@ -41,11 +41,11 @@ describe('assignment of shard replicas to nodes', () => {
     fc.assert(
       fc.property(cases, ({ shards, copies, burdens: drawn }) => {
         const burdens = drawn.toSorted((a, b) => a - b);
-        let ways: Option[][][] = [[]];
+        let ways: NodeOption[][][] = [[]];
         for (const shard of shards)
           ways = ways.flatMap((way) => choices(shard, copies).map((chosen) => [...way, chosen]));
         const least = Math.min(...ways.map((way) => costOf(way, burdens)));
-        const find = () => assign(shards, copies, (load) => burdens[load] ?? Number.POSITIVE_INFINITY);
+        const find = () => assignReplicas(shards, copies, (load) => burdens[load] ?? Number.POSITIVE_INFINITY);
         if (least === Number.POSITIVE_INFINITY) {
           expect(find).to.throw('no node can take another replica');
           return;

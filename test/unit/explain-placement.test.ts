@@ -1,15 +1,15 @@
 /** Why a name lives where it does: what is said is what decided. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { explain } from '../../node/shards/explain.js';
-import { makeRing, nodesBehind } from '../../node/shards/ring.js';
+import { explainPlacement } from '../../node/shards/explain.js';
+import { createHashRing, nodesAfter } from '../../node/shards/ring.js';
 import { founded, NINE, plan, someNodes } from './placed.js';
 
 describe('placement explanation', () => {
   it('traces a name through its hash, its shard and the hash ring to its nodes', () => {
     const nodes = NINE.slice(0, 5);
     const placements = plan(founded(32, nodes), nodes);
-    expect(explain('images', placements, nodes)).to.deep.equal({
+    expect(explainPlacement('images', placements, nodes)).to.deep.equal({
       hashed: 'images',
       hash: 0xe01fbe6a,
       group: 's10',
@@ -27,7 +27,7 @@ describe('placement explanation', () => {
     fc.assert(
       fc.property(someNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
         const placements = plan(founded(shards, nodes), nodes);
-        const { group, replicas, leader } = explain(name, placements, nodes);
+        const { group, replicas, leader } = explainPlacement(name, placements, nodes);
         const { replicas: held = [], leader: leads } = placements[Number(group.slice(1))] ?? {};
         const chosen = (verdicts: typeof replicas) => verdicts.filter(({ verdict }) => verdict === 'chosen');
         expect(
@@ -37,7 +37,7 @@ describe('placement explanation', () => {
         ).to.deep.equal(held);
         expect(chosen(leader).map(({ node }) => node)).to.deep.equal([leads]);
         expect(replicas.map(({ node }) => node)).to.deep.equal(
-          nodesBehind(makeRing(nodes), group).slice(0, replicas.length),
+          nodesAfter(createHashRing(nodes), group).slice(0, replicas.length),
         );
         expect([...replicas, ...leader].filter(({ verdict }) => verdict === 'room')).to.deep.equal([]);
       }),
@@ -49,7 +49,7 @@ describe('placement explanation', () => {
       { replicas: ['gone', 'n1'], leader: null },
       { replicas: ['n1'], leader: 'n1' },
     ];
-    const { replicas, leader } = explain('images', placements, ['n1', 'n2']);
+    const { replicas, leader } = explainPlacement('images', placements, ['n1', 'n2']);
     expect(replicas).to.deep.equal([
       { node: 'n2', load: 0, verdict: 'room' },
       { node: 'n1', load: 2, verdict: 'chosen' },

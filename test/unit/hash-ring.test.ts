@@ -1,7 +1,7 @@
 /** The ring of nodes: the same for everybody, even enough, and calm when nodes come and go. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { makeRing, nodesBehind, positionOf } from '../../node/shards/ring.js';
+import { createHashRing, nodesAfter, ringPositionOf } from '../../node/shards/ring.js';
 import { NINE, someNodes } from './placed.js';
 
 const keys = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
@@ -10,22 +10,22 @@ describe('hash ring', () => {
   it('lists every node once for any key, regardless of the order in which the nodes were added', () => {
     fc.assert(
       fc.property(someNodes, fc.string(), (nodes, key) => {
-        const order = nodesBehind(makeRing(nodes), key);
+        const order = nodesAfter(createHashRing(nodes), key);
         expect(order.toSorted()).to.deep.equal(nodes.toSorted());
-        expect(nodesBehind(makeRing([...nodes, ...nodes].toSorted()), key)).to.deep.equal(order);
+        expect(nodesAfter(createHashRing([...nodes, ...nodes].toSorted()), key)).to.deep.equal(order);
       }),
     );
   });
 
   it("starts with the node at the key's position, and breaks ties by node name", () => {
-    const ring = makeRing(NINE);
-    for (const node of NINE) expect(nodesBehind(ring, `${node}#0`)[0]).to.equal(node);
+    const ring = createHashRing(NINE);
+    for (const node of NINE) expect(nodesAfter(ring, `${node}#0`)[0]).to.equal(node);
     for (const nodes of [
       ['austin8', 'saturn36'],
       ['saturn36', 'austin8'],
     ]) {
-      expect(positionOf('saturn36#240')).to.equal(positionOf('austin8#84'));
-      expect(nodesBehind(makeRing(nodes), 'saturn36#240')).to.deep.equal(['austin8', 'saturn36']);
+      expect(ringPositionOf('saturn36#240')).to.equal(ringPositionOf('austin8#84'));
+      expect(nodesAfter(createHashRing(nodes), 'saturn36#240')).to.deep.equal(['austin8', 'saturn36']);
     }
   });
 
@@ -33,16 +33,16 @@ describe('hash ring', () => {
     fc.assert(
       fc.property(someNodes, fc.constantFrom(...NINE), fc.string(), (nodes, lost, key) => {
         const left = nodes.filter((node) => node !== lost);
-        expect(nodesBehind(makeRing(left), key)).to.deep.equal(
-          nodesBehind(makeRing(nodes), key).filter((node) => node !== lost),
+        expect(nodesAfter(createHashRing(left), key)).to.deep.equal(
+          nodesAfter(createHashRing(nodes), key).filter((node) => node !== lost),
         );
       }),
     );
   });
 
   it('assigns each of nine nodes an equal share of the keys, within 25 %', () => {
-    const ring = makeRing(NINE);
-    const first = keys.map((key) => nodesBehind(ring, key)[0]);
+    const ring = createHashRing(NINE);
+    const first = keys.map((key) => nodesAfter(ring, key)[0]);
     for (const node of NINE)
       expect(first.filter((other) => other === node).length).to.be.within(
         (0.75 * keys.length) / 9,
@@ -51,8 +51,8 @@ describe('hash ring', () => {
   });
 
   it('produces a fixed order, so that leaders of different versions compute the same placement', () => {
-    const ring = makeRing(['n1', 'n2', 'n3', 'n4', 'n5']);
-    expect(['s0', 's1', 's7', 's31'].map((key) => nodesBehind(ring, key).join(' '))).to.deep.equal([
+    const ring = createHashRing(['n1', 'n2', 'n3', 'n4', 'n5']);
+    expect(['s0', 's1', 's7', 's31'].map((key) => nodesAfter(ring, key).join(' '))).to.deep.equal([
       'n2 n5 n1 n4 n3',
       'n5 n4 n2 n1 n3',
       'n1 n4 n5 n3 n2',
@@ -61,6 +61,6 @@ describe('hash ring', () => {
   });
 
   it('returns no nodes if the ring is empty', () => {
-    expect(nodesBehind(makeRing([]), 'key')).to.deep.equal([]);
+    expect(nodesAfter(createHashRing([]), 'key')).to.deep.equal([]);
   });
 });

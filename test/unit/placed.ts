@@ -1,14 +1,14 @@
 /** Words for tests of the planner: states that shards can be in, what is carried out between them, and what they have in common. */
 import fc from 'fast-check';
-import { type Placement, planPlacements } from '../../node/shards/plan.js';
+import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
 
-export type State = readonly Placement[];
+export type State = readonly ShardPlacement[];
 
 export const COPIES = 3;
 export const NINE = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8', 'n9'];
 
 /** The plan for the usual number of copies. */
-export function plan(state: State, nodes: readonly string[]): Placement[] {
+export function plan(state: State, nodes: readonly string[]): ShardPlacement[] {
   return planPlacements(state, nodes, COPIES);
 }
 
@@ -31,7 +31,7 @@ export function handovers(from: State, to: State): number {
 
 /** How many replicas each node holds, and how many shards it should lead. */
 export function loads(state: State, nodes: readonly string[]): { held: number[]; led: number[] } {
-  const count = (has: (placement: Placement, node: string) => boolean) =>
+  const count = (has: (placement: ShardPlacement, node: string) => boolean) =>
     nodes.map((node) => state.filter((placement) => has(placement, node)).length);
   return {
     held: count(({ replicas }, node) => replicas.includes(node)),

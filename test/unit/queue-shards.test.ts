@@ -1,6 +1,6 @@
 /** A shard serves its own queues: what it took for another's, nobody would find. */
 import { expect } from 'chai';
-import { whyElsewhere } from '../../node/shards/queue-shards.js';
+import { checkShard } from '../../node/shards/queue-shards.js';
 import { OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { bodyOf } from './replica.js';
 
@@ -8,7 +8,7 @@ describe('shard ownership check for a request', () => {
   /** Where the queue is said to be, of 32 shards; undefined when the shard serves it. */
   function sentOn(group: string, operation: OperationName, name: string, held = 0): unknown {
     const asked = { group, operation: OPERATIONS[operation].number, name };
-    return whyElsewhere(asked, 32, () => held)?.details['group'];
+    return checkShard(asked, 32, () => held)?.details['group'];
   }
 
   it('serves a queue whose name, hash tag or default name maps to this shard', () => {
@@ -40,7 +40,7 @@ describe('shard ownership check for a request', () => {
     const { number: operation } = OPERATIONS['queue.ack'];
     const sent = (...to: string[]) => {
       const body = bodyOf('queue.ack', [[[1, 1]], to.map((name) => [name, Buffer.alloc(0), 0, 4])]);
-      return whyElsewhere({ group: 's3', operation, name: 'jobs{a}', body }, 32, () => 0)?.message;
+      return checkShard({ group: 's3', operation, name: 'jobs{a}', body }, 32, () => 0)?.message;
     };
     expect([sent(), sent('done{a}', 'jobs{a}')]).to.deep.equal([undefined, undefined]);
     expect(sent('done{a}', 'jobs')).to.equal(

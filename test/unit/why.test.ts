@@ -1,18 +1,18 @@
 /** The way from a name to its nodes, in one sentence. */
 import { expect } from 'chai';
-import { type Verdict, whyInWords } from '../../node/shards/explain.js';
+import { describePlacement, type NodeVerdict } from '../../node/shards/explain.js';
 
 /** `n1 n2/full n3/room`: what became of each node behind the shard. */
-function verdicts(text: string): Verdict[] {
+function verdicts(text: string): NodeVerdict[] {
   return text.split(' ').map((word) => {
     const [node = '', verdict = 'chosen'] = word.split('/');
-    return { node, load: 1, verdict: verdict as Verdict['verdict'] };
+    return { node, load: 1, verdict: verdict as NodeVerdict['verdict'] };
   });
 }
 
 function why(name: string, replicas: string, leader: string, hashed = name): string {
   const explanation = { hashed, hash: 5, group: 's7', replicas: verdicts(replicas), leader: verdicts(leader) };
-  return whyInWords(name, explanation);
+  return describePlacement(name, explanation);
 }
 
 describe("text that explains a queue's placement", () => {

@@ -1,10 +1,10 @@
 /** The planner, the voters of `c` and the file quorum, with zones and with other replication factors. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { assign, zoneLimitOf } from '../../node/shards/assignment.js';
-import { explain } from '../../node/shards/explain.js';
+import { assignReplicas, zoneLimitOf } from '../../node/shards/assignment.js';
+import { explainPlacement } from '../../node/shards/explain.js';
 import { planPlacements } from '../../node/shards/plan.js';
-import { votersAmong } from '../../node/shards/voters.js';
+import { chooseVoters } from '../../node/shards/voters.js';
 import {
   domainFailureTolerance,
   domainSizes,
@@ -86,7 +86,7 @@ describe('shard placement with zones', () => {
           (all) => all.flatMap((way) => allowed.map((one) => [...way, one])),
           [[]],
         );
-        const found = assign(
+        const found = assignReplicas(
           table.map((_, i) =>
             nodes.map((node) => ({ node, cost: costOf(i, node), domain: failureDomainOf(node, zoneOf) })),
           ),
@@ -118,7 +118,9 @@ describe('shard placement with zones', () => {
     const { nodes, zoneOf } = layout('aaabc');
     const planned = planPlacements(founded(8, nodes), nodes, 3, [], zoneOf);
     const verdicts = (zoning: ZoneLookup) =>
-      [...'abcdefgh'].flatMap((name) => explain(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict));
+      [...'abcdefgh'].flatMap((name) =>
+        explainPlacement(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict),
+      );
     expect(verdicts(zoneOf)).to.include('zone');
     expect(verdicts(NO_ZONES)).not.to.include('zone');
   });
@@ -138,18 +140,18 @@ describe('shard placement with zones', () => {
 
 describe('coordination group voters with zones and a replication factor', () => {
   const candidates = (nodes: readonly string[], down: readonly string[] = []) =>
-    nodes.map((id, since) => ({ id, since, up: !down.includes(id), lost: false }));
+    nodes.map((id, since) => ({ id, since, isUp: !down.includes(id), isLost: false }));
 
   it('survive as many node and zone failures as the shards, and stay stable once chosen', () => {
     fc.assert(
       fc.property(layouts(), factors, fc.subarray(NINE), (zones, replicas, present) => {
         const { nodes, zoneOf } = layout(zones);
-        const voters = votersAmong(candidates(nodes), present, replicas, zoneOf);
+        const voters = chooseVoters(candidates(nodes), present, replicas, zoneOf);
         for (const zoning of [zoneOf, NO_ZONES])
           expect(domainFailureTolerance(domainSizes(voters, zoning))).to.be.at.least(
             domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas)),
           );
-        expect(votersAmong(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
+        expect(chooseVoters(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
       }),
       RUNS,
     );
@@ -157,13 +159,13 @@ describe('coordination group voters with zones and a replication factor', () => 
 
   it('are three instead of five if five would put a majority into one zone', () => {
     const { nodes, zoneOf } = layout('aaabc');
-    expect(votersAmong(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
+    expect(chooseVoters(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
   });
 
   it('never shrink to a set whose majority is down, and never gain a voter that is down', () => {
     const { nodes, zoneOf } = layout('aaabc');
     for (const present of [nodes, ['n1', 'n2', 'n3']])
-      expect(votersAmong(candidates(nodes, ['n4', 'n5']), present, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
+      expect(chooseVoters(candidates(nodes, ['n4', 'n5']), present, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });
 
