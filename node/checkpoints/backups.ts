@@ -10,7 +10,7 @@ import { isContainable } from '../replicas/stop.js';
 import { keyPrefixOf } from '../services/cut.js';
 import { FILE_ROW, hashToBuffer } from '../services/files/rows.js';
 import { stringKey } from '../services/keys.js';
-import { Chunks } from '../snapshots/chunks.js';
+import { SnapshotChunker } from '../snapshots/chunks.js';
 import { encodeHead } from '../storage/checkpoint-head.js';
 import type { RowReader, StateStore } from '../world/state-store.js';
 import type { Checkpoints } from './checkpoints.js';
@@ -37,7 +37,7 @@ export interface BackupExporterHost {
 }
 
 interface GroupExport {
-  readonly chunks: Chunks;
+  readonly chunks: SnapshotChunker;
   /** The rows of files, and those behind them. */
   readonly fileReader: RowReader;
   lastRequestAt: number;
@@ -70,7 +70,7 @@ export class BackupExporter {
         return;
       }
       this.#exports.set(++this.#lastId, {
-        chunks: new Chunks(this.#store.read(metadata.space, null)),
+        chunks: new SnapshotChunker(this.#store.read(metadata.space, null)),
         fileReader: this.#store.read(metadata.space, FILES_PREFIX),
         lastRequestAt: this.#host.now(),
         partsSent: 0,
@@ -105,7 +105,7 @@ export class BackupExporter {
   }
 
   #readPart(id: number, groupExport: GroupExport): BackupPart {
-    const rows = groupExport.chunks.take();
+    const rows = groupExport.chunks.next();
     if (rows !== null) return { rows, files: [] };
     const files = readFileRoots(groupExport.fileReader);
     if (files.length === 0) this.#closeExport(id, groupExport);

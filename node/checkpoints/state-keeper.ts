@@ -114,7 +114,7 @@ export class StateStorage {
       replica: (group) => groups.replica(group),
       neededAfter: (group) =>
         Math.min(
-          this.snapshotSender.needs(group),
+          this.snapshotSender.retainedIndex(group),
           raftOf(group)?.lowestActiveMatch(CATCH_UP_WINDOW_MS, now()) ?? Number.POSITIVE_INFINITY,
         ),
       now,
@@ -131,11 +131,11 @@ export class StateStorage {
       term: (group) => raftOf(group)?.term ?? 0,
       checkpoint: (group) => this.checkpoints.latestOf(group),
       send,
-      sent: (group, to, index, bytes, ms) => {
+      onSent: (group, to, index, bytes, ms) => {
         event('snapshot sent', { group, to, index, bytes, ms: Math.round(ms) });
         raftOf(group)?.onSnapshotSent(to, index, now());
       },
-      failed: (group, to) => {
+      onFailed: (group, to) => {
         onStatusChanged();
         raftOf(group)?.onSnapshotFailed(to, now());
       },
@@ -144,18 +144,19 @@ export class StateStorage {
     this.snapshotReceiver = new SnapshotReceiver(store, {
       now,
       send,
-      heard: (group, from, term) => raftOf(group)?.onHeartbeat(from, term, 0, 0, now()) === null,
-      wants: (group, index) => (raftOf(group)?.commit ?? index) < index && this.#isReplaceable(group),
+      acceptLeader: (group, from, term) => raftOf(group)?.onHeartbeat(from, term, 0, 0, now()) === null,
+      wantsSnapshot: (group, index) => (raftOf(group)?.commit ?? index) < index && this.#isReplaceable(group),
       wantsRebuild: (group, from, index) =>
         host.isRebuildSource(group, from) &&
         index >= (groups.replica(group)?.applied ?? 0) &&
         this.#isReplaceable(group),
-      mayInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
+      canInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
       newSpace: () => this.checkpoints.allocateSpace(),
-      whenQuiet: (group, begins) => this.checkpoints.lockWhenIdle(group, () => begins() && this.#suspendReplica(group)),
-      installed: (group, metadata, leaderTerm, bytes, since) =>
+      whenCheckpointIdle: (group, begins) =>
+        this.checkpoints.lockWhenIdle(group, () => begins() && this.#suspendReplica(group)),
+      onInstalled: (group, metadata, leaderTerm, bytes, since) =>
         this.#install(group, metadata, leaderTerm, bytes, since),
-      unreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
+      onUnreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
       fatal,
     });
     if (!needsRepair) return;
@@ -237,11 +238,11 @@ export class StateStorage {
     if (hasProgress) this.#hasChanges = true;
     if (snapshots.length > 0) this.#host.onStatusChanged();
     for (const { group, role, term } of changes) {
-      if (role !== 'leader') this.snapshotSender.stopped(group);
+      if (role !== 'leader') this.snapshotSender.onLeadershipLost(group);
       // A snapshot that is being installed is not given up.
-      if (this.#isReplaceable(group)) this.snapshotReceiver.overtaken(group, term);
+      if (this.#isReplaceable(group)) this.snapshotReceiver.onNewTerm(group, term);
     }
-    for (const { group, to } of snapshots) this.snapshotSender.begin(group, to);
+    for (const { group, to } of snapshots) this.snapshotSender.start(group, to);
     for (const group of repaired) this.#repair?.onReplicaRepaired(group);
   }
 
@@ -291,7 +292,7 @@ export class StateStorage {
     return Math.min(
       nextCheckAt,
       this.backupExporter.expireIdle(),
-      this.snapshotSender.turn(),
+      this.snapshotSender.onIterationEnd(),
       this.#repair?.poll() ?? Number.POSITIVE_INFINITY,
     );
   }

@@ -3,7 +3,7 @@
  * the length of the checkpoint's head (u32, big-endian), the head, and the rows in the format of world/packed-rows.ts.
  * A node keeps the first and the latest copy of each group, so that repeated rebuilds cannot fill the disk.
  */
-import { Chunks } from '../snapshots/chunks.js';
+import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import { inOrder, type Step } from '../world/done.js';
 import type { StateStore } from '../world/state-store.js';
@@ -15,7 +15,7 @@ export type StateCopier = (group: string, metadata: CheckpointHead, done: Done<s
 export function createStateCopier(files: Files, store: StateStore, dataDirectory: string): StateCopier {
   const directory = `${dataDirectory}/replaced`;
   return (group, metadata, done) => {
-    const chunks = new Chunks(store.read(metadata.space, null));
+    const chunks = new SnapshotChunker(store.read(metadata.space, null));
     const tempPath = `${directory}/${group}.tmp`;
     let name = `${group}.first.rows`;
     const chooseName: Step = (next) =>
@@ -55,12 +55,12 @@ function encodeHeader(metadata: CheckpointHead): Buffer {
 }
 
 /** Writes `bytes` and then all remaining chunks, and syncs the file. */
-function writeAll(file: File, offset: number, bytes: Buffer, chunks: Chunks, done: Done): void {
+function writeAll(file: File, offset: number, bytes: Buffer, chunks: SnapshotChunker, done: Done): void {
   file.write(offset, bytes, (error) => {
     if (error !== null) return done(error);
     let next: Buffer | null;
     try {
-      next = chunks.take();
+      next = chunks.next();
     } catch (readError) {
       return done(readError as Error);
     }

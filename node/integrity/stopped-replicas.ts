@@ -151,7 +151,7 @@ export class ReplicaRecovery {
     const { checkpoints, snapshotSender } = this.#host.storage;
     const { id: group } = replica.raft;
     if (replica.readableIndex >= index)
-      checkpoints.request(group, index, () => snapshotSender.begin(group, from, true));
+      checkpoints.request(group, index, () => snapshotSender.start(group, from, true));
   }
 
   /**

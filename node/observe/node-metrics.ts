@@ -20,7 +20,7 @@ import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/c
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/last-backup.js';
 import type { ResourceName } from '../services/machine.js';
-import { CHUNKS_IN_FLIGHT_MAX, SENDING_MAX } from '../snapshots/sender.js';
+import { CHUNKS_IN_FLIGHT_MAX, CONCURRENT_SNAPSHOTS_MAX } from '../snapshots/sender.js';
 import type { ProcessProbe } from '../world/process.js';
 import { addLockMetrics } from './lock-metrics.js';
 import { MetricsRegistry } from './metrics.js';
@@ -253,14 +253,19 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
   metrics.addWithLimit('message_memory_bytes', {}, budgets.memory_budget * BODY_MEMORY_FRACTION, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
   metrics.add('base_full', {}, () => Number(store.full));
-  metrics.addWithLimit('snapshots_sending', {}, SENDING_MAX, () => snapshotSender.sending);
-  metrics.addWithLimit('snapshot_chunks', {}, SENDING_MAX * CHUNKS_IN_FLIGHT_MAX, () => snapshotSender.inFlight);
-  metrics.add('snapshots_sent_total', {}, () => snapshotSender.sent);
-  metrics.add('snapshots_unsent_total', {}, () => snapshotSender.failed);
+  metrics.addWithLimit('snapshots_sending', {}, CONCURRENT_SNAPSHOTS_MAX, () => snapshotSender.activeCount);
+  metrics.addWithLimit(
+    'snapshot_chunks',
+    {},
+    CONCURRENT_SNAPSHOTS_MAX * CHUNKS_IN_FLIGHT_MAX,
+    () => snapshotSender.chunksInFlight,
+  );
+  metrics.add('snapshots_sent_total', {}, () => snapshotSender.sentCount);
+  metrics.add('snapshots_unsent_total', {}, () => snapshotSender.failedCount);
   metrics.add('snapshot_sent_bytes_total', {}, () => snapshotSender.sentBytes);
-  metrics.addWithLimit('snapshots_receiving', {}, groups.multiRaft.groups.size, () => snapshotReceiver.receiving);
-  metrics.add('snapshots_installed_total', {}, () => snapshotReceiver.installed);
-  metrics.add('snapshots_declined_total', {}, () => snapshotReceiver.failed);
+  metrics.addWithLimit('snapshots_receiving', {}, groups.multiRaft.groups.size, () => snapshotReceiver.activeCount);
+  metrics.add('snapshots_installed_total', {}, () => snapshotReceiver.installedCount);
+  metrics.add('snapshots_declined_total', {}, () => snapshotReceiver.abortedCount);
   metrics.add('snapshot_received_bytes_total', {}, () => snapshotReceiver.receivedBytes);
   for (const part of ['log', 'base'] as const)
     metrics.add(

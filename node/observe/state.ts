@@ -96,7 +96,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       repairing,
       installing: stateStorage.isInstalling(group),
       installed: stateStorage.lastInstalledSnapshot(group),
-      sending: stateStorage.snapshotSender.members(group),
+      sending: stateStorage.snapshotSender.recipients(group),
       match: replica.raft.matchIndexes(),
       since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,

@@ -12,7 +12,7 @@ import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
 import { hashToString } from '../services/files/rows.js';
 import type { LogPosition } from '../services/machine.js';
-import { Chunks } from '../snapshots/chunks.js';
+import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import type { World } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
@@ -91,9 +91,9 @@ export class ClusterRecovery {
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeHead(metadata)]));
-      const chunks = new Chunks(survivor.store.read(metadata.space, null));
+      const chunks = new SnapshotChunker(survivor.store.read(metadata.space, null));
       try {
-        for (let rows = chunks.take(); rows !== null; rows = chunks.take()) yield writer.add(RECORD_KIND.rows, rows);
+        for (let rows = chunks.next(); rows !== null; rows = chunks.next()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {
         chunks.close();
       }

@@ -6,7 +6,7 @@ import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/mes
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
-import { Chunks } from './chunks.js';
+import { SnapshotChunker } from './chunks.js';
 
 /** The term in an offer that answers a `rebuild_request`. Its sender need not be the leader. */
 export const REBUILD_TERM = 0;
@@ -14,7 +14,7 @@ export const REBUILD_TERM = 0;
 /** Messages of rows on their way to one member. */
 export const CHUNKS_IN_FLIGHT_MAX = 8;
 /** Snapshots that a node sends at the same time; other members wait. */
-export const SENDING_MAX = 2;
+export const CONCURRENT_SNAPSHOTS_MAX = 2;
 /** Bytes of rows that a node sends in a second: commands come first. */
 const BYTES_PER_S_MAX = 24 << 20;
 /** After a pause, as much may be sent at once as in this time, ms. */
@@ -23,18 +23,18 @@ const BURST_MS = 20;
  * When a member is silent for SILENCE_MS_MIN, a message may be lost: it is asked how far it is. The next question comes after twice as long, up to
  * SILENCE_MS_MAX.
  */
-const SILENCE_MS_MIN = 1000;
-const SILENCE_MS_MAX = 8000;
+const PROBE_MS_MIN = 1000;
+const PROBE_MS_MAX = 8000;
 /** A receiver that has been silent for this long is given up, ms: other members wait for its place, and log is kept for it. */
-const DEAD_MS = 30_000;
+const RECEIVER_TIMEOUT_MS = 30_000;
 /**
  * A transfer is given up when it takes longer than this, or when the state store grows by more meanwhile: an open reader keeps everything that is overwritten.
  */
-const HELD_MS_MAX = 600_000;
-const GROWTH_BYTES_MAX = 1 << 30;
+const TRANSFER_MS_MAX = 600_000;
+const STORE_GROWTH_BYTES_MAX = 1 << 30;
 
 /** What a sender needs from its node. */
-export interface SenderHost {
+export interface SnapshotSenderHost {
   now(): number;
   /** The present term of this node's replica. */
   term(group: GroupId): number;
@@ -42,216 +42,218 @@ export interface SenderHost {
   checkpoint(group: GroupId): CheckpointHead | undefined;
   send(to: NodeId, message: Message): void;
   /** A member has installed a snapshot as of `index`. `bytes` and `ms`: how much was sent, and for how long. */
-  sent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
+  onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
   /** A member did not get a snapshot. If it still needs one, `begin` will be called again. */
-  failed(group: GroupId, to: NodeId): void;
+  onFailed(group: GroupId, to: NodeId): void;
   /** Called when rows of this node's own state store are damaged. */
   fatal(error: Error): void;
 }
 
-interface Transfer {
+interface OutgoingSnapshot {
   readonly id: number;
   readonly group: GroupId;
   readonly to: NodeId;
   readonly isRebuild: boolean;
   /** The head of the checkpoint that is being sent. */
-  readonly head: CheckpointHead;
-  readonly chunks: Chunks;
-  readonly since: number;
+  readonly metadata: CheckpointHead;
+  readonly chunker: SnapshotChunker;
+  readonly startedAt: number;
   /** Size of the state store when the transfer began. */
-  readonly bytes: number;
+  readonly initialStoreBytes: number;
   /** True once the member has accepted the offer. */
-  accepted: boolean;
+  isOfferAccepted: boolean;
   /** Messages that are not acknowledged; the first has number `received` + 1. */
   unacknowledged: Message[];
-  received: number;
+  ackedChunks: number;
   /** Bytes of rows that were sent; repeated messages count once. */
-  sent: number;
+  sentBytes: number;
   /** True once the last message, which has the head, was sent. */
-  complete: boolean;
+  isFullySent: boolean;
   /** When to ask the member how far it is, and how long to wait before the question after that. */
-  askAt: number;
-  silence_ms: number;
-  heardAt: number;
+  nextProbeAt: number;
+  probeBackoff_ms: number;
+  lastAckAt: number;
 }
 
 export class SnapshotSender {
   /** Snapshots that were installed, and that failed, since this node was started. */
-  sent = 0;
-  failed = 0;
+  sentCount = 0;
+  failedCount = 0;
   /** Bytes of rows sent. */
   sentBytes = 0;
   readonly #store: StateStore;
-  readonly #host: SenderHost;
+  readonly #host: SnapshotSenderHost;
   /** By group and member. */
-  readonly #transfers = new Map<string, Transfer>();
-  #id = 0;
+  readonly #transfers = new Map<string, OutgoingSnapshot>();
+  #lastTransferId = 0;
   /** Bytes that may be sent now, and when that was last updated. */
   #allowance = 0;
-  #allowedAt = 0;
+  #refilledAt = 0;
 
-  constructor(store: StateStore, host: SenderHost) {
+  constructor(store: StateStore, host: SnapshotSenderHost) {
     this.#store = store;
     this.#host = host;
   }
 
   /** Number of running transfers. */
-  get sending(): number {
+  get activeCount(): number {
     return this.#transfers.size;
   }
 
   /** Messages of rows on their way. */
-  get inFlight(): number {
+  get chunksInFlight(): number {
     return [...this.#transfers.values()].reduce((sum, { unacknowledged }) => sum + unacknowledged.length, 0);
   }
 
   /** Members that are being sent a snapshot of the group, sorted. */
-  members(group: GroupId): NodeId[] {
-    return [...this.#transfers.values()].flatMap((one) => (one.group === group ? [one.to] : [])).sort();
+  recipients(group: GroupId): NodeId[] {
+    return [...this.#transfers.values()].flatMap((transfer) => (transfer.group === group ? [transfer.to] : [])).sort();
   }
 
   /** The entry behind which the log of a group is still needed for snapshots that are being sent; Infinity when there are none. */
-  needs(group: GroupId): number {
+  retainedIndex(group: GroupId): number {
     let index = Number.POSITIVE_INFINITY;
-    for (const one of this.#transfers.values()) if (one.group === group) index = Math.min(index, one.head.index);
+    for (const transfer of this.#transfers.values())
+      if (transfer.group === group) index = Math.min(index, transfer.metadata.index);
     return index;
   }
 
   /** A member needs a snapshot, or is connected again while one was being sent. */
-  begin(group: GroupId, to: NodeId, isRebuild = false): void {
-    const known = this.#transfers.get(key(group, to));
-    if (known !== undefined) {
-      this.#offer(known);
+  start(group: GroupId, to: NodeId, isRebuild = false): void {
+    const existing = this.#transfers.get(transferKey(group, to));
+    if (existing !== undefined) {
+      this.#sendOffer(existing);
       return;
     }
-    const head = this.#host.checkpoint(group);
-    if (head === undefined || this.#transfers.size >= SENDING_MAX) {
-      this.#host.failed(group, to);
+    const metadata = this.#host.checkpoint(group);
+    if (metadata === undefined || this.#transfers.size >= CONCURRENT_SNAPSHOTS_MAX) {
+      this.#host.onFailed(group, to);
       return;
     }
     const now = this.#host.now();
-    const transfer: Transfer = {
-      id: ++this.#id,
+    const transfer: OutgoingSnapshot = {
+      id: ++this.#lastTransferId,
       group,
       to,
       isRebuild,
-      head,
-      chunks: new Chunks(this.#store.read(head.space, null)),
-      since: now,
-      bytes: this.#store.bytes(),
-      accepted: false,
+      metadata,
+      chunker: new SnapshotChunker(this.#store.read(metadata.space, null)),
+      startedAt: now,
+      initialStoreBytes: this.#store.bytes(),
+      isOfferAccepted: false,
       unacknowledged: [],
-      received: 0,
-      sent: 0,
-      complete: false,
-      askAt: now + SILENCE_MS_MIN,
-      silence_ms: SILENCE_MS_MIN,
-      heardAt: now,
+      ackedChunks: 0,
+      sentBytes: 0,
+      isFullySent: false,
+      nextProbeAt: now + PROBE_MS_MIN,
+      probeBackoff_ms: PROBE_MS_MIN,
+      lastAckAt: now,
     };
-    this.#transfers.set(key(group, to), transfer);
-    this.#offer(transfer);
+    this.#transfers.set(transferKey(group, to), transfer);
+    this.#sendOffer(transfer);
   }
 
   onAck(from: NodeId, { group, transfer: id, received, again, state }: MessageOf<'snapshot_ack'>): void {
-    const transfer = this.#transfers.get(key(group, from));
+    const transfer = this.#transfers.get(transferKey(group, from));
     if (transfer?.id !== id) return;
     if (state === SNAPSHOT_STATE.installed) {
-      this.#end(transfer);
-      this.sent++;
-      const { head, sent, since } = transfer;
-      this.#host.sent(group, from, head.index, sent, this.#host.now() - since);
+      this.#remove(transfer);
+      this.sentCount++;
+      const { metadata, sentBytes, startedAt } = transfer;
+      this.#host.onSent(group, from, metadata.index, sentBytes, this.#host.now() - startedAt);
       return;
     }
-    const arrived = received - transfer.received;
+    const newlyAcked = received - transfer.ackedChunks;
     // An older acknowledgement may arrive after a newer one. But an answer to an offer that tells less than before means that the member was restarted and has
     // lost what it had.
-    if (state === SNAPSHOT_STATE.coming && arrived < 0 && !again) return;
-    if (state === SNAPSHOT_STATE.declined || arrived < 0 || arrived > transfer.unacknowledged.length) {
+    if (state === SNAPSHOT_STATE.coming && newlyAcked < 0 && !again) return;
+    if (state === SNAPSHOT_STATE.declined || newlyAcked < 0 || newlyAcked > transfer.unacknowledged.length) {
       this.#fail(transfer);
       return;
     }
-    transfer.heardAt = this.#host.now();
-    if (arrived > 0 || !transfer.accepted) {
-      transfer.silence_ms = SILENCE_MS_MIN;
-      transfer.askAt = transfer.heardAt + SILENCE_MS_MIN;
+    transfer.lastAckAt = this.#host.now();
+    if (newlyAcked > 0 || !transfer.isOfferAccepted) {
+      transfer.probeBackoff_ms = PROBE_MS_MIN;
+      transfer.nextProbeAt = transfer.lastAckAt + PROBE_MS_MIN;
     }
-    transfer.accepted = true;
-    transfer.received = received;
-    transfer.unacknowledged.splice(0, arrived);
+    transfer.isOfferAccepted = true;
+    transfer.ackedChunks = received;
+    transfer.unacknowledged.splice(0, newlyAcked);
     if (again) for (const message of transfer.unacknowledged) this.#host.send(from, message);
   }
 
   /** This node no longer leads the group. */
-  stopped(group: GroupId): void {
+  onLeadershipLost(group: GroupId): void {
     for (const transfer of [...this.#transfers.values()])
-      if (transfer.group === group && !transfer.isRebuild) this.#giveUp(transfer);
+      if (transfer.group === group && !transfer.isRebuild) this.#abort(transfer);
   }
 
   /** Sends what may be sent now. Returns when to call it again, monotonic ms. */
-  turn(): number {
+  onIterationEnd(): number {
     if (this.#transfers.size === 0) return Number.POSITIVE_INFINITY;
     const now = this.#host.now();
-    const earned = (now - this.#allowedAt) * (BYTES_PER_S_MAX / 1000);
+    const earned = (now - this.#refilledAt) * (BYTES_PER_S_MAX / 1000);
     this.#allowance = Math.min(this.#allowance + earned, BURST_MS * (BYTES_PER_S_MAX / 1000));
-    this.#allowedAt = now;
+    this.#refilledAt = now;
     let next = Number.POSITIVE_INFINITY;
     for (const transfer of [...this.#transfers.values()]) {
-      const { since, heardAt, bytes } = transfer;
-      const isTooMuch = now - since > HELD_MS_MAX || this.#store.bytes() - bytes > GROWTH_BYTES_MAX;
-      if (isTooMuch || now - heardAt > DEAD_MS) {
+      const { startedAt, lastAckAt, initialStoreBytes } = transfer;
+      const exceedsLimits =
+        now - startedAt > TRANSFER_MS_MAX || this.#store.bytes() - initialStoreBytes > STORE_GROWTH_BYTES_MAX;
+      if (exceedsLimits || now - lastAckAt > RECEIVER_TIMEOUT_MS) {
         this.#fail(transfer);
         continue;
       }
-      if (now >= transfer.askAt) {
-        transfer.silence_ms = Math.min(2 * transfer.silence_ms, SILENCE_MS_MAX);
-        transfer.askAt = now + transfer.silence_ms;
-        this.#offer(transfer);
+      if (now >= transfer.nextProbeAt) {
+        transfer.probeBackoff_ms = Math.min(2 * transfer.probeBackoff_ms, PROBE_MS_MAX);
+        transfer.nextProbeAt = now + transfer.probeBackoff_ms;
+        this.#sendOffer(transfer);
       }
-      next = Math.min(next, this.#fill(transfer) ? now + BURST_MS / 2 : transfer.askAt);
+      next = Math.min(next, this.#sendChunks(transfer) ? now + BURST_MS / 2 : transfer.nextProbeAt);
     }
     return next;
   }
 
   close(): void {
-    for (const transfer of [...this.#transfers.values()]) this.#end(transfer);
+    for (const transfer of [...this.#transfers.values()]) this.#remove(transfer);
   }
 
   // True when only the limit on bytes a second kept it from sending more.
-  #fill(transfer: Transfer): boolean {
-    const { id, group, to, chunks, unacknowledged } = transfer;
-    while (transfer.accepted && !transfer.complete && unacknowledged.length < CHUNKS_IN_FLIGHT_MAX) {
+  #sendChunks(transfer: OutgoingSnapshot): boolean {
+    const { id, group, to, chunker, unacknowledged } = transfer;
+    while (transfer.isOfferAccepted && !transfer.isFullySent && unacknowledged.length < CHUNKS_IN_FLIGHT_MAX) {
       if (this.#allowance <= 0) return true;
-      const rows = this.#take(chunks);
+      const rows = this.#readChunk(chunker);
       if (rows === undefined) return false;
-      transfer.complete = rows === null;
+      transfer.isFullySent = rows === null;
       const message: Message = {
         kind: 'snapshot_rows',
         group,
         transfer: id,
-        sequence: transfer.received + unacknowledged.length + 1,
-        rows: rows ?? NOTHING,
-        head: rows === null ? encodeHead(transfer.head) : NOTHING,
+        sequence: transfer.ackedChunks + unacknowledged.length + 1,
+        rows: rows ?? EMPTY,
+        head: rows === null ? encodeHead(transfer.metadata) : EMPTY,
       };
       unacknowledged.push(message);
       this.#allowance -= message.rows.length;
-      transfer.sent += message.rows.length;
+      transfer.sentBytes += message.rows.length;
       this.sentBytes += message.rows.length;
       this.#host.send(to, message);
     }
     return false;
   }
 
-  #take(chunks: Chunks): Buffer | null | undefined {
+  #readChunk(chunker: SnapshotChunker): Buffer | null | undefined {
     try {
-      return chunks.take();
+      return chunker.next();
     } catch (error) {
       this.#host.fatal(error as Error);
       return undefined;
     }
   }
 
-  #offer({ id, group, to, isRebuild, head }: Transfer): void {
-    const { index, term: indexTerm } = head;
+  #sendOffer({ id, group, to, isRebuild, metadata }: OutgoingSnapshot): void {
+    const { index, term: indexTerm } = metadata;
     this.#host.send(to, {
       kind: 'snapshot_offer',
       group,
@@ -262,24 +264,24 @@ export class SnapshotSender {
     });
   }
 
-  #fail(transfer: Transfer): void {
-    this.#giveUp(transfer);
-    this.#host.failed(transfer.group, transfer.to);
+  #fail(transfer: OutgoingSnapshot): void {
+    this.#abort(transfer);
+    this.#host.onFailed(transfer.group, transfer.to);
   }
 
-  #giveUp(transfer: Transfer): void {
-    this.failed++;
-    this.#end(transfer);
+  #abort(transfer: OutgoingSnapshot): void {
+    this.failedCount++;
+    this.#remove(transfer);
   }
 
-  #end(transfer: Transfer): void {
-    this.#transfers.delete(key(transfer.group, transfer.to));
-    transfer.chunks.close();
+  #remove(transfer: OutgoingSnapshot): void {
+    this.#transfers.delete(transferKey(transfer.group, transfer.to));
+    transfer.chunker.close();
   }
 }
 
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 
-function key(group: GroupId, to: NodeId): string {
+function transferKey(group: GroupId, to: NodeId): string {
   return `${group} ${to}`;
 }

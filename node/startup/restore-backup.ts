@@ -20,7 +20,7 @@ import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-co
 import { Bootstrap } from '../network/bootstrap.js';
 import { keyPrefixOf } from '../services/cut.js';
 import { stringKey } from '../services/keys.js';
-import { Joiner } from '../snapshots/chunks.js';
+import { RowAssembler } from '../snapshots/chunks.js';
 import { type CheckpointHead, decodeHead, encodeHead } from '../storage/checkpoint-head.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { type OpenedLog, openLog } from '../storage/log.js';
@@ -206,7 +206,7 @@ class GroupWriter {
   readonly #group: string;
   readonly #head: CheckpointHead;
   readonly #change: ReturnType<typeof changesFor>;
-  readonly #joiner = new Joiner();
+  readonly #joiner = new RowAssembler();
   readonly #packer = new RowPacker(WRITE_BYTES);
 
   readonly #users: string[];
@@ -228,7 +228,7 @@ class GroupWriter {
   }
 
   async add(packed: Buffer): Promise<void> {
-    eachPackedRow(this.#joiner.join(packed), (key, value) => {
+    eachPackedRow(this.#joiner.add(packed), (key, value) => {
       const row = value && this.#change(key, value);
       if (row !== null) this.#packer.put(...row);
       if (key.subarray(0, USERS.length).equals(USERS)) this.#users.push(stringKey.decode(key.subarray(USERS.length)));
@@ -237,7 +237,7 @@ class GroupWriter {
   }
 
   async end(): Promise<void> {
-    if (!this.#joiner.complete) throw startError(`the last row of ${this.#group} in the backup is truncated`);
+    if (!this.#joiner.isAtRowBoundary) throw startError(`the last row of ${this.#group} in the backup is truncated`);
     await this.#commit({ group: this.#group, bytes: encodeHead(this.#head) });
   }
 

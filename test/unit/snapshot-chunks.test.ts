@@ -1,7 +1,7 @@
 /** Rows on their way to another member: cut into messages, put together again. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Chunks, Joiner } from '../../node/snapshots/chunks.js';
+import { RowAssembler, SnapshotChunker } from '../../node/snapshots/chunks.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
 import type { RowReader, StoredRow } from '../../node/world/state-store.js';
 
@@ -29,15 +29,15 @@ function readerOf(rows: readonly StoredRow[]): RowReader & { closed: number } {
 
 /** What comes out at the other end. */
 function sent(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: number[]; complete: boolean } {
-  const chunks = new Chunks(readerOf(rows));
-  const joiner = new Joiner();
+  const chunks = new SnapshotChunker(readerOf(rows));
+  const joiner = new RowAssembler();
   const received: StoredRow[] = [];
   const sizes: number[] = [];
-  for (let chunk = chunks.take(); chunk !== null; chunk = chunks.take()) {
+  for (let chunk = chunks.next(); chunk !== null; chunk = chunks.next()) {
     sizes.push(chunk.length);
-    eachPackedRow(joiner.join(chunk), (key, value) => received.push({ key, value: value ?? Buffer.from('deleted') }));
+    eachPackedRow(joiner.add(chunk), (key, value) => received.push({ key, value: value ?? Buffer.from('deleted') }));
   }
-  return { received, sizes, complete: joiner.complete };
+  return { received, sizes, complete: joiner.isAtRowBoundary };
 }
 
 describe('snapshot chunking', () => {
@@ -67,17 +67,17 @@ describe('snapshot chunking', () => {
   });
 
   it('reports incomplete data while the end of a row is missing', () => {
-    const chunks = new Chunks(readerOf([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
-    const joiner = new Joiner();
-    expect(joiner.complete).to.equal(true);
-    expect(joiner.join(chunks.take() ?? Buffer.alloc(0)).length).to.equal(0);
-    expect(joiner.complete).to.equal(false);
+    const chunks = new SnapshotChunker(readerOf([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
+    const joiner = new RowAssembler();
+    expect(joiner.isAtRowBoundary).to.equal(true);
+    expect(joiner.add(chunks.next() ?? Buffer.alloc(0)).length).to.equal(0);
+    expect(joiner.isAtRowBoundary).to.equal(false);
   });
 
   it('ends when the reader is exhausted, and closes the reader once', () => {
     const reader = readerOf([]);
-    const chunks = new Chunks(reader);
-    expect(chunks.take()).to.equal(null);
+    const chunks = new SnapshotChunker(reader);
+    expect(chunks.next()).to.equal(null);
     chunks.close();
     expect(reader.closed).to.equal(1);
   });

@@ -59,8 +59,8 @@ describe('snapshot transfer', () => {
       term: () => term,
       checkpoint: () => head,
       send: (_, message) => toReceiver.push(message),
-      sent: (_, to, index) => outcome.push(`${to} has ${index}`),
-      failed: (_, to) => outcome.push(`${to} failed`),
+      onSent: (_, to, index) => outcome.push(`${to} has ${index}`),
+      onFailed: (_, to) => outcome.push(`${to} failed`),
       fatal: (error) => {
         throw error;
       },
@@ -79,14 +79,14 @@ describe('snapshot transfer', () => {
     receiver = new SnapshotReceiver(receiving as unknown as StateStore, {
       now: () => now,
       send: (_, message) => toSender.push(message),
-      heard: () => true,
-      wants: () => true,
+      acceptLeader: () => true,
+      wantsSnapshot: () => true,
       wantsRebuild: () => false,
-      mayInstall: () => true,
+      canInstall: () => true,
       newSpace: () => ++space,
-      whenQuiet: (_, begins) => begins(),
-      installed: (_, head, leaderTerm) => outcome.push(`installed ${head.index} of a leader of term ${leaderTerm}`),
-      unreadable: (_, from, { message }) => outcome.push(`that of ${from}: ${message}`),
+      whenCheckpointIdle: (_, begins) => begins(),
+      onInstalled: (_, head, leaderTerm) => outcome.push(`installed ${head.index} of a leader of term ${leaderTerm}`),
+      onUnreadable: (_, from, { message }) => outcome.push(`that of ${from}: ${message}`),
       fatal: (error) => {
         throw error;
       },
@@ -104,12 +104,12 @@ describe('snapshot transfer', () => {
       for (const message of toSender.splice(0))
         if (message.kind === 'snapshot_ack' && !lost(message)) sender.onAck('n2', message);
       now += 5;
-      sender.turn();
+      sender.onIterationEnd();
     }
   }
 
   it('installs the snapshot on the receiver', () => {
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     go();
     expect(outcome).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
   });
@@ -117,35 +117,35 @@ describe('snapshot transfer', () => {
   for (const kind of ['snapshot_offer', 'snapshot_rows', 'snapshot_ack'])
     it(`completes if the first ${kind} is lost, because the sender probes the receiver`, () => {
       let lost = false;
-      sender.begin('s0', 'n2');
+      sender.start('s0', 'n2');
       go((message) => {
         const first = !lost && message.kind === kind;
         lost ||= first;
         return first;
       });
       now += WHILE_MS;
-      sender.turn();
+      sender.onIterationEnd();
       go();
       expect(outcome).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
       expect(new Set(receiving.written), 'into one space').to.deep.equal(new Set([1]));
     });
 
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     go(() => true);
-    expect(sender.needs('s0')).to.equal(9);
+    expect(sender.retainedIndex('s0')).to.equal(9);
     now += LONG_MS;
-    sender.turn();
+    sender.onIterationEnd();
     expect(outcome).to.deep.equal(['n2 failed']);
-    expect(sender.needs('s0')).to.equal(Number.POSITIVE_INFINITY);
+    expect(sender.retainedIndex('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('completes even if acknowledgements are reordered', () => {
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     for (const message of toReceiver.splice(0)) receiver.onOffer('n1', message as MessageOf<'snapshot_offer'>);
     sender.onAck('n2', toSender.splice(0)[0] as MessageOf<'snapshot_ack'>);
     now += 5;
-    sender.turn();
+    sender.onIterationEnd();
     for (const message of toReceiver.splice(0)) receiver.onRows('n1', message as MessageOf<'snapshot_rows'>);
     expect(toSender.length).to.be.above(1);
     toSender.reverse();
@@ -155,26 +155,26 @@ describe('snapshot transfer', () => {
   });
 
   it('starts a new transfer if a restarted leader reuses the transfer ID in a later term', () => {
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     go((message) => message.kind === 'snapshot_rows');
     sender = newSender();
     term = 3;
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     go();
     expect(outcome).to.deep.equal(['installed 9 of a leader of term 3', 'n2 has 9']);
     expect(receiving.dropped).to.deep.equal([1]);
   });
 
   it("fails if the receiver has lost the transfer's state, and succeeds when restarted", () => {
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     let rows = 0;
     go((message) => message.kind === 'snapshot_rows' && ++rows > 2);
     receiver.close();
     now += WHILE_MS;
-    sender.turn();
+    sender.onIterationEnd();
     go();
     expect(outcome).to.deep.equal(['n2 failed']);
-    sender.begin('s0', 'n2');
+    sender.start('s0', 'n2');
     go();
     expect(outcome.at(-1)).to.equal('n2 has 9');
   });
