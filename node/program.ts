@@ -13,11 +13,11 @@ import { type NodeLog, openNodeLog } from './observe/log.js';
 import { validateLogDestination } from './observe/log-destination.js';
 import { optimizeAfterStart } from './optimizing.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
-import { CertificateKeeper, describeLockout, readCertificates } from './startup/certificate-files.js';
+import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-files.js';
 import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/founding.js';
 import { MemberAddressWriter } from './startup/member-addresses.js';
-import { Restarts, type RestartsHandlers } from './startup/restarts.js';
-import { checkSecondCluster, type Membership, watchForFormerCluster } from './startup/second-cluster.js';
+import { NodeRunner, type NodeRunnerHandlers } from './startup/restarts.js';
+import { type BootstrappedIdentity, checkSecondCluster, watchForFormerCluster } from './startup/second-cluster.js';
 import { createRealEnvironment } from './world-real.js';
 
 /** Longest duration of a clean stop, ms. Then the process ends anyway, before the keeper would kill it. */
@@ -69,7 +69,7 @@ async function main(args: readonly string[]): Promise<void> {
   }
   process.on('SIGHUP', () => log.reopen());
   const supervisor = config.supervisor_fd === null ? null : new SupervisorPipe(config.supervisor_fd);
-  let node: Restarts | null = null;
+  let node: NodeRunner | null = null;
 
   const fail = (cause: Error): void => {
     // The keeper of a local cluster has its own procedure for a node that lost its data.
@@ -133,16 +133,16 @@ async function main(args: readonly string[]): Promise<void> {
   log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...faultFields });
   const setUpTls = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
-    const certificate = new CertificateKeeper(config, network, {
-      changed(renewed, previous) {
+    const certificate = new CertificateReloader(config, network, {
+      onChanged(renewed, previous) {
         log.event('certificate renewed', { name: renewed.name, ends: formatExpiryDate(renewed) });
         const lockout = describeLockout(renewed, previous, node?.node?.groups.users.all() ?? []);
         if (lockout !== null) log.event('certificate locks users out', lockout);
       },
-      unfit: (error) => log.event('certificate not taken', { error: error.message }),
+      onInvalid: (error) => log.event('certificate not taken', { error: error.message }),
     });
     // Lets a person who has renewed the certificates have them used at once.
-    process.on('SIGHUP', () => void certificate.look());
+    process.on('SIGHUP', () => void certificate.reload());
     return { network, certificate };
   };
   const onLockResult = async (isAcquired: boolean) => {
@@ -167,7 +167,7 @@ async function main(args: readonly string[]): Promise<void> {
       if (config.id !== resolved.config.id) log.event('replacement id', { id: config.id });
       checkBootstrap({ ...resolved, config });
     }
-    let membership: Membership | undefined;
+    let membership: BootstrappedIdentity | undefined;
     // A restore is meant to replace a cluster whose nodes may still run.
     if (supervisor === null && config.from === '' && wouldBootstrap(config))
       env = watchForFormerCluster(env, config, () => membership, fail);
@@ -176,7 +176,7 @@ async function main(args: readonly string[]): Promise<void> {
       config.cert,
       () => node?.node?.state().members.map(({ address }) => address) ?? [],
     );
-    const handlers: RestartsHandlers = {
+    const handlers: NodeRunnerHandlers = {
       event: (event, fields) => {
         log.event(event, fields);
         addresses.onEvent(event);
@@ -187,28 +187,28 @@ async function main(args: readonly string[]): Promise<void> {
             incarnation: String(fields['incarnation']),
           };
       },
-      listening: (address) => supervisor?.send({ ready: address, pid: process.pid }),
-      portFailed: (listenError) => fail(portError(config.listen, listenError)),
+      onListening: (address) => supervisor?.send({ ready: address, pid: process.pid }),
+      onListenError: (listenError) => fail(portError(config.listen, listenError)),
       fatal: fail,
     };
     const start = () => {
       if (isStopping) return;
       if (faults) {
         const faulty = createFaultyEnvironment(env, { ...nodeOptions, holdWrites });
-        node = new Restarts(faulty.env, { ...nodeOptions, faults: faulty.faults }, handlers);
-      } else node = new Restarts(env, nodeOptions, handlers);
+        node = new NodeRunner(faulty.env, { ...nodeOptions, faults: faulty.faults }, handlers);
+      } else node = new NodeRunner(env, nodeOptions, handlers);
       node.start();
     };
     if (config.from !== '') {
       const { id, cluster, data, from } = config;
-      const { restoreBackup, restoredText } = await import('./startup/restore-backup.js');
+      const { restoreBackup, describeRestore } = await import('./startup/restore-backup.js');
       const address = config.advertise || config.listen;
       const restored = await restoreBackup(env, { id, cluster, data, from, address });
       log.event(
         restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
         { from },
       );
-      if (restored !== null) process.stderr.write(`concord-node ${id}: ${restoredText(restored)}\n`);
+      if (restored !== null) process.stderr.write(`concord-node ${id}: ${describeRestore(restored)}\n`);
       if (!recordRestore(config)) {
         const risk = `otherwise, if ${data} is lost, ${from} will be restored again as a second cluster`;
         process.stderr.write(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}\n`);

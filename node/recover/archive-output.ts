@@ -10,7 +10,7 @@ import { isBackup } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
 import { describeSystemError } from '../../protocol/system-message.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 
 const MAGIC_PROBE_BYTES = 16;
 
@@ -25,7 +25,7 @@ export class ArchiveOutput {
     this.#path = path;
     this.isStandardOutput = isStandardOutput(path);
     const stats = this.isStandardOutput ? undefined : statSync(path, { throwIfNoEntry: false });
-    if (stats?.isDirectory()) throw usage(`--output must name a file, but ${path} is a directory`);
+    if (stats?.isDirectory()) throw usageError(`--output must name a file, but ${path} is a directory`);
     if (this.isStandardOutput || stats?.isFile() === false) this.file = null;
     else this.file = stats === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
   }
@@ -44,12 +44,12 @@ export class ArchiveOutput {
       (directory) => existsSync(`${directory}/identity.json`) && isInside(directory),
     );
     if (enclosing !== undefined)
-      throw usage(`recover does not write to the data directory ${enclosing}: choose another --output`);
+      throw usageError(`recover does not write to the data directory ${enclosing}: choose another --output`);
     if (this.file === null || !existsSync(this.file)) return;
     const handle = await open(this.file);
     const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
     if (bytesRead > 0 && !isBackup(buffer))
-      throw usage(`${this.#path} exists and is not a backup: choose another --output`);
+      throw usageError(`${this.#path} exists and is not a backup: choose another --output`);
   }
 
   /** `scratch`: a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
@@ -79,5 +79,5 @@ export class ArchiveOutput {
 }
 
 function terminalError(): ConcordError {
-  return usage('a backup cannot be written to a terminal: name a file, or redirect the output');
+  return usageError('a backup cannot be written to a terminal: name a file, or redirect the output');
 }

@@ -10,7 +10,7 @@ import {
 } from '../files/pack.js';
 import { PackFiles } from '../files/pack-files.js';
 import { ChunkIndex } from '../files/places.js';
-import { called } from '../startup/join.js';
+import { fromCallback } from '../startup/join.js';
 import { readOnlyFiles } from './read-only-files.js';
 
 export class ChunkReader {
@@ -23,7 +23,7 @@ export class ChunkReader {
 
   static async open(directory: string): Promise<ChunkReader> {
     const reader = new ChunkReader(directory);
-    for (const pack of await called<readonly number[]>((done) => reader.#packs.list(done)))
+    for (const pack of await fromCallback<readonly number[]>((done) => reader.#packs.list(done)))
       await reader.#indexPack(pack);
     return reader;
   }
@@ -56,6 +56,6 @@ export class ChunkReader {
 
   /** Returns no bytes after a read error, so that the chunk counts as corrupt and another node's copy is used. */
   #readBytes(pack: number, offset: number, length: number): Promise<Buffer> {
-    return called<Buffer>((done) => this.#packs.read(pack, offset, length, done)).catch(() => Buffer.alloc(0));
+    return fromCallback<Buffer>((done) => this.#packs.read(pack, offset, length, done)).catch(() => Buffer.alloc(0));
   }
 }

@@ -4,7 +4,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 import { createRealEnvironment } from '../world-real.js';
 import { ArchiveOutput } from './archive-output.js';
 import { ClusterRecovery, type ReplayedGroup } from './recovery.js';
@@ -68,7 +68,7 @@ function parseArguments(program: Command, args: readonly string[]): Command {
     .configureOutput({ writeErr: () => {} })
     .exitOverride((error) => {
       if (error.exitCode === 0) process.exit(0);
-      throw usage(`${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
+      throw usageError(`${error.message.replace(/^error: /, '')}: see \`${program.name()} --help\``);
     })
     .parse([...args], { from: 'user' });
 }

@@ -1,8 +1,8 @@
 /** Checks the directories that an operator has named for a recovery. */
 import { statSync } from 'node:fs';
 import { isDirectoryLocked } from '../../protocol/folder-lock.js';
-import { called } from '../startup/join.js';
-import { usage } from '../startup/own-identity.js';
+import { fromCallback } from '../startup/join.js';
+import { usageError } from '../startup/own-identity.js';
 import { type Identity, readIdentity } from '../storage/identity.js';
 import type { FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
@@ -24,23 +24,24 @@ export async function identifyDirectories(
   const members: DataDirectory[] = [];
   for (const directory of new Set(directories)) {
     if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true)
-      throw usage(`${directory} is not a directory`);
+      throw usageError(`${directory} is not a directory`);
     await requireStopped(directory);
     let identity: Identity | null;
     try {
-      identity = await called<Identity | null>((done) => readIdentity(readOnlyFiles, directory, done));
+      identity = await fromCallback<Identity | null>((done) => readIdentity(readOnlyFiles, directory, done));
     } catch (error) {
       if (!isDataLossError(error)) throw error;
       warn(`${directory} is not used, because its cluster is unknown: ${(error as Error).message}`);
       continue;
     }
-    if (identity === null) throw usage(`${directory} is not the data directory of a node: it has no identity.json`);
+    if (identity === null)
+      throw usageError(`${directory} is not the data directory of a node: it has no identity.json`);
     if (identity.bootstrapped) members.push({ directory, identity });
     else warn(`${directory} is not used: its node has never been a member of a cluster`);
   }
   if (new Set(members.map(({ identity }) => identity.cluster)).size > 1) {
     const list = members.map(({ directory, identity }) => `${directory} (${identity.cluster})`).join(', ');
-    throw usage(`the directories belong to different clusters: ${list}. Name those of one cluster`);
+    throw usageError(`the directories belong to different clusters: ${list}. Name those of one cluster`);
   }
   return members;
 }
@@ -52,5 +53,5 @@ export async function requireStopped(directory: string): Promise<void> {
     if (error.code === 'EACCES' || error.code === 'EROFS') return false;
     throw error;
   });
-  if (isRunning) throw usage(`${directory} is in use by a running node: stop that node first`);
+  if (isRunning) throw usageError(`${directory} is in use by a running node: stop that node first`);
 }

@@ -10,7 +10,7 @@ import { createCoordinationMachine, createShardMachine } from '../services/machi
 import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
-import { called } from '../startup/join.js';
+import { fromCallback } from '../startup/join.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 import { rowsBehind, type StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
@@ -52,7 +52,8 @@ export class OfflineMachine {
   static async load(env: World, store: StateStore, group: string, metadata: CheckpointHead): Promise<OfflineMachine> {
     const loaded = new OfflineMachine(store, group, metadata.space);
     const source = { scheduler: env.scheduler, store, isClosed: () => false };
-    if (metadata.index > 0) await called<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));
+    if (metadata.index > 0)
+      await fromCallback<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));
     return loaded;
   }
 
@@ -78,7 +79,7 @@ export class OfflineMachine {
       rows = checkpointView.next(FLUSH_BATCH_BYTES)
     )
       if (rows.length > 0) write.add(this.#space, rows);
-    await called<void>((done) => write.commit(null, done));
+    await fromCallback<void>((done) => write.commit(null, done));
     checkpointView.onFlushed();
     for (const cache of this.#bodyCaches) cache.evictBodies(CACHE_BYTES);
   }

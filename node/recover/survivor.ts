@@ -8,7 +8,7 @@ import { allGroupNames } from '../../protocol/groups.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
-import { called, required } from '../startup/join.js';
+import { fromCallback, fromCallbackNonNull } from '../startup/join.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';
 import type { Identity } from '../storage/identity.js';
@@ -97,7 +97,7 @@ export class Survivor {
 
   /** @throws StorageError ROT */
   async readEntryBatch({ segment, offset, length }: LogPlace): Promise<Buffer> {
-    const bytes = await called<Buffer>((done) => this.#segments.read(segment, offset, length, done));
+    const bytes = await fromCallback<Buffer>((done) => this.#segments.read(segment, offset, length, done));
     const record = decodeRecord(bytes, segment, offset);
     if (record?.kind === RECORD.run) return record.body;
     throw new StorageError('ROT', segmentPath(`${this.directory}/log`, segment), offset, 'an entry batch is corrupt');
@@ -113,9 +113,9 @@ export class Survivor {
     await mkdir(this.#scratch);
     const isCopied = await this.#copyStore();
     // A corrupt page can crash the process that reads it, so a child process reads all rows first.
-    const isIntact = (space?: number) => called<boolean>((done) => inspectStore(this.#scratch, done, space));
+    const isIntact = (space?: number) => fromCallback<boolean>((done) => inspectStore(this.#scratch, done, space));
     const open = async () => {
-      this.#store = await called<StateStore | null>((done) => this.#env.stores.open(this.#scratch, done));
+      this.#store = await fromCallback<StateStore | null>((done) => this.#env.stores.open(this.#scratch, done));
     };
     const corrupt: string[] = [];
     if (!isCopied || !(await isIntact())) {
@@ -160,9 +160,9 @@ export class Survivor {
       if (!(await readdir(directory)).some((name) => parseSegmentName(name)?.finished))
         throw new StorageError('ROT', directory, 0, 'the log is empty');
       const options = { files: readOnlyFiles, scheduler, folder: directory, checkpoints, describe: describeEntryBatch };
-      const log = await required<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
+      const log = await fromCallbackNonNull<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
       for (const segment of [log.current, log.spare])
-        if (segment !== null) await called<void>((done) => segment.file.close(done));
+        if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
       return log.recovered;
     } catch (error) {
       if (!isDataLossError(error)) throw error;

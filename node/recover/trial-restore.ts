@@ -6,7 +6,7 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { listFileRoots } from '../checkpoints/backups.js';
 import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';
-import { required } from '../startup/join.js';
+import { fromCallbackNonNull } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
@@ -18,7 +18,7 @@ import { OfflineMachine } from './offline-machine.js';
 export async function trialRestore(env: World, from: string, data: string): Promise<BackupContents> {
   const restored = await restoreBackup(env, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
-  const store = await required<StateStore>((done) => env.stores.open(`${data}/base`, done));
+  const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
     const checkpoints = headsOf(store);
     const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };

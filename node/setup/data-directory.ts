@@ -2,8 +2,8 @@
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/folder-lock.js';
-import { called } from '../startup/join.js';
-import { usage } from '../startup/own-identity.js';
+import { fromCallback } from '../startup/join.js';
+import { usageError } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import { realFiles } from '../world/real-files.js';
@@ -17,13 +17,13 @@ const OTHER_NODE_FILES =
 const LOST_AND_FOUND = 'lost+found';
 
 export function readStoredIdentity(data: string): Promise<Identity | null> {
-  return called<Identity | null>((done) => readIdentity(realFiles, data, done));
+  return fromCallback<Identity | null>((done) => readIdentity(realFiles, data, done));
 }
 
 /** @throws ConcordError USAGE if a node is using the directory */
 export async function checkStopped(data: string): Promise<void> {
   if (existsSync(data) && (await isDirectoryLocked(data, 'node')))
-    throw usage(`a node is running on ${data}: stop it, and run this again`);
+    throw usageError(`a node is running on ${data}: stop it, and run this again`);
 }
 
 /**
@@ -38,7 +38,7 @@ export function checkUnused(data: string): void {
     return name !== LOST_AND_FOUND && !OTHER_NODE_FILES.test(name);
   })?.name;
   if (conflict !== undefined)
-    throw usage(`${data} already contains ${conflict}: name a new or empty directory with --data`);
+    throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
 /** Gives the directory and the node's files in it to `owner`. */

@@ -5,9 +5,9 @@ import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
-import { called } from '../startup/join.js';
-import { keepIdentity, type Own, ownIdentity, usage } from '../startup/own-identity.js';
-import { restoreBackup, restoredText } from '../startup/restore-backup.js';
+import { fromCallback } from '../startup/join.js';
+import { type LoadedIdentity, loadIdentity, persistIdentity, usageError } from '../startup/own-identity.js';
+import { describeRestore, restoreBackup } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
 import { createRealEnvironment } from '../world-real.js';
 import { checkStopped, checkUnused, chownData, readStoredIdentity } from './data-directory.js';
@@ -28,7 +28,7 @@ export async function install({ config, settings, certificate }: SetupPlan, from
   const stored = await readStoredIdentity(data);
   if (stored === null) checkUnused(data);
   else if (!isFirst || from !== undefined || !isSoleMember(stored, config))
-    throw usage(
+    throw usageError(
       `${data} holds node ${stored.node} of cluster ${clusterName(stored.cluster)}: name an empty directory with --data`,
     );
 
@@ -63,23 +63,24 @@ function isSoleMember({ node, cluster, members, firstMembers }: Identity, config
 /** The settings forbid a start with an empty directory, so this identity is the node's only licence to bootstrap. */
 async function createIdentity(config: NodeConfig): Promise<void> {
   const env = createRealEnvironment();
-  const identity = await called<Own | null>((done) => ownIdentity(env, config, done));
-  if (identity !== null) await called<Identity | null>((done) => keepIdentity(env.files, config.data, identity, done));
+  const identity = await fromCallback<LoadedIdentity | null>((done) => loadIdentity(env, config, done));
+  if (identity !== null)
+    await fromCallback<Identity | null>((done) => persistIdentity(env.files, config.data, identity, done));
 }
 
 async function restore({ id, cluster, advertise: address, data }: NodeConfig, backup: string): Promise<void> {
   const from = backup === '-' ? backup : resolve(backup);
   const restored = await restoreBackup(createRealEnvironment(), { id, cluster, address, data, from });
-  if (restored !== null) process.stdout.write(`${restoredText(restored)}\n`);
+  if (restored !== null) process.stdout.write(`${describeRestore(restored)}\n`);
 }
 
 function checkWritable(directory: string): void {
   const existing = nearestExistingPath(directory);
-  if (!statSync(existing).isDirectory()) throw usage(`${existing} is not a directory`);
+  if (!statSync(existing).isDirectory()) throw usageError(`${existing} is not a directory`);
   try {
     accessSync(existing, constants.W_OK);
   } catch (error) {
-    throw usage(`setup must write to ${directory}, but cannot: ${describeSystemError(error)}`);
+    throw usageError(`setup must write to ${directory}, but cannot: ${describeSystemError(error)}`);
   }
 }
 

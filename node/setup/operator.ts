@@ -6,7 +6,7 @@ import { isMap, parseDocument } from 'yaml';
 import type { Cluster } from '../../protocol/client/index.js';
 import { addSecret } from '../../protocol/client/user-secrets.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secret.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;
 
@@ -26,7 +26,7 @@ export function invokingUser(): SystemUser {
 /** @throws ConcordError USAGE if there is no such user */
 export function requireUser(name: string): SystemUser {
   const user = findUser(name);
-  if (user === null) throw usage(`\`getent passwd ${name}\` finds no such user on this machine`);
+  if (user === null) throw usageError(`\`getent passwd ${name}\` finds no such user on this machine`);
   return user;
 }
 
@@ -39,12 +39,12 @@ export function findUser(name: string): SystemUser | null {
 
 /** @throws ConcordError USAGE if the operator's secret could not be stored for this user */
 export function checkOperator({ name, home }: SystemUser): void {
-  if (!existsSync(home)) throw usage(`${name} needs a home directory for the operator's secret: create ${home}`);
+  if (!existsSync(home)) throw usageError(`${name} needs a home directory for the operator's secret: create ${home}`);
   const clusters = join(home, '.config', 'concord', 'clusters.yaml');
   if (!existsSync(clusters)) return;
   const { errors, contents } = parseDocument(readFileSync(clusters, 'utf8'));
   if (errors.length > 0 || (contents !== null && !isMap(contents)))
-    throw usage(`setup adds the cluster to ${clusters}, which is not a valid YAML map: repair it`);
+    throw usageError(`setup adds the cluster to ${clusters}, which is not a valid YAML map: repair it`);
 }
 
 /** Deletes the secret that setup stored for this node, and its entry in `clusters.yaml`. Any other secret stays. */

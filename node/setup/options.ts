@@ -1,6 +1,6 @@
 /** The command line of `concord-node setup`. */
 import { Command } from 'commander';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 
 export const DEFAULT_PORT = 7101;
 export const DEFAULT_DATA = '/var/lib/concord';
@@ -37,7 +37,7 @@ export function parseSetupOptions(args: readonly string[]): SetupOptions {
 export function parseCommand<Options extends object>(command: Command, args: readonly string[]): Options {
   command.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
     if (error.exitCode === 0) process.exit(0);
-    throw usage(error.message.replace(/^error: /, ''));
+    throw usageError(error.message.replace(/^error: /, ''));
   });
   return command.parse([...args], { from: 'user' }).opts() as Options;
 }

@@ -15,7 +15,7 @@ import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
 import type { JoinGrant } from '../requests/invited.js';
 import { INVITED_COMMAND } from '../requests/needs.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 import { CERTIFICATE_DIRECTORY, type NodeSettings } from './files.js';
 import { DEFAULT_DATA, DEFAULT_PORT, type SetupOptions, toNodeFlags } from './options.js';
 
@@ -38,8 +38,10 @@ export interface SetupPlan {
 export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   const { cluster } = validateOptions(options);
   if (options.from !== undefined && options.replicas !== undefined)
-    throw usage('a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later');
-  const badName = (reason: string) => usage(`--cluster ${cluster} cannot be the name in a certificate: ${reason}`);
+    throw usageError(
+      'a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later',
+    );
+  const badName = (reason: string) => usageError(`--cluster ${cluster} cannot be the name in a certificate: ${reason}`);
   if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
   const certificate = createSelfSigned(cluster);
   await Promise.resolve()
@@ -54,9 +56,10 @@ export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
 
 /** Plans a node that joins. A member sends the certificate, and checks that it can reach this machine. */
 export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<SetupPlan> {
-  if (options.from !== undefined) throw usage('a backup starts a new cluster: omit either --from or the invitation');
+  if (options.from !== undefined)
+    throw usageError('a backup starts a new cluster: omit either --from or the invitation');
   if (options.replicas !== undefined)
-    throw usage('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
+    throw usageError('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
   validateOptions(options);
   const { nodes, secret } = parseInvitation(invitation);
   await using cluster = await connect({ nodes, secret: secret.text, timeout_ms: JOIN_TIMEOUT_MS }).catch(
@@ -84,11 +87,12 @@ export function validateOptions(options: SetupOptions): NodeConfig {
   const listen = options.listen ?? `0.0.0.0:${DEFAULT_PORT}`;
   for (const name of ['listen', 'advertise', 'http'] as const) {
     const address = options[name];
-    if (address && isAddress(address) && parseAddress(address).port === 0) throw usage(`--${name} needs a fixed port`);
+    if (address && isAddress(address) && parseAddress(address).port === 0)
+      throw usageError(`--${name} needs a fixed port`);
   }
   const { advertise } = options;
   if (advertise && isAddress(advertise) && WILDCARDS.has(parseAddress(advertise).host))
-    throw usage(
+    throw usageError(
       `--advertise ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
     );
   const placeholder = `localhost:${DEFAULT_PORT}`;
@@ -112,7 +116,7 @@ export function chooseAddress(listen: string | undefined, hosts: readonly string
   const [only, ...others] = usable.map((address) => formatAddress(address, port));
   if (only !== undefined && others.length === 0) return only;
   const choices = only === undefined ? 'none' : [only, ...others].map((address) => quoteForPasting(address)).join(', ');
-  throw usage(
+  throw usageError(
     `use --advertise host:port to choose the address at which other machines reach this one; its addresses: ${choices}`,
   );
 }
@@ -139,7 +143,7 @@ async function checkAdvertisedAddress({ listen, advertise }: NodeConfig): Promis
     await Promise.all([once(server, 'connection', { signal }), once(socket, 'connect', { signal })]);
   } catch (error) {
     const cause = (error as NodeJS.ErrnoException).code?.replace('ABORT_ERR', 'timeout');
-    throw usage(
+    throw usageError(
       `a connection to ${advertise} does not reach ${listen} on this machine (${cause}): correct --advertise or --listen`,
     );
   } finally {

@@ -10,7 +10,7 @@ import { realEnv } from '../../protocol/tcp.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { invokingUser, removeOperatorSecret } from './operator.js';
@@ -28,14 +28,16 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
     .option('--yes', 'confirm the deletion')
     .option('--force', 'reset even if the node is still a member, or its cluster does not respond');
   const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, args);
-  if (process.getuid?.() !== 0) throw usage('reset changes /etc: run it with sudo');
+  if (process.getuid?.() !== 0) throw usageError('reset changes /etc: run it with sudo');
   const record = readSetupRecord();
   if (record === null && !isSetUp()) {
     process.stdout.write('this machine is not set up: nothing was changed\n');
     return;
   }
   if (record === null && !isWrittenBySetup())
-    throw usage(`${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`);
+    throw usageError(
+      `${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`,
+    );
   // The operator may have moved the data since setup, so the settings count, not the record.
   const config = isSetUp() ? readSettings() : null;
   const configuredData = config?.data ?? record?.data ?? null;
@@ -49,7 +51,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
   if (configuredData !== null && !hasSystemd()) await checkStopped(configuredData);
   if (!yes) {
     const targets = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
-    throw usage(`this deletes ${targets}. ${keptNotice}${warning}Confirm with --yes`);
+    throw usageError(`this deletes ${targets}. ${keptNotice}${warning}Confirm with --yes`);
   }
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
   if (config !== null) removeOperatorSecret(invokingUser(), config);
@@ -72,20 +74,24 @@ function readSettings(): NodeConfig {
 async function checkRemoved(config: NodeConfig): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {
-    throw usage(`cannot determine whether ${id} is still a member (${error.message}). To reset it anyway, add --force`);
+    throw usageError(
+      `cannot determine whether ${id} is still a member (${error.message}). To reset it anyway, add --force`,
+    );
   });
   if (identity === null || !identity.bootstrapped) return '';
   const others = Object.keys(identity.members);
   if (others.length === 0) return `${id} is the only node, so this deletes its cluster: take a backup first. `;
   const nodes = others.flatMap((other) => config.peers.get(other) ?? identity.addresses[other] ?? []);
   const isMember = await isStillMember(config, nodes, identity.incarnation).catch((error: Error) => {
-    throw usage(
+    throw usageError(
       `cannot ask ${others.join(', ')} whether ${id} is still a member (${error.message}). ${data} may hold the last ` +
         'copy of some data: save it with `concord-node recover`. To reset the node anyway, add --force',
     );
   });
   if (!isMember) return '';
-  throw usage(`${id} is still a member: run \`concord remove ${id}\` first, so that its replicas move to other nodes`);
+  throw usageError(
+    `${id} is still a member: run \`concord remove ${id}\` first, so that its replicas move to other nodes`,
+  );
 }
 
 async function isStillMember(config: NodeConfig, nodes: string[], incarnation: string): Promise<boolean> {

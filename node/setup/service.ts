@@ -6,7 +6,7 @@ import { parseAddress } from '../../protocol/address.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import type { NodeConfig } from '../config.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 import { CERTIFICATE_DIRECTORY, type FileOwner, replaceFile } from './files.js';
 import { findUser } from './operator.js';
 import { renderUnit } from './unit.js';
@@ -45,7 +45,7 @@ function checkAccess([node = '', main = '']: readonly string[], directories: rea
   const { uid, gid } = findUser(SERVICE_USER) ?? UNPRIVILEGED_USER;
   const run = (program: string, args: string[], cwd = '/') =>
     spawnSync(program, args, { uid, gid, cwd, env: {}, encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
-  const accessError = (action: string) => usage(`the service user ${SERVICE_USER} cannot ${action}`);
+  const accessError = (action: string) => usageError(`the service user ${SERVICE_USER} cannot ${action}`);
   const { error, status, stderr } = run(node, [main, '--version']);
   if (error !== undefined)
     throw accessError(

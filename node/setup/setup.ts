@@ -26,7 +26,7 @@ import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config.j
 import { isComplete } from '../network/bootstrap.js';
 import { readCertificates } from '../startup/certificate-files.js';
 import { checkBootstrap, lostDataError } from '../startup/founding.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 import { checkStopped, readStoredIdentity } from './data-directory.js';
 import { isSetUp, isWrittenBySetup } from './files.js';
 import { install } from './install.js';
@@ -56,7 +56,7 @@ export async function setUp(args: readonly string[], run: RunNode): Promise<void
   if (options.updateService) return updateService();
   const record = readSetupRecord();
   if (isSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
-  if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
+  if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the umask of the caller.
   process.umask(0o022);
   checkOperator(invokingUser());
@@ -106,7 +106,7 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
   const name = SETTING_OPTIONS.find((option) => options[option] !== undefined && requested[option] !== config[option]);
   if (name === undefined) return;
   const advice = `omit --${name} to finish that setup, or run \`concord-node reset --yes\` to start again`;
-  throw usage(`an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
+  throw usageError(`an unfinished setup has set ${name} to "${config[name]}": ${advice}`);
 }
 
 /** Handles a machine that is set up already. */
@@ -142,7 +142,7 @@ async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
   if (invitation === '') return false;
   // Without root, the certificate is unreadable.
   if (!(await isFromOtherCluster(invitation).catch(() => false))) return true;
-  throw usage(
+  throw usageError(
     `the invitation was ignored: this machine is set up for another or a former cluster, see ${NODE_CONFIG_FILE}. To join, ` +
       `first ${RESET_ADVICE}. To keep this machine's node, run setup without the invitation`,
   );
@@ -159,9 +159,9 @@ async function isFromOtherCluster(invitation: string): Promise<boolean> {
 }
 
 function updateService(): void {
-  if (process.getuid?.() !== 0) throw usage('setup writes to /etc: run it with sudo');
+  if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
   if (!isSetUp() || !existsSync(UNIT_FILE))
-    throw usage('this machine has no service to update: run `concord-node setup` without the flag');
+    throw usageError('this machine has no service to update: run `concord-node setup` without the flag');
   writeUnit(planService(readSettings().config));
   printLine(`✓ ${UNIT_FILE} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE_NAME}`);
 }
@@ -199,7 +199,7 @@ async function readInvitationLine(input: NodeJS.ReadStream): Promise<string> {
   const line = decodeAsciiText(bytes).trim().split(/\r?\n/)[0] ?? '';
   // `echo $INVITATION` with an unset variable must not start a new cluster.
   if (line === '' && bytes.length > 0)
-    throw usage('the invitation on standard input is blank. To start a new cluster, add </dev/null');
+    throw usageError('the invitation on standard input is blank. To start a new cluster, add </dev/null');
   return line;
 }
 

@@ -1,6 +1,6 @@
 /** The text of the systemd unit. */
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { usage } from '../startup/own-identity.js';
+import { usageError } from '../startup/own-identity.js';
 
 export interface UnitOptions {
   /** The absolute paths of Node.js and of Concord's main module. */
@@ -84,7 +84,7 @@ WantedBy=multi-user.target
 function quote(path: string, prefix = ''): string {
   const [unsafe] = UNSAFE_CHARACTERS.exec(path) ?? [];
   if (unsafe !== undefined)
-    throw usage(
+    throw usageError(
       `${JSON.stringify(path)} contains ${JSON.stringify(unsafe)}, which is special in a systemd unit: ` +
         'use a path without quotes, backslashes, %, $ and control characters',
     );

@@ -9,7 +9,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 
-const READ_BYTES = 1 << 20;
+const READ_BUFFER_BYTES = 1 << 20;
 
 export class BackupSource {
   /** For messages. */
@@ -19,7 +19,7 @@ export class BackupSource {
   readonly #path: string;
   readonly #spoolDirectory: string;
   /** The archive itself if it is a regular file, or else its copy. Null before the first pass. */
-  #seekable: FileHandle | null = null;
+  #seekableFile: FileHandle | null = null;
 
   constructor(path: string, spoolDirectory: string) {
     this.name = path === '-' ? 'standard input' : path;
@@ -29,26 +29,28 @@ export class BackupSource {
 
   /** A pass can begin only after the previous one has ended. @throws ConcordError LOCAL_FILE */
   async *records(): AsyncGenerator<BackupRecord, void, undefined> {
-    const pieces = this.#pieces();
+    const buffers = this.#readBuffers();
     try {
-      yield* readBackupRecords(pieces);
+      yield* readBackupRecords(buffers);
     } catch (error) {
       if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.name}: ${error.message}`);
       throw new ConcordError('LOCAL_FILE', `${this.name} cannot be read: ${describeSystemError(error)}`);
     } finally {
-      await pieces.return();
+      await buffers.return();
     }
   }
 
   async close(): Promise<void> {
-    await this.#seekable?.close();
+    await this.#seekableFile?.close();
   }
 
-  async *#pieces(): AsyncGenerator<Buffer, void, undefined> {
+  async *#readBuffers(): AsyncGenerator<Buffer, void, undefined> {
     this.bytes = 0;
-    for await (const piece of this.#seekable === null ? this.#firstPass() : readPieces(this.#seekable, 0)) {
-      this.bytes += piece.length;
-      yield piece;
+    for await (const buffer of this.#seekableFile === null
+      ? this.#firstPass()
+      : readFileBuffers(this.#seekableFile, 0)) {
+      this.bytes += buffer.length;
+      yield buffer;
     }
   }
 
@@ -63,37 +65,37 @@ export class BackupSource {
     }
     const handle = await open(this.#path);
     if ((await handle.stat()).isFile()) {
-      this.#seekable = handle;
-      return yield* readPieces(handle, 0);
+      this.#seekableFile = handle;
+      return yield* readFileBuffers(handle, 0);
     }
     try {
-      yield* this.#spool(readPieces(handle, null));
+      yield* this.#spool(readFileBuffers(handle, null));
     } finally {
       await handle.close();
     }
   }
 
-  async *#spool(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
-    const failed = (error: unknown): never => {
+  async *#spool(buffers: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+    const throwSpoolError = (error: unknown): never => {
       const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${describeSystemError(error)}`;
       throw new ConcordError('LOCAL_FILE', reason);
     };
     const path = `${this.#spoolDirectory}/.backup-${randomBytes(6).toString('hex')}`;
-    const copy = await open(path, 'ax+', 0o600).catch(failed);
-    this.#seekable = copy;
-    await unlink(path).catch(failed);
-    for await (const piece of pieces) {
-      await copy.appendFile(piece).catch(failed);
-      yield piece;
+    const copy = await open(path, 'ax+', 0o600).catch(throwSpoolError);
+    this.#seekableFile = copy;
+    await unlink(path).catch(throwSpoolError);
+    for await (const buffer of buffers) {
+      await copy.appendFile(buffer).catch(throwSpoolError);
+      yield buffer;
     }
   }
 }
 
 /** `start`: the offset of the first byte, or null for a pipe. */
-async function* readPieces(handle: FileHandle, start: number | null): AsyncGenerator<Buffer, void, undefined> {
-  const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+async function* readFileBuffers(handle: FileHandle, start: number | null): AsyncGenerator<Buffer, void, undefined> {
+  const buffer = Buffer.allocUnsafeSlow(READ_BUFFER_BYTES);
   for (let position = start; ; ) {
-    const { bytesRead } = await handle.read(buffer, 0, READ_BYTES, position);
+    const { bytesRead } = await handle.read(buffer, 0, READ_BUFFER_BYTES, position);
     if (bytesRead === 0) return;
     if (position !== null) position += bytesRead;
     yield Buffer.from(buffer.subarray(0, bytesRead));

@@ -11,9 +11,9 @@ import { type Identity, readIdentity, writeIdentity } from '../storage/identity.
 import type { Opening } from '../storage/opening-guard.js';
 import { startsOfRefilled } from '../storage/starts.js';
 import type { Done, FileError, World } from '../world/world.js';
-import { IdentityKeeper } from './identity-keeper.js';
+import { IdentityWriter } from './identity-keeper.js';
 import { openData } from './open-data.js';
-import { type Own, ownIdentity, startError } from './own-identity.js';
+import { type LoadedIdentity, loadIdentity, startError } from './own-identity.js';
 
 /** Everything that a node is told when it starts. */
 export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMembers'> {
@@ -38,51 +38,62 @@ export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
 }
 
 /** Opens the data folder and makes the node, which still has to be started. Fails when the folder cannot be used. */
-export function boot(world: World, options: BootOptions, handlers: BootHandlers, done: Done<Node | null>): void {
-  ownIdentity(world, options, (identityError, own) => {
-    if (identityError !== null || own === null) return done(identityError, null);
-    const wrong = wrongFirstMembers(own.stored ?? own.identity, options);
-    if (wrong === null) openNode(world, options, own, handlers, done);
-    else done(wrong, null);
+export function bootNode(env: World, options: BootOptions, handlers: BootHandlers, done: Done<Node | null>): void {
+  loadIdentity(env, options, (identityError, loadedIdentity) => {
+    if (identityError !== null || loadedIdentity === null) return done(identityError, null);
+    const mismatch = checkInitialMembers(loadedIdentity.stored ?? loadedIdentity.identity, options);
+    if (mismatch === null) openNode(env, options, loadedIdentity, handlers, done);
+    else done(mismatch, null);
   });
 }
 
-function openNode(world: World, options: BootOptions, own: Own, handlers: BootHandlers, done: Done<Node | null>): void {
+function openNode(
+  env: World,
+  options: BootOptions,
+  loadedIdentity: LoadedIdentity,
+  handlers: BootHandlers,
+  done: Done<Node | null>,
+): void {
   const { data, segment_bytes } = options;
   const { event } = handlers;
-  let ended = false;
+  let hasFailed = false;
   let node: Node | null = null;
-  let opening: Opening | null = null;
+  let openAttempt: Opening | null = null;
   const fatal = (error: Error) => {
-    if (ended) return;
-    ended = true;
-    const forget = () =>
-      keeper.close(() => forgetIfDamaged(world, data, error, event, (damaged) => handlers.fatal(error, damaged)));
+    if (hasFailed) return;
+    hasFailed = true;
+    const quarantineAndReport = () =>
+      identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
     // Data that is to be set aside must not be open. End the opening too, since it was this error that stopped it and nothing worse.
-    if (node !== null && isDamage(error))
+    if (node !== null && isCorruption(error))
       node.halt(() => {
-        if (opening === null) forget();
-        else opening.ended(forget);
+        if (openAttempt === null) quarantineAndReport();
+        else openAttempt.ended(quarantineAndReport);
       });
-    else forget();
+    else quarantineAndReport();
   };
-  const keeper = new IdentityKeeper(world, data, { event, fatal });
-  openData(world, own, { data, segment_bytes, event, fatal }, (openError, opened) => {
+  const identityWriter = new IdentityWriter(env, data, { event, fatal });
+  openData(env, loadedIdentity, { data, segment_bytes, event, fatal }, (openError, opened) => {
     if (openError !== null || opened === null) return done(openError, null);
     const { identity } = opened;
-    opening = opened.opening;
-    const saveIdentity: NodeHandlers['saveIdentity'] = (newest, kept) => keeper.remember(newest, kept);
-    const loaded = () =>
-      opened.opening.ended((error) => {
-        opening = null;
+    openAttempt = opened.openAttempt;
+    const saveIdentity: NodeHandlers['saveIdentity'] = (newest, onDurable) => identityWriter.persist(newest, onDurable);
+    const onLoaded = () =>
+      opened.openAttempt.ended((error) => {
+        openAttempt = null;
         if (error !== null) fatal(error);
       });
     const corruptions = [...(options.damaged ?? []), ...opened.corruptions];
     try {
       const initialMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
-      const told = { ...options, identity, initialMembers, shards };
-      node = new Node(world, told, { ...opened, corruptions }, { event, fatal, saveIdentity, onStateLoaded: loaded });
+      const nodeOptions = { ...options, identity, initialMembers, shards };
+      node = new Node(
+        env,
+        nodeOptions,
+        { ...opened, corruptions },
+        { event, fatal, saveIdentity, onStateLoaded: onLoaded },
+      );
     } catch (error) {
       // The data on the disk contradicts itself, so the core refuses to begin with it.
       fatal(error as Error);
@@ -93,13 +104,13 @@ function openNode(world: World, options: BootOptions, own: Own, handlers: BootHa
 }
 
 /** True when data on the node's disk is damaged, or is an older copy. */
-export function isDamage(error: Error): boolean {
+export function isCorruption(error: Error): boolean {
   return error instanceof OlderCopyError || (error as FileError).code === 'ROT';
 }
 
 /** Prepares a repair. Damaged rows of the state store are found only when they are read, so the store is set aside: the next start must not read them again. */
-function forgetIfDamaged(
-  world: World,
+function prepareRepair(
+  env: World,
   data: string,
   error: Error,
   event: NodeHandlers['event'],
@@ -107,47 +118,45 @@ function forgetIfDamaged(
 ): void {
   const { path = '' } = error as FileError & { path?: string };
   // Opening the log finds the damage again.
-  if (!isDamage(error) || path.startsWith(`${data}/log/`)) {
+  if (!isCorruption(error) || path.startsWith(`${data}/log/`)) {
     done(null);
     return;
   }
-  readIdentity(world.files, data, (readError, identity) => {
+  readIdentity(env.files, data, (readError, identity) => {
     if (readError !== null || identity === null || Object.keys(identity.members).length === 0) return done(null);
-    const isOlder = error instanceof OlderCopyError;
-    const starts = isOlder ? startsOfRefilled(identity.starts, world.random) : identity.starts;
-    writeIdentity(
-      world.files,
-      data,
-      { ...identity, starts, repairing: allGroupNames(identity.shards) },
-      (writeError) => {
-        if (writeError !== null) return done(null);
-        // Everything in an older copy is true; only later data is missing.
-        if (isOlder) {
-          event('damaged', { part: 'folder', error: error.message });
-          done(null);
-          return;
-        }
-        world.stores.setAside(`${data}/base`, (_, aside) => {
-          if (aside === null) return done(null);
-          event('damaged', { part: 'base', error: error.message, aside });
-          done({ part: 'base', aside: basename(aside) });
-        });
-      },
-    );
+    const isRollback = error instanceof OlderCopyError;
+    const starts = isRollback ? startsOfRefilled(identity.starts, env.random) : identity.starts;
+    writeIdentity(env.files, data, { ...identity, starts, repairing: allGroupNames(identity.shards) }, (writeError) => {
+      if (writeError !== null) return done(null);
+      // Everything in an older copy is true; only later data is missing.
+      if (isRollback) {
+        event('damaged', { part: 'folder', error: error.message });
+        done(null);
+        return;
+      }
+      env.stores.setAside(`${data}/base`, (_, aside) => {
+        if (aside === null) return done(null);
+        event('damaged', { part: 'base', error: error.message, aside });
+        done({ part: 'base', aside: basename(aside) });
+      });
+    });
   });
 }
 
-function wrongFirstMembers({ cluster, firstMembers: first }: Identity, { data, members }: BootOptions): Error | null {
-  const firstMembers = [...first].sort().join(', ');
-  const named = [...members.keys()].sort().join(', ');
+function checkInitialMembers(
+  { cluster, firstMembers: storedMembers }: Identity,
+  { data, members }: BootOptions,
+): Error | null {
+  const firstMembers = [...storedMembers].sort().join(', ');
+  const configured = [...members.keys()].sort().join(', ');
   if (!isComplete({ cluster }))
-    return named === ''
+    return configured === ''
       ? startError(`${data} is empty: list the initial members with --peers, or an existing member with --join`)
       : null;
   // With fewer members, a majority of them could be too small.
-  if (named === '' || firstMembers === named) return null;
+  if (configured === '' || firstMembers === configured) return null;
   return new ConcordError(
     'BAD_CONFIG',
-    `${data} belongs to a cluster whose initial members are ${firstMembers}, not ${named}: list the initial members in --peers`,
+    `${data} belongs to a cluster whose initial members are ${firstMembers}, not ${configured}: list the initial members in --peers`,
   );
 }

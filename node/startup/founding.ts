@@ -11,7 +11,7 @@ import { identityPath } from '../storage/identity.js';
 /** The start of a settings file from `concord-node setup`. Release 0.2.0 wrote it too, but no `bootstrap: false`. */
 export const SETUP_HEADER = '# Written by `concord-node setup`.';
 
-type Place = Pick<NodeConfig, 'id' | 'data'>;
+type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
 
 /** True if starting with these settings would bootstrap a cluster, or take part in its bootstrap. */
 export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
@@ -29,13 +29,13 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
     throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
   if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
   if (config.from !== '' && wasRestored(config)) {
-    const again = `To restore the backup again as a new cluster, delete ${receiptPath(config.from)}.`;
-    throw lostDataError(config, `${config.from} was already restored there`, again);
+    const advice = `To restore the backup again as a new cluster, delete ${restoreRecordPath(config.from)}.`;
+    throw lostDataError(config, `${config.from} was already restored there`, advice);
   }
 }
 
 /** The error of a node that has lost its data. `evidence` says why the node is not new. */
-export function lostDataError({ id, data }: Place, evidence: string, advice?: string): ConcordError {
+export function lostDataError({ id, data }: NodeLocation, evidence: string, advice?: string): ConcordError {
   const lines = [
     `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
     `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
@@ -48,37 +48,37 @@ export function lostDataError({ id, data }: Place, evidence: string, advice?: st
 }
 
 /** Adds the replacement procedure to an error with which the cluster rejected a node that lost its data. */
-export function explainLostData(error: Error, place: Place): Error {
+export function explainLostData(error: Error, location: NodeLocation): Error {
   if (!(error instanceof ConcordError)) return error;
   const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
-  return isLost ? lostDataError(place, `the cluster rejects it (${error.message})`) : error;
+  return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
 /**
  * Records beside the backup that this node was restored from it, in case `from` stays in the settings.
  * Returns false if the record cannot be written, as on a read-only volume.
  */
-export function recordRestore(config: Place & Pick<NodeConfig, 'from'>): boolean {
+export function recordRestore(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
     const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
     if (!isFile || /^\/(dev\/(stdin|fd\/)|proc\/)/.test(config.from) || wasRestored(config)) return true;
-    appendFileSync(receiptPath(config.from), receiptLine(config), { flush: true });
+    appendFileSync(restoreRecordPath(config.from), restoreRecordLine(config), { flush: true });
     return true;
   } catch {
     return false;
   }
 }
 
-function wasRestored(config: Place & Pick<NodeConfig, 'from'>): boolean {
-  return readIfPossible(receiptPath(config.from)).includes(receiptLine(config));
+function wasRestored(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
+  return readIfPossible(restoreRecordPath(config.from)).includes(restoreRecordLine(config));
 }
 
-function receiptPath(backup: string): string {
+function restoreRecordPath(backup: string): string {
   return `${backup}.restored`;
 }
 
-function receiptLine({ id, data }: Place): string {
+function restoreRecordLine({ id, data }: NodeLocation): string {
   return `${JSON.stringify({ id, data })}\n`;
 }
 

@@ -5,54 +5,54 @@ import { type Identity, writeIdentity } from '../storage/identity.js';
 import { isFull, type World } from '../world/world.js';
 
 /** Delay before another attempt while the disk is full, ms. */
-const RETRY_MS = 1000;
+const DISK_FULL_RETRY_MS = 1000;
 
-type IdentityKeeperHandlers = Pick<NodeHandlers, 'event' | 'fatal'>;
+type IdentityWriterHandlers = Pick<NodeHandlers, 'event' | 'fatal'>;
 
-export class IdentityKeeper {
-  readonly #world: World;
-  readonly #folder: string;
-  readonly #handlers: IdentityKeeperHandlers;
+export class IdentityWriter {
+  readonly #env: World;
+  readonly #directory: string;
+  readonly #handlers: IdentityWriterHandlers;
   /** Identities that wait to be saved. Only the newest one has to be written. */
-  #waiting: { readonly identity: Identity; readonly done: () => void }[] = [];
+  #pending: { readonly identity: Identity; readonly done: () => void }[] = [];
   #state: 'idle' | 'writing' | 'full' | 'closed' = 'idle';
-  #retry: Timer | null = null;
-  #written: (() => void) | null = null;
+  #retryTimer: Timer | null = null;
+  #onClosed: (() => void) | null = null;
 
-  constructor(world: World, folder: string, handlers: IdentityKeeperHandlers) {
-    this.#world = world;
-    this.#folder = folder;
+  constructor(env: World, directory: string, handlers: IdentityWriterHandlers) {
+    this.#env = env;
+    this.#directory = directory;
     this.#handlers = handlers;
   }
 
   /** Calls `done` once this identity, or a newer one, is durable. While the disk is full, that waits for room. */
-  remember(identity: Identity, done: () => void): void {
-    this.#waiting.push({ identity, done });
+  persist(identity: Identity, done: () => void): void {
+    this.#pending.push({ identity, done });
     if (this.#state === 'idle') this.#write();
   }
 
   /** Writes nothing more. Calls `done` when a running write is over. */
   close(done: () => void): void {
-    const writing = this.#state === 'writing';
+    const isWriting = this.#state === 'writing';
     this.#state = 'closed';
-    this.#retry?.cancel();
-    if (writing) this.#written = done;
+    this.#retryTimer?.cancel();
+    if (isWriting) this.#onClosed = done;
     else done();
   }
 
   #write(): void {
-    const newest = this.#waiting.at(-1);
+    const newest = this.#pending.at(-1);
     this.#state = newest === undefined ? 'idle' : 'writing';
     if (newest === undefined) return;
-    const many = this.#waiting.length;
-    writeIdentity(this.#world.files, this.#folder, newest.identity, (error) => {
-      if (this.#state === 'closed') this.#written?.();
-      else if (isFull(error)) this.#wait();
+    const coveredCount = this.#pending.length;
+    writeIdentity(this.#env.files, this.#directory, newest.identity, (error) => {
+      if (this.#state === 'closed') this.#onClosed?.();
+      else if (isFull(error)) this.#scheduleRetry();
       else if (error === null) {
-        this.#retry = null;
-        const kept = this.#waiting.splice(0, many);
+        this.#retryTimer = null;
+        const persisted = this.#pending.splice(0, coveredCount);
         this.#write();
-        for (const { done } of kept) done();
+        for (const { done } of persisted) done();
       } else {
         this.#state = 'idle';
         this.#handlers.fatal(error);
@@ -60,9 +60,9 @@ export class IdentityKeeper {
     });
   }
 
-  #wait(): void {
-    if (this.#retry === null) this.#handlers.event('disk full', { waiting: 'identity' });
+  #scheduleRetry(): void {
+    if (this.#retryTimer === null) this.#handlers.event('disk full', { waiting: 'identity' });
     this.#state = 'full';
-    this.#retry = this.#world.scheduler.after(RETRY_MS, () => this.#write());
+    this.#retryTimer = this.#env.scheduler.after(DISK_FULL_RETRY_MS, () => this.#write());
   }
 }

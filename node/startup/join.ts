@@ -11,15 +11,15 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import type { World } from '../world/world.js';
-import { keepIdentity, type Own, type OwnOptions, ownIdentity } from './own-identity.js';
+import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './own-identity.js';
 
 /** Longest wait for the answer, ms: the cluster may be busy with an election, or with another member. */
-const JOIN_MS = 60_000;
+const JOIN_TIMEOUT_MS = 60_000;
 /** Longest wait for a connection, ms: the members may be starting at the same time. */
-const CONNECT_MS = 20_000;
+const CONNECT_TIMEOUT_MS = 20_000;
 
 /** The node that joins, and the members that it asks. */
-export interface JoinOptions extends OwnOptions {
+export interface JoinOptions extends IdentityOptions {
   /** The address at which it will listen. The others connect to it, unless `advertise` names another one. */
   readonly listen: string;
   readonly advertise?: string;
@@ -31,43 +31,44 @@ export interface JoinOptions extends OwnOptions {
  * Makes the node a member. Does nothing if it is one already. Afterwards it can be booted without a list of members.
  * @throws ConcordError START_FAILED, or the reason why the cluster refuses it
  */
-export async function join(world: World, options: JoinOptions): Promise<void> {
-  const own = await required<Own>((done) => ownIdentity(world, options, done));
+export async function join(env: World, options: JoinOptions): Promise<void> {
+  const loaded = await fromCallbackNonNull<LoadedIdentity>((done) => loadIdentity(env, options, done));
   // Save the identity before others learn of it.
-  const found = own.stored ?? own.identity;
-  if (own.stored === null) await called<Identity | null>((done) => keepIdentity(world.files, options.data, own, done));
+  const identity = loaded.stored ?? loaded.identity;
+  if (loaded.stored === null)
+    await fromCallback<Identity | null>((done) => persistIdentity(env.files, options.data, loaded, done));
   // A member must not wait for the cluster, which may need it for a majority. It reports a new address once it runs.
-  if (!isComplete(found)) await askToJoin(world, options, found);
+  if (!isComplete(identity)) await requestAdmission(env, options, identity);
 }
 
-async function askToJoin(world: World, options: JoinOptions, found: Identity): Promise<void> {
+async function requestAdmission(env: World, options: JoinOptions, identity: Identity): Promise<void> {
   await using cluster = await connect({
     nodes: options.join,
-    cluster: found.cluster,
+    cluster: identity.cluster,
     clientId: `${options.id} joins`,
-    timeout_ms: CONNECT_MS,
-    env: world,
+    timeout_ms: CONNECT_TIMEOUT_MS,
+    env,
   });
-  const { value } = await cluster.command('member.join', [found.node, addressOf(options), found.incarnation], {
-    timeout_ms: JOIN_MS,
+  const { value } = await cluster.command('member.join', [identity.node, addressOf(options), identity.incarnation], {
+    timeout_ms: JOIN_TIMEOUT_MS,
   });
-  await called<void>((done) => writeIdentity(world.files, options.data, admitted(found, value), done));
+  await fromCallback<void>((done) => writeIdentity(env.files, options.data, withMembership(identity, value), done));
 }
 
 function addressOf({ advertise, listen }: JoinOptions): string {
   return advertise || listen;
 }
 
-function admitted(found: Identity, value: unknown): Identity {
+function withMembership(identity: Identity, value: unknown): Identity {
   try {
     const [cluster, shards, firstMembers, members, asOf] = OPERATIONS['member.join'].result.check(value);
-    const others = members.filter(([other]) => other !== found.node);
+    const peers = members.filter(([id]) => id !== identity.node);
     return {
-      ...found,
+      ...identity,
       cluster,
       firstMembers,
       shards,
-      members: Object.fromEntries(others.map(([other, , incarnation]) => [other, incarnation])),
+      members: Object.fromEntries(peers.map(([id, , incarnation]) => [id, incarnation])),
       addresses: Object.fromEntries(members.map(([member, address]) => [member, address])),
       asOf,
     };
@@ -81,11 +82,13 @@ function admitted(found: Identity, value: unknown): Identity {
 }
 
 /** The result of a call with a callback. */
-export function called<T>(call: (done: (error: Error | null, value: T) => void) => void): Promise<T> {
+export function fromCallback<T>(call: (done: (error: Error | null, value: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) => call((error, value) => (error === null ? resolve(value) : reject(error))));
 }
 
 /** Like `called`, for a call whose value is null only if it fails. */
-export function required<T>(call: (done: (error: Error | null, value: T | null) => void) => void): Promise<T> {
-  return called(call) as Promise<T>;
+export function fromCallbackNonNull<T>(
+  call: (done: (error: Error | null, value: T | null) => void) => void,
+): Promise<T> {
+  return fromCallback(call) as Promise<T>;
 }

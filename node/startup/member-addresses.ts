@@ -4,15 +4,15 @@ import { dirname } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/member-addresses.js';
 
 /** The log events after which the members or their addresses can differ. */
-const EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
+const MEMBERSHIP_EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
 /** Events come in bursts, and some precede the change that they announce. */
-const DELAY_MS = 200;
+const WRITE_DELAY_MS = 200;
 
 export class MemberAddressWriter {
   readonly #file: string;
   readonly #isEnabled: boolean;
   readonly #addresses: () => readonly string[];
-  #written = '';
+  #lastWritten = '';
   #timer: NodeJS.Timeout | undefined;
   #queue = Promise.resolve();
 
@@ -24,11 +24,11 @@ export class MemberAddressWriter {
   }
 
   onEvent(event: string): void {
-    if (!this.#isEnabled || !EVENTS.has(event)) return;
+    if (!this.#isEnabled || !MEMBERSHIP_EVENTS.has(event)) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
       this.#queue = this.#queue.then(() => this.write());
-    }, DELAY_MS).unref();
+    }, WRITE_DELAY_MS).unref();
   }
 
   /** Never rejects: the node does not need the file, and the next event retries. */
@@ -37,14 +37,14 @@ export class MemberAddressWriter {
       const addresses = this.#addresses();
       const text = addresses.map((address) => `${address}\n`).join('');
       // A node that has lost its data knows only itself, and must not erase the others.
-      if (addresses.length < 2 || text === this.#written) return;
-      const draft = `${this.#file}.draft`;
-      await writeFile(draft, text);
-      await chmod(draft, 0o644);
-      await rename(draft, this.#file);
-      this.#written = text;
+      if (addresses.length < 2 || text === this.#lastWritten) return;
+      const temporary = `${this.#file}.draft`;
+      await writeFile(temporary, text);
+      await chmod(temporary, 0o644);
+      await rename(temporary, this.#file);
+      this.#lastWritten = text;
     } catch {
-      this.#written = '';
+      this.#lastWritten = '';
     }
   }
 }

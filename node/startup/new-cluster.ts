@@ -18,7 +18,7 @@ import { numberRow, type RowCodec } from '../services/stored-table.js';
 import type { CheckpointHead } from '../storage/checkpoint-head.js';
 
 /** How far logs and counters leap: at 50,000 a second the old cluster would need 700 days. */
-export const LEAP = 2 ** 40;
+export const RESTORE_JUMP = 2 ** 40;
 
 /** The new cluster and its only node. */
 export interface NewCluster {
@@ -31,16 +31,16 @@ export interface NewCluster {
   readonly lowestToken: number;
 }
 
-export type Row = readonly [key: Buffer, value: Buffer];
+export type EncodedRow = readonly [key: Buffer, value: Buffer];
 /** Gets a row without the name of its table; null drops it. */
-type Change = (key: Buffer, value: Buffer) => Row | null;
+type RowTransform = (key: Buffer, value: Buffer) => EncodedRow | null;
 
 /** The head of the group's first checkpoint. */
-export function newHead(head: CheckpointHead, { node }: NewCluster, space: number): CheckpointHead {
+export function newCheckpointMetadata(metadata: CheckpointHead, { node }: NewCluster, space: number): CheckpointHead {
   return {
-    ...head,
+    ...metadata,
     space,
-    index: head.index + LEAP,
+    index: metadata.index + RESTORE_JUMP,
     configuration: { voters: [node], outgoing: [], learners: [] },
     // That of the floor.
     rows: ROWS_VERSION.newest,
@@ -48,36 +48,39 @@ export function newHead(head: CheckpointHead, { node }: NewCluster, space: numbe
 }
 
 /** Rows that the group has before those of the backup, which may replace them. */
-export function* firstRows(
+export function* initialRows(
   group: string,
   { node, address, incarnation, lowestToken }: NewCluster,
-): IterableIterator<Row> {
+): IterableIterator<EncodedRow> {
   if (group === COORDINATION_GROUP) {
-    const member = { id: node, address, incarnation, state: 'member', since: LEAP } as const;
-    yield rowOf('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
-    yield rowOf('files.changes', stringKey.encode('last'), encode(LEAP));
+    const member = { id: node, address, incarnation, state: 'member', since: RESTORE_JUMP } as const;
+    yield tableRow('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
+    yield tableRow('files.changes', stringKey.encode('last'), encode(RESTORE_JUMP));
     return;
   }
-  yield rowOf('floor', stringKey.encode('floor'), encode(LEAP));
-  yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
+  yield tableRow('floor', stringKey.encode('floor'), encode(RESTORE_JUMP));
+  yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
 /**
  * The rows of a shard that the backup lacks. Its message ids and key versions are unknown, and include a leap for each
  * earlier restore. So does the index of `c`, which is why the new ones begin at `lowestToken`.
  */
-export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<Row> {
-  yield rowOf('floor', stringKey.encode('floor'), encode(lowestToken));
-  yield rowOf('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
+export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<EncodedRow> {
+  yield tableRow('floor', stringKey.encode('floor'), encode(lowestToken));
+  yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
 /** Returns what becomes of each row of a group; null: it is dropped. `index`: that of the new head. */
-export function changesFor(cluster: NewCluster, index: number): (key: Buffer, value: Buffer) => Row | null {
+export function createRowTransform(
+  cluster: NewCluster,
+  index: number,
+): (key: Buffer, value: Buffer) => EncodedRow | null {
   const { node, lowestToken } = cluster;
-  const leap = changed(stringKey, numberRow, (number) => number + LEAP);
-  const leapBy = changed(numberKey, numberRow, (number) => number + LEAP);
-  const changes: Readonly<Record<string, Change>> = {
-    cluster: changed(stringKey, CLUSTER_INFO_ROW, (facts) => ({
+  const jumpByName = mapRowValue(stringKey, numberRow, (number) => number + RESTORE_JUMP);
+  const jumpByNumber = mapRowValue(numberKey, numberRow, (number) => number + RESTORE_JUMP);
+  const transforms: Readonly<Record<string, RowTransform>> = {
+    cluster: mapRowValue(stringKey, CLUSTER_INFO_ROW, (facts) => ({
       ...facts,
       cluster: cluster.cluster,
       initialMembers: [node],
@@ -86,43 +89,47 @@ export function changesFor(cluster: NewCluster, index: number): (key: Buffer, va
     'cluster.members': () => null,
     // Each node of the new cluster reports its own zone. The replication factor is in the facts, and stays.
     'cluster.zones': () => null,
-    'cluster.shards': changed(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {
+    'cluster.shards': mapRowValue(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {
       return { group, replicas: [node], leader: '', epoch: epoch + 1, settled: true };
     }),
     // The leader ends them at once, with all that they hold.
-    sessions: changed(numberKey, SESSION_ROW, (session) => ({ ...session, ttl_ms: 0 })),
+    sessions: mapRowValue(numberKey, SESSION_ROW, (session) => ({ ...session, ttl_ms: 0 })),
     // `c` derives its fence floor from the held locks, and a client that joins a shared lock gets the present token.
     // Neither may depend on how soon the old sessions end.
-    locks: changed(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
-    'fences.numbers': changed(stringKey, numberRow, () => lowestToken),
-    files: changed(stringKey, FILE_ROW, ({ versions, removed, removedAt }) => ({
-      versions: versions.map((version) => ({ ...version, number: version.number + LEAP, nodes: node })),
-      removed: removed === 0 ? 0 : removed + LEAP,
+    locks: mapRowValue(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
+    'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
+    files: mapRowValue(stringKey, FILE_ROW, ({ versions, removed, removedAt }) => ({
+      versions: versions.map((version) => ({ ...version, number: version.number + RESTORE_JUMP, nodes: node })),
+      removed: removed === 0 ? 0 : removed + RESTORE_JUMP,
       removedAt,
     })),
-    'files.changes': leap,
-    'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + LEAP), value],
+    'files.changes': jumpByName,
+    'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + RESTORE_JUMP), value],
     'files.holders': () => null,
-    floor: leap,
-    'queues.ids': leapBy,
-    'cache.versions': changed(numberKey, VERSION_ROW, (version) => version + LEAP),
-    'cache.keys': changed(stringKey, KEY_ROW, (entry) => ({ ...entry, version: entry.version + LEAP })),
+    floor: jumpByName,
+    'queues.ids': jumpByNumber,
+    'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_JUMP),
+    'cache.keys': mapRowValue(stringKey, KEY_ROW, (entry) => ({ ...entry, version: entry.version + RESTORE_JUMP })),
   };
   return (key, value) => {
-    const end = key.indexOf(0);
-    const name = key.toString('utf8', 0, end);
-    const change = Object.hasOwn(changes, name) ? changes[name] : undefined;
+    const nameEnd = key.indexOf(0);
+    const table = key.toString('utf8', 0, nameEnd);
+    const transform = Object.hasOwn(transforms, table) ? transforms[table] : undefined;
     // The empty key has the number of rows, which stays the same.
-    if (change === undefined || end === key.length - 1) return [key, value];
-    const row = change(key.subarray(end + 1), value);
-    return row && rowOf(name, ...row);
+    if (transform === undefined || nameEnd === key.length - 1) return [key, value];
+    const row = transform(key.subarray(nameEnd + 1), value);
+    return row && tableRow(table, ...row);
   };
 }
 
-function rowOf(table: string, key: Buffer, value: Buffer): Row {
+function tableRow(table: string, key: Buffer, value: Buffer): EncodedRow {
   return [Buffer.concat([keyPrefixOf(table), key]), value];
 }
 
-function changed<K, V>(keys: KeyCodec<K>, form: RowCodec<NoInfer<K>, V>, change: (value: V) => V): Change {
-  return (key, value) => [key, encode(form.pack(change(form.unpack(decode(value), keys.decode(key)))))];
+function mapRowValue<K, V>(
+  keyCodec: KeyCodec<K>,
+  rowCodec: RowCodec<NoInfer<K>, V>,
+  transform: (value: V) => V,
+): RowTransform {
+  return (key, value) => [key, encode(rowCodec.pack(transform(rowCodec.unpack(decode(value), keyCodec.decode(key)))))];
 }

@@ -7,10 +7,10 @@ import { withNewStart } from '../storage/starts.js';
 import { atOnce, type Step } from '../world/done.js';
 import { type Done, type Files, isFull, type World } from '../world/world.js';
 
-const RESTORE = 'restore that file, or add the node again as a new member';
+const MISSING_IDENTITY_ADVICE = 'restore that file, or add the node again as a new member';
 
 /** What a node is told about itself when it is started. */
-export interface OwnOptions {
+export interface IdentityOptions {
   readonly id: string;
   readonly cluster: string;
   /** Absolute path of the data folder. */
@@ -18,7 +18,7 @@ export interface OwnOptions {
 }
 
 /** The identity for the start that begins. It is not saved yet. */
-export interface Own {
+export interface LoadedIdentity {
   /** With the name of this start. */
   readonly identity: Identity;
   /** As it was found in the folder; null when the folder is empty, and the identity is new. */
@@ -26,51 +26,56 @@ export interface Own {
 }
 
 /** Reads the identity in a node's data folder, or draws a new one. Fails with ConcordError BAD_CONFIG when the folder belongs to another node. */
-export function ownIdentity(world: World, options: OwnOptions, done: Done<Own | null>): void {
-  const { files, random } = world;
+export function loadIdentity(env: World, options: IdentityOptions, done: Done<LoadedIdentity | null>): void {
+  const { files, random } = env;
   const { id, cluster, data } = options;
-  const own = (stored: Identity | null, identity: Identity): Own => ({
+  const withBootId = (stored: Identity | null, identity: Identity): LoadedIdentity => ({
     identity: { ...identity, starts: withNewStart(identity.starts, random) },
     stored,
   });
-  readIdentity(files, data, (error, found) => {
+  readIdentity(files, data, (error, onDisk) => {
     if (error !== null) done(error, null);
-    else if (found !== null) done(mismatch(found, options), own(found, found));
+    else if (onDisk !== null) done(checkOwnership(onDisk, options), withBootId(onDisk, onDisk));
     else
       files.list(`${data}/log`, (_, names) => {
         if ((names ?? []).length > 0) {
-          done(startError(`${data} has a log and no identity.json: ${RESTORE}`), null);
+          done(startError(`${data} has a log and no identity.json: ${MISSING_IDENTITY_ADVICE}`), null);
           return;
         }
-        const identity = newIdentity(cluster, id, drawIncarnation(random));
+        const identity = newIdentity(cluster, id, generateIncarnation(random));
         // The name of the log's folder becomes durable together with that of the identity.
         files.makeFolder(`${data}/log`, (makeError) =>
-          done(makeError, makeError === null ? own(null, identity) : null),
+          done(makeError, makeError === null ? withBootId(null, identity) : null),
         );
       });
   });
 }
 
 /** A number that no other data folder has. */
-export function drawIncarnation(random: World['random']): string {
-  const half = () => random.uint32().toString(16).padStart(8, '0');
-  return half() + half();
+export function generateIncarnation(random: World['random']): string {
+  const randomHex32 = () => random.uint32().toString(16).padStart(8, '0');
+  return randomHex32() + randomHex32();
 }
 
 /** Saves the identity, before others learn of it. */
-export function keepIdentity(files: Files, data: string, { identity, stored }: Own, done: Done<Identity | null>): void {
-  const kept: Done = (error) => {
+export function persistIdentity(
+  files: Files,
+  data: string,
+  { identity, stored }: LoadedIdentity,
+  done: Done<Identity | null>,
+): void {
+  const onPersisted: Done = (error) => {
     // A full disk must not keep a node from working: it goes on under the name of its last start.
     if (isFull(error) && stored !== null) done(null, stored);
     else done(error, error === null ? identity : null);
   };
   const write: Step = (next) => writeIdentity(files, data, identity, next);
   if (stored !== null) {
-    write(kept);
+    write(onPersisted);
     return;
   }
   // Another process may have made the data folder and died before its name was durable.
-  atOnce([write, (next) => files.syncFolder(dirname(data), next)], kept);
+  atOnce([write, (next) => files.syncFolder(dirname(data), next)], onPersisted);
 }
 
 /** The error when a node cannot start. */
@@ -79,17 +84,17 @@ export function startError(message: string): ConcordError {
 }
 
 /** An error in the arguments of `concord-node setup`, `reset` or `recover`. */
-export function usage(message: string): ConcordError {
+export function usageError(message: string): ConcordError {
   return new ConcordError('USAGE', message);
 }
 
-function mismatch(found: Identity, { id, cluster, data }: OwnOptions): Error | null {
-  if (found.node !== id)
+function checkOwnership(onDisk: Identity, { id, cluster, data }: IdentityOptions): Error | null {
+  if (onDisk.node !== id)
     return new ConcordError(
       'BAD_CONFIG',
-      `${data} belongs to node ${found.node}, not ${id}: give each node its own data directory`,
+      `${data} belongs to node ${onDisk.node}, not ${id}: give each node its own data directory`,
     );
-  if (clusterName(found.cluster) !== cluster)
-    return new ConcordError('BAD_CONFIG', `${data} belongs to cluster ${clusterName(found.cluster)}, not ${cluster}`);
+  if (clusterName(onDisk.cluster) !== cluster)
+    return new ConcordError('BAD_CONFIG', `${data} belongs to cluster ${clusterName(onDisk.cluster)}, not ${cluster}`);
   return null;
 }

@@ -18,49 +18,49 @@ import { type Recovery, recover } from '../storage/recover.js';
 import { versionOfStart } from '../storage/starts.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, FileError, World } from '../world/world.js';
-import { called, required } from './join.js';
-import type { Own } from './own-identity.js';
+import { fromCallback, fromCallbackNonNull } from './join.js';
+import type { LoadedIdentity } from './own-identity.js';
 
 /** The newest version of entries of the releases that quarantined undecodable rows. */
 const QUARANTINING_VERSION = 3;
 const QUARANTINED_LOG = 'log.damaged-1';
 
-type Heads = ReadonlyMap<string, CheckpointHead>;
+type CheckpointsByGroup = ReadonlyMap<string, CheckpointHead>;
 
 /** Moves quarantined data back if that is safe. `done` gets true if it did; the caller must then clear `repairing`. */
-export function reinstate(world: World, data: string, { stored }: Own, done: Done<boolean>): void {
-  const lastStart = stored?.starts.at(-1) ?? '';
-  if (stored === null || stored.repairing.length === 0 || versionOfStart(lastStart) > QUARANTINING_VERSION) {
+export function undoQuarantine(env: World, data: string, { stored }: LoadedIdentity, done: Done<boolean>): void {
+  const lastBootId = stored?.starts.at(-1) ?? '';
+  if (stored === null || stored.repairing.length === 0 || versionOfStart(lastBootId) > QUARANTINING_VERSION) {
     done(null, false);
     return;
   }
-  new Reinstatement(world, data, lastStart).run().then(
-    (isDone) => done(null, isDone),
+  new QuarantineUndo(env, data, lastBootId).run().then(
+    (wasUndone) => done(null, wasUndone),
     (error) => done(error, false),
   );
 }
 
-class Reinstatement {
-  readonly #world: World;
+class QuarantineUndo {
+  readonly #env: World;
   readonly #data: string;
   /** Ends the names of the folders that are replaced. It names the last start, so it is never used again. */
   readonly #suffix: string;
 
-  constructor(world: World, data: string, lastStart: string) {
-    this.#world = world;
+  constructor(env: World, data: string, lastBootId: string) {
+    this.#env = env;
     this.#data = data;
-    this.#suffix = `.unused-${lastStart}`;
+    this.#suffix = `.unused-${lastBootId}`;
   }
 
   /** The first rename records the decision. After a crash, the next start finds that name and does the other steps. */
   async run(): Promise<boolean> {
-    const listed = await called<string[]>((done) => this.#world.files.list(this.#data, done));
+    const listed = await fromCallback<string[]>((done) => this.#env.files.list(this.#data, done));
     const names = new Set(listed);
-    const numbers = listed.map((name) => Number(/^base\.damaged-(\d+)$/.exec(name)?.[1] ?? 0));
-    const store = `base.damaged-${Math.max(0, ...numbers)}`;
+    const quarantineNumbers = listed.map((name) => Number(/^base\.damaged-(\d+)$/.exec(name)?.[1] ?? 0));
+    const store = `base.damaged-${Math.max(0, ...quarantineNumbers)}`;
     const rename = async (from: string, to: string) => {
-      await called<void>((done) => this.#world.files.rename(this.#path(from), this.#path(to), done));
-      await called<void>((done) => this.#world.files.syncFolder(this.#data, done));
+      await fromCallback<void>((done) => this.#env.files.rename(this.#path(from), this.#path(to), done));
+      await fromCallback<void>((done) => this.#env.files.syncFolder(this.#data, done));
       names.delete(from);
       names.add(to);
     };
@@ -80,14 +80,14 @@ class Reinstatement {
     const logs = names.filter((name) => name.startsWith('log.damaged-'));
     if (logs.some((name) => name !== QUARANTINED_LOG)) return false;
     try {
-      const current = await this.#readHeads('base');
-      const heads = await this.#readHeads(store);
-      if (current === null || heads === null || heads.size === 0) return false;
+      const current = await this.#readCheckpoints('base');
+      const checkpoints = await this.#readCheckpoints(store);
+      if (current === null || checkpoints === null || checkpoints.size === 0) return false;
       if (logs.length > 0) {
         const { recovered } = await this.#readLog('log', new Map());
         if (current.size > 0 || [...recovered.values()].some(({ runs }) => runs.length > 0)) return false;
       }
-      return (await this.#readLog(logs[0] ?? 'log', heads)).starts.length === 0;
+      return (await this.#readLog(logs[0] ?? 'log', checkpoints)).starts.length === 0;
     } catch (error) {
       if ((error as FileError).code === 'ROT') return false;
       throw error;
@@ -95,10 +95,10 @@ class Reinstatement {
   }
 
   /** Returns null if the store is corrupt. A missing store is created empty. */
-  async #readHeads(name: string): Promise<Heads | null> {
-    const { stores } = this.#world;
-    if (!(await called<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
-    const store = await required<StateStore>((done) => stores.open(this.#path(name), done));
+  async #readCheckpoints(name: string): Promise<CheckpointsByGroup | null> {
+    const { stores } = this.#env;
+    if (!(await fromCallback<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
+    const store = await fromCallbackNonNull<StateStore>((done) => stores.open(this.#path(name), done));
     try {
       return headsOf(store);
     } finally {
@@ -107,12 +107,12 @@ class Reinstatement {
   }
 
   /** @throws StorageError ROT if the log is corrupt, or if entries after the checkpoints are missing */
-  async #readLog(name: string, checkpoints: Heads): Promise<Recovery<RecoveredEntryBatch>> {
-    const { files, scheduler } = this.#world;
+  async #readLog(name: string, checkpoints: CheckpointsByGroup): Promise<Recovery<RecoveredEntryBatch>> {
+    const { files, scheduler } = this.#env;
     const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeEntryBatch };
-    const recovery = await required<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
+    const recovery = await fromCallbackNonNull<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
     for (const segment of [recovery.current, recovery.spare])
-      if (segment !== null) await called<void>((done) => segment.file.close(done));
+      if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
     return recovery;
   }
 

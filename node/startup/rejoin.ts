@@ -12,50 +12,67 @@ import { isComplete } from '../network/bootstrap.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import type { World } from '../world/world.js';
 import { lostDataError } from './founding.js';
-import { called } from './join.js';
+import { fromCallback } from './join.js';
 
 /** Timeout for each step of asking the cluster, ms. It delays the very first start, when no cluster can answer. */
-const FIRST_ASK_MS = 3000;
+const FIRST_QUERY_TIMEOUT_MS = 3000;
 /** The timeout if an earlier start has left an incomplete identity, perhaps because the cluster was slow, ms. */
-const RETRY_ASK_MS = 15_000;
+const RETRY_QUERY_TIMEOUT_MS = 15_000;
 const ID_LENGTH_MAX = 32;
 
-type Members = ResultOf<'member.list'>;
+type MemberRows = ResultOf<'member.list'>;
 
 /** Returns the configuration with the id that the node must use. @throws ConcordError BAD_CONFIG */
-export async function resolveRejoin(world: World, config: NodeConfig): Promise<NodeConfig> {
-  const stored = await called<Identity | null>((done) => readIdentity(world.files, config.data, done));
+export async function resolveRejoin(env: World, config: NodeConfig): Promise<NodeConfig> {
+  const stored = await fromCallback<Identity | null>((done) => readIdentity(env.files, config.data, done));
   if (stored !== null && generationOf(stored.node, config.id) === 0) return config;
-  const others = [...config.peers.values(), ...config.join].filter(
+  const peerAddresses = [...config.peers.values(), ...config.join].filter(
     (address) => address !== config.peers.get(config.id) && address !== (config.advertise || config.listen),
   );
   let id = stored?.node ?? config.id;
-  if ((stored === null || !isComplete(stored)) && others.length > 0) {
-    const members = await askMembers(world, others, config, stored === null ? FIRST_ASK_MS : RETRY_ASK_MS);
+  if ((stored === null || !isComplete(stored)) && peerAddresses.length > 0) {
+    const members = await queryMembers(
+      env,
+      peerAddresses,
+      config,
+      stored === null ? FIRST_QUERY_TIMEOUT_MS : RETRY_QUERY_TIMEOUT_MS,
+    );
     if (members !== null) id = chooseId(config, members, stored?.incarnation);
     // An incomplete identity has never voted, so it can be dropped.
     if (stored !== null && stored.node !== id)
-      await called<void>((done) => world.files.remove(identityPath(config.data), done));
+      await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
   }
   if (id === config.id) return config;
-  return { ...config, id, peers: new Map(), from: '', join: others.length > 0 ? others : [config.listen] };
+  return {
+    ...config,
+    id,
+    peers: new Map(),
+    from: '',
+    join: peerAddresses.length > 0 ? peerAddresses : [config.listen],
+  };
 }
 
 /**
  * Chooses the id of a node that has no complete identity. `incarnation` is from an earlier attempt to join.
  * @throws ConcordError BAD_CONFIG if the predecessor is still a member
  */
-export function chooseId(place: Pick<NodeConfig, 'id' | 'data'>, members: Members, incarnation?: string): string {
-  const line = members
-    .map(([id, , known, state]) => ({ id, known, state, generation: generationOf(id, place.id) }))
+export function chooseId(location: Pick<NodeConfig, 'id' | 'data'>, members: MemberRows, incarnation?: string): string {
+  const generations = members
+    .map(([id, , knownIncarnation, state]) => ({
+      id,
+      knownIncarnation,
+      state,
+      generation: generationOf(id, location.id),
+    }))
     .filter(({ generation }) => generation > 0);
-  const current = line.find(({ state }) => state === 'member');
-  if (current === undefined) return idOf(place.id, Math.max(0, ...line.map(({ generation }) => generation)) + 1);
-  if (current.known === incarnation) return current.id;
-  throw lostDataError({ id: current.id, data: place.data }, 'it is still a member of its cluster');
+  const current = generations.find(({ state }) => state === 'member');
+  if (current === undefined)
+    return idForGeneration(location.id, Math.max(0, ...generations.map(({ generation }) => generation)) + 1);
+  if (current.knownIncarnation === incarnation) return current.id;
+  throw lostDataError({ id: current.id, data: location.data }, 'it is still a member of its cluster');
 }
 
-function idOf(configured: string, generation: number): string {
+function idForGeneration(configured: string, generation: number): string {
   if (generation === 1) return configured;
   const suffix = `-r${generation}`;
   // The end of a pod's name is what distinguishes it, so a long name loses characters after its first letter.
@@ -67,23 +84,23 @@ function idOf(configured: string, generation: number): string {
 function generationOf(id: string, configured: string): number {
   if (id === configured) return 1;
   const generation = Number(/-r(\d{1,6})$/.exec(id)?.[1] ?? 0);
-  return generation > 1 && idOf(configured, generation) === id ? generation : 0;
+  return generation > 1 && idForGeneration(configured, generation) === id ? generation : 0;
 }
 
 /** Returns null if no cluster answers. The handshake between nodes then still rejects a member that lost its data. */
-async function askMembers(
-  world: World,
+async function queryMembers(
+  env: World,
   nodes: string[],
   { id, cluster: name }: NodeConfig,
   timeout_ms: number,
-): Promise<Members | null> {
+): Promise<MemberRows | null> {
   try {
     await using cluster = await connect({
       nodes,
       cluster: name,
       clientId: `${id} rejoins`,
       timeout_ms,
-      env: world,
+      env,
     });
     return (await listMembers(cluster)).rows;
   } catch (error) {

@@ -6,32 +6,32 @@ import type { Damage } from '../../protocol/node-state.js';
 import type { Node } from '../node.js';
 import type { NodeHandlers } from '../node-options.js';
 import type { World } from '../world/world.js';
-import { type BootHandlers, type BootOptions, boot, isDamage } from './boot.js';
+import { type BootHandlers, type BootOptions, bootNode, isCorruption } from './boot.js';
 
 /** Most starts of a node in one process. If a node needs more, no repair helps. */
-const LIVES_MAX = 4;
+const BOOTS_MAX = 4;
 
 /** Events for the program that runs the node. */
-export interface RestartsHandlers extends Pick<NodeHandlers, 'event'> {
+export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
   /** Called after each start, with the address at which the node listens. */
-  listening(address: string): void;
+  onListening(address: string): void;
   /** The node could not listen. */
-  portFailed(error: Error): void;
+  onListenError(error: Error): void;
   /** The node cannot go on, and another start would not repair it. */
   fatal(error: Error): void;
 }
 
 /** A node that is booted again when that repairs it. */
-export class Restarts {
-  readonly #world: World;
+export class NodeRunner {
+  readonly #env: World;
   readonly #options: BootOptions;
-  readonly #handlers: RestartsHandlers;
-  #life = 0;
+  readonly #handlers: NodeRunnerHandlers;
+  #bootCount = 0;
   #node: Node | null = null;
-  #stopping = false;
+  #isStopping = false;
 
-  constructor(world: World, options: BootOptions, handlers: RestartsHandlers) {
-    this.#world = world;
+  constructor(env: World, options: BootOptions, handlers: NodeRunnerHandlers) {
+    this.#env = env;
     this.#options = options;
     this.#handlers = handlers;
   }
@@ -42,40 +42,40 @@ export class Restarts {
   }
 
   start(): void {
-    this.#begin([]);
+    this.#boot([]);
   }
 
   /** As `Node.stop`. */
   stop(done: () => void): void {
-    this.#stopping = true;
+    this.#isStopping = true;
     if (this.#node === null) done();
     else this.#node.stop(done);
   }
 
-  #begin(damaged: readonly Damage[]): void {
-    this.#life++;
+  #boot(damaged: readonly Damage[]): void {
+    this.#bootCount++;
     const handlers: BootHandlers = {
       event: this.#handlers.event,
-      fatal: (error, found) => this.#ended(error, found === null ? [] : [found]),
+      fatal: (error, damage) => this.#onFatal(error, damage === null ? [] : [damage]),
     };
-    boot(this.#world, { ...this.#options, damaged }, handlers, (error, node) => {
-      if (this.#stopping) return;
+    bootNode(this.#env, { ...this.#options, damaged }, handlers, (error, node) => {
+      if (this.#isStopping) return;
       if (error !== null || node === null) return this.#handlers.fatal(error ?? new Error('the node did not start'));
       this.#node = node;
       node.start((listenError, address) => {
-        if (listenError !== null) this.#handlers.portFailed(listenError);
-        else this.#handlers.listening(address);
+        if (listenError !== null) this.#handlers.onListenError(listenError);
+        else this.#handlers.onListening(address);
       });
     });
   }
 
-  #ended(error: Error, damaged: readonly Damage[]): void {
+  #onFatal(error: Error, damaged: readonly Damage[]): void {
     this.#node = null;
-    if (!isDamage(error) || this.#life === LIVES_MAX || this.#stopping) {
+    if (!isCorruption(error) || this.#bootCount === BOOTS_MAX || this.#isStopping) {
       this.#handlers.fatal(error);
       return;
     }
     this.#handlers.event('restarting to repair data', { error: error.message });
-    this.#begin(damaged);
+    this.#boot(damaged);
   }
 }

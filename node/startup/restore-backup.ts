@@ -28,18 +28,26 @@ import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 import { BackupSource } from './backup-source.js';
-import { called, required } from './join.js';
-import { changesFor, emptyShardRows, firstRows, LEAP, type NewCluster, newHead, type Row } from './new-cluster.js';
-import { drawIncarnation, startError } from './own-identity.js';
+import { fromCallback, fromCallbackNonNull } from './join.js';
+import {
+  createRowTransform,
+  type EncodedRow,
+  emptyShardRows,
+  initialRows,
+  type NewCluster,
+  newCheckpointMetadata,
+  RESTORE_JUMP,
+} from './new-cluster.js';
+import { generateIncarnation, startError } from './own-identity.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
 /** Bytes of rows in one transaction. */
-const WRITE_BYTES = 4 << 20;
+const TRANSACTION_BYTES = 4 << 20;
 /** Chunks that are written at a time. */
-const CHUNKS_MAX = 16;
-const USERS = keyPrefixOf('users');
+const CONCURRENT_CHUNK_WRITES_MAX = 16;
+const USERS_PREFIX = keyPrefixOf('users');
 
-const GROUP = tuple(text(LIMITS.group_length_max), bytes(LIMITS.frame_bytes_max));
+const GROUP_RECORD_SCHEMA = tuple(text(LIMITS.group_length_max), bytes(LIMITS.frame_bytes_max));
 
 export interface RestoreOptions {
   readonly id: string;
@@ -54,7 +62,7 @@ export interface RestoreOptions {
 }
 
 /** What came out of the backup. */
-export interface Restored {
+export interface RestoreResult {
   /** Names of all users, those among them that were removed since the backup. */
   readonly users: readonly string[];
   /** Shards that the backup lacks. They are empty in the new cluster. */
@@ -66,41 +74,41 @@ export interface Restored {
 }
 
 /** Tells people what they have to think of now. */
-export function restoredText({ users, missingShards }: Restored): string {
-  const back =
+export function describeRestore({ users, missingShards }: RestoreResult): string {
+  const usersText =
     users.length === 0 ? '' : `; restored users, including any that were removed after the backup: ${users.join(', ')}`;
-  const lost =
+  const missingText =
     missingShards.length === 0 ? '' : `; shards missing from the backup, and now empty: ${missingShards.join(', ')}`;
-  return `the backup was restored as a new single-node cluster${lost}${back}`;
+  return `the backup was restored as a new single-node cluster${missingText}${usersText}`;
 }
 
 /**
  * Fills the data folder. Returns null, and does nothing, when a node has it already: so a node can be started again as it was started first.
  * @throws ConcordError START_FAILED, or LOCAL_FILE when the backup is not whole: then the folder is still empty
  */
-export async function restoreBackup(world: World, options: RestoreOptions): Promise<Restored | null> {
-  const { files } = world;
+export async function restoreBackup(env: World, options: RestoreOptions): Promise<RestoreResult | null> {
+  const { files } = env;
   const { data } = options;
-  if ((await called<Identity | null>((done) => readIdentity(files, data, done))) !== null) return null;
+  if ((await fromCallback<Identity | null>((done) => readIdentity(files, data, done))) !== null) return null;
   await requireRestorable(files, data);
   const source = new BackupSource(options.from, data);
   try {
-    const summary = await check(source);
+    const summary = await verifyArchive(source);
     await markRestoring(files, data);
-    const identity = identityOf(world, options, summary.shards);
+    const identity = bootstrapIdentity(env, options, summary.shards);
     const { cluster, node, incarnation } = identity;
-    const lowestToken = summary.coordination.index + LEAP;
+    const lowestToken = summary.coordination.index + RESTORE_JUMP;
     const newCluster = { cluster, node, incarnation, address: options.address, lowestToken };
     const users: string[] = [];
     try {
-      await beginLog(world, data, await fill(world, data, source, summary, newCluster, users));
+      await createLog(env, data, await writeContents(env, data, source, summary, newCluster, users));
       await unmarkRestoring(files, data);
     } catch (error) {
       // If this fails too, the marker remains, and the first error is the one to report.
       await discardRestore(files, data).catch(() => {});
       throw error;
     }
-    await called<void>((done) => writeIdentity(files, data, identity, done));
+    await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
     return { users, missingShards: summary.missingShards, date: summary.date, bytes: source.bytes };
   } finally {
     await source.close();
@@ -108,16 +116,16 @@ export async function restoreBackup(world: World, options: RestoreOptions): Prom
 }
 
 /** What the first pass learns about a backup. */
-interface Summary extends Pick<Restored, 'missingShards' | 'date'> {
+interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date'> {
   readonly shards: number;
   readonly coordination: CheckpointHead;
 }
 
 /** Reads all of it before anything is written. @throws ConcordError LOCAL_FILE */
-async function check(source: BackupSource): Promise<Summary> {
+async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
   let shards: number | undefined;
   let date: number | null = null;
-  let last: ReturnType<typeof groupIn> | undefined;
+  let lastGroup: ReturnType<typeof decodeGroupRecord> | undefined;
   const groups: string[] = [];
   const missingShards: string[] = [];
   for await (const record of source.records()) {
@@ -125,41 +133,41 @@ async function check(source: BackupSource): Promise<Summary> {
     if (record.kind === RECORD_KIND.date) date = decodeDate(record);
     if (record.kind === RECORD_KIND.missing) missingShards.push(decodeMissingShard(record));
     if (record.kind !== RECORD_KIND.group) continue;
-    last = groupIn(record);
-    groups.push(last.group);
+    lastGroup = decodeGroupRecord(record);
+    groups.push(lastGroup.group);
   }
-  const named = [...groups, ...missingShards];
-  const wanted = allGroupNames(shards ?? 0);
+  const present = [...groups, ...missingShards];
+  const expected = allGroupNames(shards ?? 0);
   if (
-    last?.group !== COORDINATION_GROUP ||
-    named.length !== wanted.length ||
-    !wanted.every((one) => named.includes(one))
+    lastGroup?.group !== COORDINATION_GROUP ||
+    present.length !== expected.length ||
+    !expected.every((group) => present.includes(group))
   )
     throw new ConcordError('LOCAL_FILE', `${source.name}: the backup is incomplete: some Raft groups are missing`);
-  return { shards: shards ?? 0, coordination: last.head, missingShards, date };
+  return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date };
 }
 
 /** The identity of a node that has just begun a cluster by itself. */
-function identityOf({ random }: World, { cluster, id }: RestoreOptions, shards: number): Identity {
-  const bootstrap = new Bootstrap(newIdentity(cluster, id, drawIncarnation(random)), [id], shards);
+function bootstrapIdentity({ random }: World, { cluster, id }: RestoreOptions, shards: number): Identity {
+  const bootstrap = new Bootstrap(newIdentity(cluster, id, generateIncarnation(random)), [id], shards);
   bootstrap.start();
   return bootstrap.identity;
 }
 
 /** Writes rows and chunks. Returns the head of each group, and adds the names of users to `users`. */
-async function fill(
-  world: World,
+async function writeContents(
+  env: World,
   data: string,
   source: BackupSource,
-  { coordination, missingShards }: Summary,
+  { coordination, missingShards }: BackupSummary,
   cluster: NewCluster,
   users: string[],
 ): Promise<Map<string, CheckpointHead>> {
-  const heads = new Map<string, CheckpointHead>();
-  const store = await required<StateStore>((done) => world.stores.open(`${data}/base`, done));
-  const chunks = new ChunkStore(world.files, `${data}/files`, world.scheduler);
+  const checkpoints = new Map<string, CheckpointHead>();
+  const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
+  const chunks = new ChunkStore(env.files, `${data}/files`, env.scheduler);
   const writes = new Set<Promise<void>>();
-  let group: GroupWriter | null = null;
+  let group: RestoredGroupWriter | null = null;
   try {
     for await (const record of source.records()) {
       if (record.kind === RECORD_KIND.rows) await group?.add(record.body);
@@ -168,18 +176,18 @@ async function fill(
         group = null;
       }
       if (record.kind === RECORD_KIND.group) {
-        const { group: name, head: before } = groupIn(record);
-        const head = newHead(before, cluster, heads.size + 1);
-        heads.set(name, head);
-        group = new GroupWriter(store, name, head, cluster, users, firstRows(name, cluster));
+        const { group: name, metadata: oldMetadata } = decodeGroupRecord(record);
+        const metadata = newCheckpointMetadata(oldMetadata, cluster, checkpoints.size + 1);
+        checkpoints.set(name, metadata);
+        group = new RestoredGroupWriter(store, name, metadata, cluster, users, initialRows(name, cluster));
       }
       if (record.kind === RECORD_KIND.chunk) {
         const { body } = record;
-        const write = called<void>((done) => chunks.write(hashChunk(body), body, done));
+        const write = fromCallback<void>((done) => chunks.write(hashChunk(body), body, done));
         // A failure surfaces when the batch is awaited; until then it must not count as an unhandled rejection.
         write.catch(() => {});
         writes.add(write);
-        if (writes.size === CHUNKS_MAX) {
+        if (writes.size === CONCURRENT_CHUNK_WRITES_MAX) {
           await Promise.all(writes);
           writes.clear();
         }
@@ -188,89 +196,90 @@ async function fill(
     await group?.end();
     await Promise.all(writes);
     for (const shard of missingShards) {
-      const head = newHead(coordination, cluster, heads.size + 1);
-      heads.set(shard, head);
-      await new GroupWriter(store, shard, head, cluster, users, emptyShardRows(cluster)).end();
+      const metadata = newCheckpointMetadata(coordination, cluster, checkpoints.size + 1);
+      checkpoints.set(shard, metadata);
+      await new RestoredGroupWriter(store, shard, metadata, cluster, users, emptyShardRows(cluster)).end();
     }
   } finally {
     await Promise.allSettled(writes);
     await new Promise<void>((resolve) => chunks.close(resolve));
     await new Promise<void>((resolve) => store.close(resolve));
   }
-  return heads;
+  return checkpoints;
 }
 
 /** Writes the rows of one group as the new cluster has them. */
-class GroupWriter {
+class RestoredGroupWriter {
   readonly #store: StateStore;
   readonly #group: string;
-  readonly #head: CheckpointHead;
-  readonly #change: ReturnType<typeof changesFor>;
+  readonly #metadata: CheckpointHead;
+  readonly #transform: ReturnType<typeof createRowTransform>;
   readonly #joiner = new RowAssembler();
-  readonly #packer = new RowPacker(WRITE_BYTES);
+  readonly #packer = new RowPacker(TRANSACTION_BYTES);
 
   readonly #users: string[];
 
   constructor(
     store: StateStore,
     group: string,
-    head: CheckpointHead,
+    metadata: CheckpointHead,
     cluster: NewCluster,
     users: string[],
-    first: Iterable<Row>,
+    initial: Iterable<EncodedRow>,
   ) {
     this.#users = users;
     this.#store = store;
     this.#group = group;
-    this.#head = head;
-    this.#change = changesFor(cluster, head.index);
-    for (const [key, value] of first) this.#packer.put(key, value);
+    this.#metadata = metadata;
+    this.#transform = createRowTransform(cluster, metadata.index);
+    for (const [key, value] of initial) this.#packer.put(key, value);
   }
 
   async add(packed: Buffer): Promise<void> {
     eachPackedRow(this.#joiner.add(packed), (key, value) => {
-      const row = value && this.#change(key, value);
+      const row = value && this.#transform(key, value);
       if (row !== null) this.#packer.put(...row);
-      if (key.subarray(0, USERS.length).equals(USERS)) this.#users.push(stringKey.decode(key.subarray(USERS.length)));
+      if (key.subarray(0, USERS_PREFIX.length).equals(USERS_PREFIX))
+        this.#users.push(stringKey.decode(key.subarray(USERS_PREFIX.length)));
     });
     if (this.#packer.full) await this.#commit(null);
   }
 
   async end(): Promise<void> {
     if (!this.#joiner.isAtRowBoundary) throw startError(`the last row of ${this.#group} in the backup is truncated`);
-    await this.#commit({ group: this.#group, bytes: encodeHead(this.#head) });
+    await this.#commit({ group: this.#group, bytes: encodeHead(this.#metadata) });
   }
 
-  #commit(head: { readonly group: string; readonly bytes: Buffer } | null): Promise<void> {
+  #commit(metadata: { readonly group: string; readonly bytes: Buffer } | null): Promise<void> {
     const write = this.#store.begin();
-    if (this.#packer.length > 0) write.add(this.#head.space, this.#packer.take());
-    return called<void>((done) => write.commit(head, done));
+    if (this.#packer.length > 0) write.add(this.#metadata.space, this.#packer.take());
+    return fromCallback<void>((done) => write.commit(metadata, done));
   }
 }
 
 /** A log that goes on behind the checkpoints, as after a snapshot. */
-async function beginLog(
+async function createLog(
   { files, scheduler }: World,
   data: string,
-  heads: ReadonlyMap<string, CheckpointHead>,
+  checkpoints: ReadonlyMap<string, CheckpointHead>,
 ): Promise<void> {
   let fail = (_: Error) => {};
-  const failed = new Promise<never>((_, reject) => {
+  const failure = new Promise<never>((_, reject) => {
     fail = reject;
   });
   const options = { files, scheduler, folder: `${data}/log`, checkpoints: new Map(), describe: describeEntryBatch };
-  const { log } = await required<OpenedLog<RecoveredEntryBatch>>((done) =>
+  const { log } = await fromCallbackNonNull<OpenedLog<RecoveredEntryBatch>>((done) =>
     openLog({ ...options, fatal: (error) => fail(error) }, done),
   );
-  const all = [...heads];
-  const states = all.map(([group, { term }]) => ({ group, term, vote: '' }));
-  const starts = all.map(([group, { index, term }]) => ({ group, index, term }));
-  const written = new Promise<void>((resolve) => log.append({ states, starts, runs: [] }, () => resolve()));
-  await Promise.race([written, failed]);
+  const entries = [...checkpoints];
+  const hardStates = entries.map(([group, { term }]) => ({ group, term, vote: '' }));
+  const starts = entries.map(([group, { index, term }]) => ({ group, index, term }));
+  const written = new Promise<void>((resolve) => log.append({ states: hardStates, starts, runs: [] }, () => resolve()));
+  await Promise.race([written, failure]);
   await new Promise<void>((resolve) => log.close(resolve));
 }
 
-function groupIn({ body }: BackupRecord): { readonly group: string; readonly head: CheckpointHead } {
-  const [group, head] = GROUP.check(decode(body));
-  return { group, head: decodeHead(head) };
+function decodeGroupRecord({ body }: BackupRecord): { readonly group: string; readonly metadata: CheckpointHead } {
+  const [group, metadata] = GROUP_RECORD_SCHEMA.check(decode(body));
+  return { group, metadata: decodeHead(metadata) };
 }

@@ -4,21 +4,21 @@
  */
 import { makeDurableFolder } from '../storage/folder.js';
 import type { File, Files } from '../world/world.js';
-import { called } from './join.js';
+import { fromCallback } from './join.js';
 import { startError } from './own-identity.js';
 
-const MARKER = 'restore-in-progress';
-const PARTS = ['base', 'files', 'log'];
+const RESTORE_MARKER = 'restore-in-progress';
+const DATA_SUBDIRECTORIES = ['base', 'files', 'log'];
 
 export function restoreMarkerPath(data: string): string {
-  return `${data}/log/${MARKER}`;
+  return `${data}/log/${RESTORE_MARKER}`;
 }
 
 /** @throws ConcordError START_FAILED if the directory has data that is not from an interrupted restore */
 export async function requireRestorable(files: Files, data: string): Promise<void> {
-  if ((await list(files, `${data}/log`)).includes(MARKER)) return;
-  for (const part of PARTS)
-    if ((await list(files, `${data}/${part}`)).length > 0)
+  if ((await listOrEmpty(files, `${data}/log`)).includes(RESTORE_MARKER)) return;
+  for (const subdirectory of DATA_SUBDIRECTORIES)
+    if ((await listOrEmpty(files, `${data}/${subdirectory}`)).length > 0)
       throw startError(
         `cannot restore the backup: ${data} contains data but no node identity; empty the directory first`,
       );
@@ -27,27 +27,27 @@ export async function requireRestorable(files: Files, data: string): Promise<voi
 /** Discards an interrupted restore, and creates the marker. */
 export async function markRestoring(files: Files, data: string): Promise<void> {
   await discardRestore(files, data);
-  await called<void>((done) => makeDurableFolder(files, `${data}/log`, done));
-  const marker = await called<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
-  await called<void>((done) => marker.close(done));
-  await called<void>((done) => files.syncFolder(`${data}/log`, done));
+  await fromCallback<void>((done) => makeDurableFolder(files, `${data}/log`, done));
+  const marker = await fromCallback<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
+  await fromCallback<void>((done) => marker.close(done));
+  await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
 /** Call it once the log has a segment, which then keeps a node from starting until the identity is written. */
 export async function unmarkRestoring(files: Files, data: string): Promise<void> {
-  await called<void>((done) => files.remove(restoreMarkerPath(data), done));
-  await called<void>((done) => files.syncFolder(`${data}/log`, done));
+  await fromCallback<void>((done) => files.remove(restoreMarkerPath(data), done));
+  await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
 /** Removes all that a restore has written, the marker last. */
 export async function discardRestore(files: Files, data: string): Promise<void> {
-  for (const part of PARTS) {
-    const names = await list(files, `${data}/${part}`);
-    for (const name of names.toSorted((a, b) => Number(a === MARKER) - Number(b === MARKER)))
-      await called<void>((done) => files.remove(`${data}/${part}/${name}`, done));
+  for (const subdirectory of DATA_SUBDIRECTORIES) {
+    const names = await listOrEmpty(files, `${data}/${subdirectory}`);
+    for (const name of names.toSorted((a, b) => Number(a === RESTORE_MARKER) - Number(b === RESTORE_MARKER)))
+      await fromCallback<void>((done) => files.remove(`${data}/${subdirectory}/${name}`, done));
   }
 }
 
-function list(files: Files, directory: string): Promise<string[]> {
-  return called<string[]>((done) => files.list(directory, done)).catch(() => []);
+function listOrEmpty(files: Files, directory: string): Promise<string[]> {
+  return fromCallback<string[]>((done) => files.list(directory, done)).catch(() => []);
 }

@@ -16,62 +16,64 @@ import type { World } from '../world/world.js';
 import { lostDataError } from './founding.js';
 
 /** After this time the new cluster may hold data that matters, so the node only rejects the old members, ms. */
-const WATCH_MS = 60_000;
-const LENGTH_BYTES = 4;
+const DETECTION_WINDOW_MS = 60_000;
+const FRAME_LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 
-type Place = Pick<NodeConfig, 'id' | 'data'>;
+type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
 /** The identity of a node that has bootstrapped. */
-export type Membership = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;
+export type BootstrappedIdentity = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;
 type Hello = MessageOf<'hello'>;
 
 /** @throws ConcordError BAD_CONFIG if an earlier start found that the data directory holds a second cluster */
-export function checkSecondCluster(place: Place): void {
-  if (existsSync(`${place.data}/${SECOND_CLUSTER_FILE}`)) throw secondClusterError(place);
+export function checkSecondCluster(location: NodeLocation): void {
+  if (existsSync(`${location.data}/${SECOND_CLUSTER_FILE}`)) throw secondClusterError(location);
 }
 
 /** Returns a world that calls `stop` if a member of the node's former cluster connects soon after the start. */
 export function watchForFormerCluster(
-  world: World,
-  place: Place,
-  membership: () => Membership | undefined,
+  env: World,
+  location: NodeLocation,
+  getIdentity: () => BootstrappedIdentity | undefined,
   stop: (error: Error) => void,
 ): World {
-  const { network, scheduler } = world;
-  const end = scheduler.now() + WATCH_MS;
+  const { network, scheduler } = env;
+  const deadline = scheduler.now() + DETECTION_WINDOW_MS;
   const inspect = (chunk: Buffer) => {
     const hello = helloIn(chunk);
-    const own = membership();
-    if (hello === null || own === undefined || !isFromFormerCluster(hello, own)) return;
+    const identity = getIdentity();
+    if (hello === null || identity === undefined || !isFromFormerCluster(hello, identity)) return;
     // Without this file, a supervisor's restart would find an identity and serve the second cluster for good.
-    writeFileSync(`${place.data}/${SECOND_CLUSTER_FILE}`, `${hello.id} at ${hello.address}\n`, { flush: true });
-    stop(secondClusterError(place));
+    writeFileSync(`${location.data}/${SECOND_CLUSTER_FILE}`, `${hello.id} at ${hello.address}\n`, { flush: true });
+    stop(secondClusterError(location));
   };
-  const watching: Network = {
-    connect: (...words) => network.connect(...words),
+  const watchedNetwork: Network = {
+    connect: (...args) => network.connect(...args),
     listen: (address, accept, done, isFirst) =>
       network.listen(
         address,
         (socket) => {
           const handlers = accept(socket);
-          if (scheduler.now() > end) return handlers;
+          if (scheduler.now() > deadline) return handlers;
           return onFirstChunk(handlers, (chunk) => socket.certified !== false && inspect(chunk));
         },
         done,
         isFirst,
       ),
   };
-  return { ...world, network: watching };
+  return { ...env, network: watchedNetwork };
 }
 
 /** True if the sender is a member of another cluster of the same name, and has this node as a fellow member. */
 export function isFromFormerCluster(
   hello: Pick<Hello, 'role' | 'to' | 'bootstrapped' | 'recorded' | 'cluster'>,
-  own: Membership,
+  identity: BootstrappedIdentity,
 ): boolean {
-  const knowsOtherData = hello.to === own.node && hello.recorded !== '' && hello.recorded !== own.incarnation;
-  const isNamesake = hello.cluster !== own.cluster && clusterName(hello.cluster) === clusterName(own.cluster);
-  return hello.role === 'peer' && hello.bootstrapped && knowsOtherData && isNamesake;
+  const knowsOtherIncarnation =
+    hello.to === identity.node && hello.recorded !== '' && hello.recorded !== identity.incarnation;
+  const hasSameClusterName =
+    hello.cluster !== identity.cluster && clusterName(hello.cluster) === clusterName(identity.cluster);
+  return hello.role === 'peer' && hello.bootstrapped && knowsOtherIncarnation && hasSameClusterName;
 }
 
 function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void): SocketHandlers {
@@ -91,18 +93,18 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
 /** A hello that arrives in pieces is missed. Its sender retries. */
 function helloIn(chunk: Buffer): Hello | null {
   try {
-    const hello = parseHello(decode(chunk.subarray(LENGTH_BYTES)));
+    const hello = parseHello(decode(chunk.subarray(FRAME_LENGTH_BYTES)));
     return hello instanceof ConcordError ? null : hello;
   } catch {
     return null;
   }
 }
 
-function secondClusterError(place: Place): ConcordError {
-  const keep = `To keep the second cluster instead, stop the old members and delete ${place.data}/${SECOND_CLUSTER_FILE}.`;
+function secondClusterError(location: NodeLocation): ConcordError {
+  const advice = `To keep the second cluster instead, stop the old members and delete ${location.data}/${SECOND_CLUSTER_FILE}.`;
   return lostDataError(
-    place,
+    location,
     'it bootstrapped a second cluster there while members of its original cluster were running',
-    keep,
+    advice,
   );
 }

@@ -3,7 +3,7 @@ import type { ApplyResult, GroupMachine } from '../../node/services/group-machin
 import type { Outcome } from '../../node/services/machine.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { RULES_V3 } from '../../node/services/rules.js';
-import { changesFor, firstRows, LEAP } from '../../node/startup/new-cluster.js';
+import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
 import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, show, showOutcome } from './checks.js';
 import { Replica } from './replica.js';
@@ -115,10 +115,10 @@ export class ReplicaPair {
   /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
   restoreBackup(): void {
     this.#note(() => 'backup restored');
-    this.index += LEAP;
+    this.index += RESTORE_JUMP;
     const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
-    const change = changesFor(cluster, this.index);
-    const rows: Row[] = [...firstRows(this.group, cluster)];
+    const change = createRowTransform(cluster, this.index);
+    const rows: Row[] = [...initialRows(this.group, cluster)];
     for (const [key, value] of this.#replayed.rows()) {
       const row = change(key, value);
       if (row !== null) rows.push(row);

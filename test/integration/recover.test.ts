@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { called } from '../../node/startup/join.js';
+import { fromCallback } from '../../node/startup/join.js';
 import { type Identity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
 import { SECTOR_BYTES } from '../../node/storage/record.js';
 import { realFiles } from '../../node/world/real-files.js';
@@ -124,8 +124,10 @@ describe('recovery from a lost majority @long', function () {
       'the replica of s0 is corrupt': (copy) =>
         alterRow(createRealEnvironment().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
       's0 is under repair': async (copy) => {
-        const identity = (await called<Identity | null>((done) => readIdentity(realFiles, copy, done))) as Identity;
-        await called<void>((done) => writeIdentity(realFiles, copy, { ...identity, repairing: ['s0'] }, done));
+        const identity = (await fromCallback<Identity | null>((done) =>
+          readIdentity(realFiles, copy, done),
+        )) as Identity;
+        await fromCallback<void>((done) => writeIdentity(realFiles, copy, { ...identity, repairing: ['s0'] }, done));
       },
     };
     for (const [warning, change] of Object.entries(damages)) {

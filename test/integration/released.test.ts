@@ -8,7 +8,7 @@ import { buffer, text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { BootOptions } from '../../node/startup/boot.js';
-import { Restarts } from '../../node/startup/restarts.js';
+import { NodeRunner } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
@@ -243,7 +243,7 @@ function clusterFixture(
   fill: (folder: string, world: World) => Promise<void>,
 ): { readonly cluster: Cluster } {
   let folder: string;
-  let nodes: Restarts[] = [];
+  let nodes: NodeRunner[] = [];
   let cluster: Cluster;
 
   before(async () => {
@@ -272,7 +272,7 @@ function clusterFixture(
 }
 
 /** A node over its folder, as `concord-node` would run it. */
-function nodeOf(world: World, members: ReadonlyMap<string, string>, id: string, data: string): Restarts {
+function nodeOf(world: World, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
   const fatal = (error: Error) => {
     throw error;
   };
@@ -291,7 +291,7 @@ function nodeOf(world: World, members: ReadonlyMap<string, string>, id: string, 
     version: 'test',
     pid: process.pid,
   };
-  return new Restarts(world, options, { event: () => {}, listening: () => {}, portFailed: fatal, fatal });
+  return new NodeRunner(world, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
 }
 
 /** The network with other addresses than those that its users name. */

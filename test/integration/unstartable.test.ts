@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
-import { called } from '../../node/startup/join.js';
-import type { Own } from '../../node/startup/own-identity.js';
-import { ownIdentity } from '../../node/startup/own-identity.js';
-import { reinstate } from '../../node/startup/reinstate.js';
-import { Restarts } from '../../node/startup/restarts.js';
+import { fromCallback } from '../../node/startup/join.js';
+import type { LoadedIdentity } from '../../node/startup/own-identity.js';
+import { loadIdentity } from '../../node/startup/own-identity.js';
+import { undoQuarantine } from '../../node/startup/reinstate.js';
+import { NodeRunner } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import type { World } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
@@ -24,7 +24,7 @@ const CLUSTER = 'fixture';
 
 describe('data on which release 0.2.0 could not start', () => {
   let folder: string;
-  let nodes: Restarts[];
+  let nodes: NodeRunner[];
   let client: Cluster | undefined;
 
   beforeEach(() => {
@@ -71,7 +71,7 @@ describe('data on which release 0.2.0 could not start', () => {
         raft: { ...DEFAULT_RAFT_SETTINGS, election_ms: 200, heartbeat_ms: 30 },
         budgets: { memory_budget: 256 << 20, log_budget: 512 << 20 },
       };
-      return new Restarts(world, options, { event: () => {}, listening: () => {}, portFailed: fatal, fatal });
+      return new NodeRunner(world, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
     });
     for (const node of nodes) node.start();
     client = await connect({ nodes: stored, env: world, timeout_ms: 30_000 });
@@ -162,8 +162,10 @@ describe('data on which release 0.2.0 could not start', () => {
 
     async function reinstated(): Promise<boolean> {
       const [world, data] = [createRealEnvironment(), path('')];
-      const own = await called<Own | null>((done) => ownIdentity(world, { id: 'n1', cluster: CLUSTER, data }, done));
-      return called<boolean>((done) => reinstate(world, data, own as Own, done));
+      const own = await fromCallback<LoadedIdentity | null>((done) =>
+        loadIdentity(world, { id: 'n1', cluster: CLUSTER, data }, done),
+      );
+      return fromCallback<boolean>((done) => undoQuarantine(world, data, own as LoadedIdentity, done));
     }
 
     async function expectRefused(): Promise<void> {

@@ -9,7 +9,7 @@ import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.
 import type { Replica } from '../../node/replicas/replica.js';
 import { decodeEntry } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
-import { boot } from '../../node/startup/boot.js';
+import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
 import { decodeHead } from '../../node/storage/checkpoint-head.js';
 import type { Head } from '../../node/world/state-store.js';
@@ -322,7 +322,7 @@ export class SimulatedNodes extends SimulatedWorld {
     };
     const event = (what: string, facts: Readonly<Record<string, unknown>>) => this.#told(id, what, facts);
     const begin = () =>
-      boot(world, options, { fatal, event }, (error, node) => {
+      bootNode(world, options, { fatal, event }, (error, node) => {
         if (!process.alive) return;
         if (error !== null || node === null) {
           fatal(error ?? new Error('boot returned no node'));

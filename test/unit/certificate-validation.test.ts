@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CertificateKeeper, describeLockout, readCertificates } from '../../node/startup/certificate-files.js';
+import { CertificateReloader, describeLockout, readCertificates } from '../../node/startup/certificate-files.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -119,9 +119,9 @@ describe('certificate file validation', () => {
   describe('certificate reload', () => {
     const start = () => {
       const events: string[] = [];
-      const keeper = new CertificateKeeper(write(good), new TlsNetwork(parseCredentials(good)), {
-        changed: () => events.push('changed'),
-        unfit: ({ message }) => events.push(message),
+      const keeper = new CertificateReloader(write(good), new TlsNetwork(parseCredentials(good)), {
+        onChanged: () => events.push('changed'),
+        onInvalid: ({ message }) => events.push(message),
       });
       return { keeper, events };
     };
@@ -129,11 +129,11 @@ describe('certificate file validation', () => {
     it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
       const { keeper, events } = start();
       write(root.certify(NAME, EXPIRED));
-      await Promise.all([keeper.look(), keeper.look()]);
+      await Promise.all([keeper.reload(), keeper.reload()]);
       expect(keeper.files).to.deep.equal(good);
       expect(events).to.deep.equal([keeper.refusal]);
       write(good);
-      await keeper.look();
+      await keeper.reload();
       expect(keeper.refusal).to.equal(null);
     });
 
@@ -141,7 +141,7 @@ describe('certificate file validation', () => {
       const { keeper, events } = start();
       const early = root.certify(NAME, { from: 3000 / DAY_MS });
       write(early);
-      await keeper.look();
+      await keeper.reload();
       expect(events[0]).to.match(/not yet valid/);
       await until('the certificate is in use', () => keeper.files.cert === early.cert);
     });

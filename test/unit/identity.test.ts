@@ -1,6 +1,6 @@
 /** The identity of a node: replaced whole or not at all, and refused when it cannot be trusted. */
 import { expect } from 'chai';
-import { keepIdentity, type Own, ownIdentity } from '../../node/startup/own-identity.js';
+import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../node/startup/own-identity.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
 import type { Done, FileError, Files, World } from '../../node/world/world.js';
@@ -96,10 +96,12 @@ describe('node identity file', () => {
     mount(new SimulatedDisk(time));
     const data = '/data/n2';
     const own = () =>
-      called<Own | null>((done) => ownIdentity({ ...world, files }, { id: 'n2', cluster: 'demo', data }, done));
+      called<LoadedIdentity | null>((done) =>
+        loadIdentity({ ...world, files }, { id: 'n2', cluster: 'demo', data }, done),
+      );
     const drawn = own();
     expect([drawn?.stored, drawn?.identity.starts.length]).to.deep.equal([null, 1]);
-    called((done) => keepIdentity(files, data, drawn as Own, done));
+    called((done) => persistIdentity(files, data, drawn as LoadedIdentity, done));
     disk.crash({ random: seeded(1), fate: 'lost' });
     files = disk.mount();
     const found = own();
@@ -114,7 +116,7 @@ describe('node identity file', () => {
       { id: first.node, cluster: 'other' },
     ]) {
       let failure: unknown;
-      ownIdentity({ ...world, files }, { ...other, data: FOLDER }, (error) => {
+      loadIdentity({ ...world, files }, { ...other, data: FOLDER }, (error) => {
         failure = error;
       });
       time.settle();

@@ -5,11 +5,17 @@ import { FencingTokens } from '../../node/services/fences.js';
 import { createCoordinationMachine } from '../../node/services/machines.js';
 import { MessageIds } from '../../node/services/message-ids.js';
 import { Tables } from '../../node/services/tables.js';
-import { changesFor, firstRows, LEAP, type NewCluster, newHead } from '../../node/startup/new-cluster.js';
+import {
+  createRowTransform,
+  initialRows,
+  type NewCluster,
+  newCheckpointMetadata,
+  RESTORE_JUMP,
+} from '../../node/startup/new-cluster.js';
 import { encode } from '../../protocol/codec.js';
 import { answer, Replica } from './replica.js';
 
-const INDEX = LEAP + 9;
+const INDEX = RESTORE_JUMP + 9;
 const CLUSTER: NewCluster = {
   cluster: 'shop#2',
   node: 'm1',
@@ -23,9 +29,9 @@ function begun(group: string, from: Tables, into: Tables): void {
   // The tables of the first rows must be open.
   new FencingTokens(into);
   new MessageIds(into);
-  const change = changesFor(CLUSTER, INDEX);
+  const change = createRowTransform(CLUSTER, INDEX);
   const rows = new Map<string, readonly [Buffer, Buffer]>();
-  for (const row of firstRows(group, CLUSTER)) rows.set(row[0].toString('latin1'), row);
+  for (const row of initialRows(group, CLUSTER)) rows.set(row[0].toString('latin1'), row);
   for (const [key, value] of from.rows()) {
     const row = change(key, value);
     if (row !== null) rows.set(row[0].toString('latin1'), row);
@@ -61,8 +67,8 @@ describe('restoring a backup to a new cluster', () => {
     const after = new Tables();
     const next = new MessageIds(after);
     begun('s0', before, after);
-    expect(next.next('known')).to.equal(LEAP + 3);
-    expect(next.next('made after the backup')).to.equal(LEAP + 1);
+    expect(next.next('known')).to.equal(RESTORE_JUMP + 3);
+    expect(next.next('made after the backup')).to.equal(RESTORE_JUMP + 1);
   });
 
   it('never reuses a key version, even for a deleted or new key', () => {
@@ -75,7 +81,11 @@ describe('restoring a backup to a new cluster', () => {
     const after = new Tables();
     const next = new KeyStore(after, new ValueStore());
     begun('s0', before, after);
-    expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([LEAP + 5, LEAP + 7, LEAP]);
+    expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([
+      RESTORE_JUMP + 5,
+      RESTORE_JUMP + 7,
+      RESTORE_JUMP,
+    ]);
     expect(next.valueOf('known')).to.deep.equal(encode(1));
   });
 
@@ -113,13 +123,24 @@ describe('restoring a backup to a new cluster', () => {
 
   it('does not change rows unrelated to membership, sessions or counters', () => {
     const row = [Buffer.from('fences.seen\0lock'), encode(7)] as const;
-    expect(changesFor(CLUSTER, INDEX)(...row)).to.deep.equal(row);
+    expect(createRowTransform(CLUSTER, INDEX)(...row)).to.deep.equal(row);
   });
 
   it('continues at a log index above all entries of the old cluster, with one voter', () => {
     const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
-    const head = newHead({ space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 }, CLUSTER, 1);
+    const head = newCheckpointMetadata(
+      { space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 },
+      CLUSTER,
+      1,
+    );
     const alone = { voters: ['m1'], outgoing: [], learners: [] };
-    expect(head).to.deep.equal({ space: 1, index: LEAP + 40, term: 3, time: 1000, configuration: alone, rows: 5 });
+    expect(head).to.deep.equal({
+      space: 1,
+      index: RESTORE_JUMP + 40,
+      term: 3,
+      time: 1000,
+      configuration: alone,
+      rows: 5,
+    });
   });
 });
