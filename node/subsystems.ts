@@ -40,8 +40,8 @@ import { recheckConnections } from './requests/recheck.js';
 import { Redirects } from './requests/redirects.js';
 import { SessionAddresses } from './requests/session-addresses.js';
 import { RULES_V4 } from './services/rules.js';
-import { ReleasedError } from './storage/errors.js';
-import type { Log, LogPlace } from './storage/log.js';
+import { CompactedError } from './storage/errors.js';
+import type { LogLocation, WriteAheadLog } from './storage/log.js';
 import { MainLoop, type MainLoopHandlers } from './turn.js';
 import { rowsBehind, type StateStore } from './world/state-store.js';
 import type { World } from './world/world.js';
@@ -73,7 +73,7 @@ export class Subsystems {
   readonly env: World;
   readonly options: NodeOptions;
   readonly handlers: NodeHandlers;
-  readonly log: Log;
+  readonly log: WriteAheadLog;
   readonly #store: StateStore;
   readonly startedAt: number;
   readonly loop: MainLoop;
@@ -156,7 +156,7 @@ export class Subsystems {
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>
     this.integrity.reportException(source, error);
-  readonly #isLowOnSpace = (): boolean => this.log.space() !== 'ok' || this.#store.full;
+  readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.full;
 
   /** Most heartbeat responses and completed disk writes commit nothing, and need no loop iteration. */
   readonly wakeIfBusy = (): void => {
@@ -389,8 +389,8 @@ export class Subsystems {
   }
 
   #readEntryBatch(location: unknown, done: (bytes: Buffer) => void, onCompacted = () => {}): void {
-    this.log.read(location as LogPlace, (error, bytes) => {
-      if (error instanceof ReleasedError) onCompacted();
+    this.log.read(location as LogLocation, (error, bytes) => {
+      if (error instanceof CompactedError) onCompacted();
       else if (error !== null) this.fatal(error);
       else done(bytes);
     });

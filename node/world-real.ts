@@ -2,7 +2,7 @@
 
 import type { Network } from '../protocol/env.js';
 import { realEnv } from '../protocol/tcp.js';
-import { lmdbStores } from './storage/lmdb-store.js';
+import { createLmdbStores } from './storage/lmdb-store.js';
 import { realProcess } from './world/process.js';
 import { realFiles } from './world/real-files.js';
 import type { OwnCertificate, World } from './world/world.js';
@@ -14,7 +14,7 @@ export function createRealEnvironment(tls: { network: Network; certificate: OwnC
     ...tls,
     wall: () => Date.now(),
     files: realFiles,
-    stores: lmdbStores(realFiles),
+    stores: createLmdbStores(realFiles),
     process: realProcess(),
   };
 }

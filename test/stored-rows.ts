@@ -1,7 +1,7 @@
 /** Changes rows in the state store of a stopped node. The rows get valid checksums, as if a bug had written them. */
 import { promisify } from 'node:util';
 import { keyPrefixOf } from '../node/services/cut.js';
-import { headsOf } from '../node/storage/checkpoint-head.js';
+import { readCheckpointMetadata } from '../node/storage/checkpoint-head.js';
 import { RowPacker } from '../node/world/packed-rows.js';
 import { rowsBehind, type StateStores } from '../node/world/state-store.js';
 
@@ -13,7 +13,7 @@ export async function alterRow(
   alter: (value: Buffer) => Buffer,
 ): Promise<void> {
   const store = await promisify(stores.open.bind(stores))(`${data}/base`);
-  const space = store && headsOf(store).get(group)?.space;
+  const space = store && readCheckpointMetadata(store).get(group)?.space;
   if (store == null || space == null) throw new Error(`${data} has no checkpoint of ${group}`);
   const prefix = keyPrefixOf(table);
   const [row] = rowsBehind(store, space, prefix);

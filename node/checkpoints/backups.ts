@@ -11,7 +11,7 @@ import { keyPrefixOf } from '../services/cut.js';
 import { FILE_ROW, hashToBuffer } from '../services/files/rows.js';
 import { stringKey } from '../services/keys.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
-import { encodeHead } from '../storage/checkpoint-head.js';
+import { encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { RowReader, StateStore } from '../world/state-store.js';
 import type { Checkpoints } from './checkpoints.js';
 
@@ -75,7 +75,7 @@ export class BackupExporter {
         lastRequestAt: this.#host.now(),
         partsSent: 0,
       });
-      done(null, this.#lastId, encodeHead(metadata));
+      done(null, this.#lastId, encodeCheckpointMetadata(metadata));
     });
   }
 

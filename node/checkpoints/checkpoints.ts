@@ -7,9 +7,9 @@ import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { CheckpointView } from '../services/cut.js';
-import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
-import type { Pin } from '../storage/inventory.js';
-import type { Log } from '../storage/log.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
+import type { SegmentPin } from '../storage/inventory.js';
+import type { WriteAheadLog } from '../storage/log.js';
 import type { StateStore, StoreWrite } from '../world/state-store.js';
 
 /** Limits for the memory and the disk space of a node. */
@@ -65,7 +65,7 @@ export interface CheckpointsHost {
 
 interface RunningCheckpoint {
   readonly replica: Replica;
-  readonly metadata: CheckpointHead;
+  readonly metadata: CheckpointMetadata;
   /** The term of the replica when the checkpoint began. */
   readonly term: number;
   /** When the checkpoint began, monotonic ms. */
@@ -82,7 +82,7 @@ interface RunningCheckpoint {
 }
 
 /** Within the call, the state store has exactly the rows of that checkpoint. null: the checkpoint failed. */
-type CheckpointCallback = (metadata: CheckpointHead | null) => void;
+type CheckpointCallback = (metadata: CheckpointMetadata | null) => void;
 
 export class Checkpoints {
   /** Checkpoints written since this node was started. */
@@ -92,11 +92,11 @@ export class Checkpoints {
   /** Bytes of rows of each checkpoint. */
   readonly sizes = new Histogram();
   readonly #store: StateStore;
-  readonly #log: Log;
+  readonly #log: WriteAheadLog;
   readonly #budgets: StorageBudgets;
   readonly #host: CheckpointsHost;
   /** The newest flushed checkpoints. */
-  readonly #latest: Map<GroupId, CheckpointHead>;
+  readonly #latest: Map<GroupId, CheckpointMetadata>;
   /** Groups that are installing a snapshot. */
   readonly #installingGroups = new Set<GroupId>();
   /** For each group, the bytes that it had applied when its last checkpoint began, and the monotonic time, ms. */
@@ -113,16 +113,19 @@ export class Checkpoints {
   /** Checkpoints that have begun, at most one per group. Only the first is being written. */
   readonly #running = new Map<GroupId, RunningCheckpoint>();
   /** Who waits for a checkpoint of a group that has everything up to an entry. */
-  #requests: { readonly group: GroupId; readonly index: number; readonly done: (metadata: CheckpointHead) => void }[] =
-    [];
+  #requests: {
+    readonly group: GroupId;
+    readonly index: number;
+    readonly done: (metadata: CheckpointMetadata) => void;
+  }[] = [];
   /** Called once the running checkpoint of the group has ended. */
   readonly #afterCheckpoint = new Map<GroupId, () => void>();
 
   /** `heads`: those of the checkpoints in the state store. */
   constructor(
     store: StateStore,
-    metadata: ReadonlyMap<GroupId, CheckpointHead>,
-    log: Log,
+    metadata: ReadonlyMap<GroupId, CheckpointMetadata>,
+    log: WriteAheadLog,
     budgets: StorageBudgets,
     host: CheckpointsHost,
   ) {
@@ -136,7 +139,7 @@ export class Checkpoints {
   }
 
   /** The newest flushed checkpoint of a group. */
-  latestOf(group: GroupId): CheckpointHead | undefined {
+  latestOf(group: GroupId): CheckpointMetadata | undefined {
     return this.#latest.get(group);
   }
 
@@ -158,7 +161,7 @@ export class Checkpoints {
   }
 
   /** Calls `done` as soon as the newest checkpoint of the group has everything up to `index`: within the call, the state store has just those rows. */
-  request(group: GroupId, index: number, done: (metadata: CheckpointHead) => void): void {
+  request(group: GroupId, index: number, done: (metadata: CheckpointMetadata) => void): void {
     this.#requests.push({ group, index, done });
     this.#host.onProgress();
   }
@@ -205,7 +208,7 @@ export class Checkpoints {
   }
 
   /** A snapshot with this head is in the state store. Drops the rows that the group had before. */
-  onSnapshotInstalled(group: GroupId, metadata: CheckpointHead): void {
+  onSnapshotInstalled(group: GroupId, metadata: CheckpointMetadata): void {
     const previous = this.#latest.get(group);
     this.#latest.set(group, metadata);
     this.#installingGroups.delete(group);
@@ -221,7 +224,7 @@ export class Checkpoints {
     const { raft, machine } = replica;
     const index = replica.applied;
     if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
-    const metadata: CheckpointHead = {
+    const metadata: CheckpointMetadata = {
       space: this.#latest.get(raft.id)?.space ?? this.allocateSpace(),
       index,
       term: raft.log.termAt(index) ?? 0,
@@ -340,7 +343,7 @@ export class Checkpoints {
     if (replica.raft.durableTerm < checkpoint.term) return false;
     checkpoint.isCommitting = true;
     const { id } = replica.raft;
-    transaction.commit({ group: id, bytes: encodeHead(metadata) }, (error) => {
+    transaction.commit({ group: id, bytes: encodeCheckpointMetadata(metadata) }, (error) => {
       if (error !== null) this.#host.fatal(error);
       else this.#onCommitted(id, checkpoint);
     });
@@ -370,7 +373,7 @@ export class Checkpoints {
     this.#finish(checkpoint, metadata);
   }
 
-  #finish({ replica: { raft }, onFlushed }: RunningCheckpoint, metadata: CheckpointHead | null): void {
+  #finish({ replica: { raft }, onFlushed }: RunningCheckpoint, metadata: CheckpointMetadata | null): void {
     this.#running.delete(raft.id);
     onFlushed?.(metadata);
     const callback = this.#afterCheckpoint.get(raft.id);
@@ -397,9 +400,9 @@ export class Checkpoints {
   }
 
   // The group that keeps the oldest segment when the log is too long, else null. The length of the whole log is checked first, because that costs nothing.
-  #findOldestPin(): Pin | null {
-    if (!this.#isLogTooLong(this.#log.bytes())) return null;
-    const pin = this.#log.pinned();
+  #findOldestPin(): SegmentPin | null {
+    if (!this.#isLogTooLong(this.#log.usedBytes())) return null;
+    const pin = this.#log.findPin();
     return pin !== null && this.#isLogTooLong(pin.bytes) ? pin : null;
   }
 

@@ -3,13 +3,13 @@
  * and answer nothing.
  */
 import type { Replica } from '../replicas/replica.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 
 /** Fills the machine of a replica from the checkpoint with that head. */
-export type LoadCheckpoint = (replica: Replica, metadata: CheckpointHead, done: () => void) => void;
+export type LoadCheckpoint = (replica: Replica, metadata: CheckpointMetadata, done: () => void) => void;
 
 export class StateLoader {
-  readonly #pending = new Map<Replica, CheckpointHead>();
+  readonly #pending = new Map<Replica, CheckpointMetadata>();
   readonly #coordination: Replica;
 
   /** `coordination`: the replica of `c`. It comes first, because all others need it. */
@@ -18,7 +18,7 @@ export class StateLoader {
   }
 
   /** Suspends a replica until it is loaded. */
-  add(replica: Replica, metadata: CheckpointHead): void {
+  add(replica: Replica, metadata: CheckpointMetadata): void {
     this.#pending.set(replica, metadata);
     replica.suspend(replica.machine);
   }

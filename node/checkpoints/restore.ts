@@ -1,7 +1,7 @@
 /** Restores a state machine from a checkpoint: reads its rows from the state store, some in each turn. */
 import type { Scheduler } from '../../protocol/env.js';
 import type { GroupMachine } from '../services/group-machine.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 
 /** Most bytes of keys and values that are taken over in one turn. */
@@ -21,7 +21,7 @@ export interface RestoreSource {
 export function restoreCheckpoint(
   { scheduler, store, isClosed }: RestoreSource,
   machine: GroupMachine,
-  metadata: CheckpointHead,
+  metadata: CheckpointMetadata,
   done: (error: Error | null) => void,
 ): void {
   let reader = store.read(metadata.space, null);

@@ -11,7 +11,7 @@ import type { Replica } from '../replicas/replica.js';
 import { isContainable } from '../replicas/stop.js';
 import { SnapshotReceiver } from '../snapshots/receiver.js';
 import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 import { BackupExporter } from './backups.js';
@@ -367,7 +367,7 @@ export class StateStorage {
     return true;
   }
 
-  #install(group: GroupId, metadata: CheckpointHead, leaderTerm: number, bytes: number, startedAt: number): void {
+  #install(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void {
     const replica = this.#groups.replica(group);
     if (replica === undefined) return;
     const { index, term, time, configuration } = metadata;
@@ -389,7 +389,7 @@ export class StateStorage {
     });
   }
 
-  #restore(replica: Replica, metadata: CheckpointHead, done: (isLoaded: boolean) => void): void {
+  #restore(replica: Replica, metadata: CheckpointMetadata, done: (isLoaded: boolean) => void): void {
     const { scheduler } = this.#env;
     this.#restoring.add(replica);
     restoreCheckpoint(

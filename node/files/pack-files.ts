@@ -1,5 +1,5 @@
 /** Packs as numbered files in one folder: written once, read, and removed. */
-import { makeDurableFolder } from '../storage/folder.js';
+import { makeDurableDirectory } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
 import { atOnce, fileError, someAtATime } from '../world/done.js';
 import type { Done, FileError, Files, OpenOptions } from '../world/world.js';
@@ -115,7 +115,7 @@ export class PackFiles {
       });
     if (this.#isDirectoryDurable) checkSpace();
     else
-      makeDurableFolder(this.#files, this.#directory, (error) => {
+      makeDurableDirectory(this.#files, this.#directory, (error) => {
         this.#isDirectoryDurable = error === null;
         if (error) done(error);
         else checkSpace();

@@ -6,7 +6,7 @@
 import type { Gossip } from '../network/gossip.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId } from '../raft/types.js';
-import type { Log } from '../storage/log.js';
+import type { WriteAheadLog } from '../storage/log.js';
 import type { Groups } from './groups.js';
 
 /** How often to check for room, ms. */
@@ -17,7 +17,7 @@ const TRANSFER_BACKOFF_TIMEOUTS = 3;
 const KINDS_REQUIRING_WRITES: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
 
 export class DiskSpaceGuard {
-  readonly #log: Log;
+  readonly #log: WriteAheadLog;
   readonly #groups: Groups;
   readonly #election_ms: number;
   readonly #isLowOnSpace: () => boolean;
@@ -27,7 +27,13 @@ export class DiskSpaceGuard {
   /** Since when there has been no room, monotonic ms; null while there is. */
   #fullSince: number | null = null;
 
-  constructor(log: Log, groups: Groups, election_ms: number, isLowOnSpace: () => boolean, gossip: () => Gossip) {
+  constructor(
+    log: WriteAheadLog,
+    groups: Groups,
+    election_ms: number,
+    isLowOnSpace: () => boolean,
+    gossip: () => Gossip,
+  ) {
     this.#log = log;
     this.#groups = groups;
     this.#election_ms = election_ms;
@@ -36,7 +42,7 @@ export class DiskSpaceGuard {
   }
 
   get isFull(): boolean {
-    return this.#log.space() === 'full';
+    return this.#log.spaceStatus() === 'full';
   }
 
   /**

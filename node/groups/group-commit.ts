@@ -2,14 +2,14 @@
 import { DurationHistogram, Histogram } from '../../protocol/histogram.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { EntryBatch } from '../raft/run.js';
-import type { Batch, Log, LogPlace } from '../storage/log.js';
+import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/log.js';
 
 export class GroupCommit {
   /** The time until each batch was durable. */
   readonly appendLatency = new DurationHistogram();
   /** Bytes of the runs in each batch. */
   readonly batchBytes = new Histogram();
-  readonly #log: Log;
+  readonly #log: WriteAheadLog;
   readonly #now: () => number;
   readonly #wake: () => void;
   readonly #canAcknowledge: () => boolean;
@@ -22,7 +22,7 @@ export class GroupCommit {
    * Calls `wake` when a batch has become durable and there may be more to do. A durable batch is reported only while `mayPromise` returns true; when it becomes
    * true, call `release`.
    */
-  constructor(log: Log, now: () => number, wake: () => void, canAcknowledge: () => boolean) {
+  constructor(log: WriteAheadLog, now: () => number, wake: () => void, canAcknowledge: () => boolean) {
     this.#log = log;
     this.#now = now;
     this.#wake = wake;
@@ -33,22 +33,22 @@ export class GroupCommit {
   writePending(groups: Iterable<RaftGroup>): void {
     if (this.#isWriting) return;
     const now = this.#now();
-    const states: { group: string; term: number; vote: string }[] = [];
-    const starts: Batch['starts'][number][] = [];
+    const hardStates: { group: string; term: number; vote: string }[] = [];
+    const starts: WriteBatch['starts'][number][] = [];
     const runs: EntryBatch[] = [];
     const writes: { group: RaftGroup; sequence: number }[] = [];
     for (const group of groups) {
       const write = group.takeWrite(now);
       if (write === null) continue;
       writes.push({ group, sequence: write.sequence });
-      if (write.hardState !== null) states.push({ group: group.id, ...write.hardState });
+      if (write.hardState !== null) hardStates.push({ group: group.id, ...write.hardState });
       if (write.start !== null) starts.push({ group: group.id, ...write.start });
       runs.push(...write.batches);
     }
     if (writes.length === 0) return;
     this.#isWriting = true;
     this.batchBytes.record(runs.reduce((sum, { size }) => sum + size, 0));
-    const onDurable = (locations: readonly LogPlace[]) => {
+    const onDurable = (locations: readonly LogLocation[]) => {
       this.#isWriting = false;
       this.appendLatency.recordMs(this.#now() - now);
       locations.forEach((location, i) => {
@@ -59,7 +59,7 @@ export class GroupCommit {
       this.#wake();
       this.#onDrained?.();
     };
-    this.#log.append({ states, starts, runs: runs.map(toLogBatch) }, (locations) => {
+    this.#log.append({ hardStates, starts, entryBatches: runs.map(toLogBatch) }, (locations) => {
       this.#deferredReport = () => onDurable(locations);
       this.release();
     });
@@ -77,12 +77,12 @@ export class GroupCommit {
    * forever. `pump` must not be called afterwards.
    */
   drain(done: () => void): void {
-    if (this.#isWriting && this.#log.space() !== 'full') this.#onDrained = done;
+    if (this.#isWriting && this.#log.spaceStatus() !== 'full') this.#onDrained = done;
     else done();
   }
 }
 
-function toLogBatch(batch: EntryBatch): Batch['runs'][number] {
+function toLogBatch(batch: EntryBatch): WriteBatch['entryBatches'][number] {
   // A run stays in memory at least until it is durable.
   if (batch.bytes === null)
     throw new Error(

@@ -6,12 +6,12 @@ import { decodeEntryBatch } from '../raft/run.js';
 import type { RaftGroupOptions } from '../raft/start.js';
 import type { RandomSource } from '../raft/state.js';
 import type { Configuration, GroupId, NodeId, RaftSettings } from '../raft/types.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
-import type { Log, Recovered, RunHead } from '../storage/log.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
+import type { EntryBatchHeader, RecoveredGroups, WriteAheadLog } from '../storage/log.js';
 import type { StateStore } from '../world/state-store.js';
 
 /** What recovery returns of a run besides its head. */
-export interface RecoveredEntryBatch extends RunHead {
+export interface RecoveredEntryBatch extends EntryBatchHeader {
   readonly time: number;
   readonly size: number;
   readonly configuration: Configuration | null;
@@ -28,9 +28,9 @@ export function describeEntryBatch(bytes: Buffer): RecoveredEntryBatch {
 export interface RecoveredStorage {
   readonly store: StateStore;
   /** The heads of the checkpoints in `store`. */
-  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointHead>;
-  readonly log: Log;
-  readonly recoveredLog: Recovered<RecoveredEntryBatch>;
+  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointMetadata>;
+  readonly log: WriteAheadLog;
+  readonly recoveredLog: RecoveredGroups<RecoveredEntryBatch>;
   /** What was damaged, and was begun anew. */
   readonly corruptions: readonly Damage[];
 }
@@ -42,9 +42,9 @@ export interface SharedRaftOptions {
   readonly initialMembers: readonly NodeId[];
   readonly settings: RaftSettings;
   readonly random: RandomSource;
-  readonly recoveredLog: Recovered<RecoveredEntryBatch>;
+  readonly recoveredLog: RecoveredGroups<RecoveredEntryBatch>;
   /** The heads of the checkpoints that replace the rest of the log. The state machines still have to load their rows. */
-  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointHead>;
+  readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointMetadata>;
   /** Groups of which this node has lost data: its replicas of them have no vote yet. */
   readonly repairing: readonly GroupId[];
 }
@@ -58,7 +58,7 @@ export function createRaftGroup(
   now: number,
 ): RaftGroup {
   const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, repairing } = options;
-  const { term = 0, vote = '', runs = [] } = recoveredLog.get(id) ?? {};
+  const { term = 0, vote = '', batches = [] } = recoveredLog.get(id) ?? {};
   const voters = [...initialMembers].sort();
   return new RaftGroup({
     group: id,
@@ -69,8 +69,8 @@ export function createRaftGroup(
     settings,
     random,
     hardState: { term, vote },
-    batches: runs.map(({ configuration: _, ...batch }) => ({ ...batch, bytes: null })),
-    configurations: runs.flatMap(({ first, configuration }) =>
+    batches: batches.map(({ configuration: _, ...batch }) => ({ ...batch, bytes: null })),
+    configurations: batches.flatMap(({ first, configuration }) =>
       configuration === null ? [] : [{ index: first, configuration }],
     ),
     checkpoint: checkpointMetadata.get(id) ?? null,

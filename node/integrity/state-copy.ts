@@ -4,13 +4,13 @@
  * A node keeps the first and the latest copy of each group, so that repeated rebuilds cannot fill the disk.
  */
 import { SnapshotChunker } from '../snapshots/chunks.js';
-import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import { inOrder, type Step } from '../world/done.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, File, Files } from '../world/world.js';
 
 /** `done` gets the path of the copy. */
-export type StateCopier = (group: string, metadata: CheckpointHead, done: Done<string>) => void;
+export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Done<string>) => void;
 
 export function createStateCopier(files: Files, store: StateStore, dataDirectory: string): StateCopier {
   const directory = `${dataDirectory}/replaced`;
@@ -47,8 +47,8 @@ export function createStateCopier(files: Files, store: StateStore, dataDirectory
   };
 }
 
-function encodeHeader(metadata: CheckpointHead): Buffer {
-  const bytes = encodeHead(metadata);
+function encodeHeader(metadata: CheckpointMetadata): Buffer {
+  const bytes = encodeCheckpointMetadata(metadata);
   const length = Buffer.alloc(4);
   length.writeUInt32BE(bytes.length);
   return Buffer.concat([length, bytes]);

@@ -3,7 +3,7 @@
  * they do not know: their replicas stop at the first one, and with a majority of them the group stops.
  */
 import { ownValue } from '../../protocol/records.js';
-import { versionOfStart } from '../storage/starts.js';
+import { versionOfBootId } from '../storage/starts.js';
 
 /** What is known about the other members. */
 export interface VersionSources {
@@ -18,7 +18,7 @@ export interface VersionSources {
 /** The newest version of entries that a member understands; undefined when it is not known. */
 export function entryVersionOf(id: string, { announced, bootIds, relayed }: VersionSources): number | undefined {
   const bootId = ownValue(bootIds, id);
-  return announced.get(id) ?? (bootId === undefined ? relayed.get(id) : versionOfStart(bootId));
+  return announced.get(id) ?? (bootId === undefined ? relayed.get(id) : versionOfBootId(bootId));
 }
 
 /**

@@ -223,13 +223,13 @@ function addCacheMetrics(metrics: MetricsRegistry, { counts, linesByState, trans
 
 function addDiskMetrics(metrics: MetricsRegistry, { groupCommit, log, stateStorage }: MetricSources): void {
   metrics.addHistogram('disk_append_seconds', {}, groupCommit.appendLatency);
-  metrics.addHistogram('disk_sync_seconds', {}, log.syncs);
+  metrics.addHistogram('disk_sync_seconds', {}, log.syncDurations);
   metrics.addHistogram('disk_batch_bytes', {}, groupCommit.batchBytes);
-  metrics.add('disk_runs_read_total', {}, () => log.reads);
-  metrics.addWithLimit('disk_log_bytes', {}, stateStorage.budgets.log_budget, () => log.bytes());
+  metrics.add('disk_runs_read_total', {}, () => log.readCount);
+  metrics.addWithLimit('disk_log_bytes', {}, stateStorage.budgets.log_budget, () => log.usedBytes());
   metrics.addWithLimit('log_runs', {}, ENTRY_BATCHES_MAX, () => stateStorage.checkpoints.entryBatchCount);
   for (const state of ['ok', 'low', 'full'] as const)
-    metrics.add('disk_space', { state }, () => Number(log.space() === state));
+    metrics.add('disk_space', { state }, () => Number(log.spaceStatus() === state));
 }
 
 function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: MetricSources): void {

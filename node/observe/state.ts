@@ -23,7 +23,7 @@ import type { SessionAddresses } from '../requests/session-addresses.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import { QueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions.js';
-import type { Log } from '../storage/log.js';
+import type { WriteAheadLog } from '../storage/log.js';
 import type { World } from '../world/world.js';
 
 /** Queues that a node tells of, and workers of each that it names. */
@@ -40,7 +40,7 @@ export interface StatusSources {
   readonly groups: Groups;
   readonly network: Network;
   readonly redirects: Redirects;
-  readonly log: Log;
+  readonly log: WriteAheadLog;
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
@@ -130,8 +130,8 @@ export function buildNodeState(sources: StatusSources): NodeState {
     groups: states,
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
-    space: log.space(),
-    bytes: { log: log.bytes(), base: stateStorage.store.bytes() },
+    space: log.spaceStatus(),
+    bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
     queues: busiestQueues(ledMachines, groups.sessions),

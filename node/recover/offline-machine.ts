@@ -11,7 +11,7 @@ import { MESSAGES_TABLE, MessageStore } from '../services/messages/messages.js';
 import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
 import { fromCallback } from '../startup/join.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import { rowsBehind, type StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 
@@ -49,7 +49,12 @@ export class OfflineMachine {
   }
 
   /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
-  static async load(env: World, store: StateStore, group: string, metadata: CheckpointHead): Promise<OfflineMachine> {
+  static async load(
+    env: World,
+    store: StateStore,
+    group: string,
+    metadata: CheckpointMetadata,
+  ): Promise<OfflineMachine> {
     const loaded = new OfflineMachine(store, group, metadata.space);
     const source = { scheduler: env.scheduler, store, isClosed: () => false };
     if (metadata.index > 0)

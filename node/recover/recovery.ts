@@ -13,7 +13,7 @@ import type { Placement } from '../services/cluster/placements.js';
 import { hashToString } from '../services/files/rows.js';
 import type { LogPosition } from '../services/machine.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
-import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { World } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { identifyDirectories, requireStopped } from './directories.js';
@@ -31,7 +31,7 @@ export interface ClusterRecoveryOptions {
 export interface ReplayedGroup {
   readonly group: string;
   readonly survivor: Survivor;
-  readonly metadata: CheckpointHead;
+  readonly metadata: CheckpointMetadata;
   /** When the last entry was logged, ms since 1970; 0 if that is unknown. */
   readonly lastEntryAt: number;
 }
@@ -90,7 +90,7 @@ export class ClusterRecovery {
     yield writer.begin('concord', shards.length + this.missingShards.length);
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
-      yield writer.add(RECORD_KIND.group, encode([group, encodeHead(metadata)]));
+      yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));
       const chunks = new SnapshotChunker(survivor.store.read(metadata.space, null));
       try {
         for (let rows = chunks.next(); rows !== null; rows = chunks.next()) yield writer.add(RECORD_KIND.rows, rows);

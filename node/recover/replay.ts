@@ -4,7 +4,7 @@ import { errorText, isContainable } from '../replicas/stop.js';
 import { operationNameOf } from '../services/explain.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { LogPosition } from '../services/machine.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { World } from '../world/world.js';
 import { OfflineMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
@@ -25,7 +25,7 @@ export interface FaultyEntry {
 
 export interface ReplayResult {
   /** Describes the rows that the survivor's state store has now. */
-  readonly metadata: CheckpointHead;
+  readonly metadata: CheckpointMetadata;
   readonly machine: GroupMachine;
   readonly faultyEntries: readonly FaultyEntry[];
 }

@@ -9,14 +9,14 @@ import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-co
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
 import { fromCallback, fromCallbackNonNull } from '../startup/join.js';
-import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';
 import type { Identity } from '../storage/identity.js';
 import { DATA_FILE } from '../storage/lmdb.js';
 import { inspectStore } from '../storage/lmdb-store.js';
-import { decodeRecord, type LogPlace, RECORD } from '../storage/record.js';
-import { type Recovery, recover } from '../storage/recover.js';
-import type { Recovered, RecoveredRun } from '../storage/replay.js';
+import { decodeRecord, type LogLocation, RECORD_KIND } from '../storage/record.js';
+import { type LogRecovery, recoverLog } from '../storage/recover.js';
+import type { RecoveredBatch, RecoveredGroups } from '../storage/replay.js';
 import { parseSegmentName, segmentPath } from '../storage/segment.js';
 import { SegmentFiles } from '../storage/segment-files.js';
 import type { StateStore } from '../world/state-store.js';
@@ -31,9 +31,9 @@ export interface SurvivingReplica {
   readonly survivor: Survivor;
   readonly group: string;
   /** Has index 0 if the replica has no checkpoint. */
-  readonly checkpoint: CheckpointHead;
+  readonly checkpoint: CheckpointMetadata;
   /** The log after the checkpoint, committed or not. */
-  readonly batches: readonly RecoveredRun<RecoveredEntryBatch>[];
+  readonly batches: readonly RecoveredBatch<RecoveredEntryBatch>[];
   readonly lastTerm: number;
   readonly lastIndex: number;
   /** The newest configuration in the log. */
@@ -74,7 +74,7 @@ export class Survivor {
     if (repairing.length > 0) this.problems.push(`${describeGroups(repairing)} under repair, and not used`);
     if (groups.length === 0) return;
     const corrupt = await this.#openStore();
-    const checkpoints = headsOf(this.store);
+    const checkpoints = readCheckpointMetadata(this.store);
     const recovered = await this.#readLog(checkpoints);
     if (recovered === null) return;
     // Spaces that no head names hold snapshots that were not received completely.
@@ -85,7 +85,7 @@ export class Survivor {
     );
     for (const group of groups.filter((name) => !corrupt.includes(name))) {
       const checkpoint = checkpoints.get(group) ?? this.#emptyCheckpoint(++space);
-      const batches = recovered.get(group)?.runs ?? [];
+      const batches = recovered.get(group)?.batches ?? [];
       const last = batches.at(-1);
       const lastIndex = last === undefined ? checkpoint.index : last.first + last.count - 1;
       if (lastIndex === 0) continue;
@@ -96,10 +96,10 @@ export class Survivor {
   }
 
   /** @throws StorageError ROT */
-  async readEntryBatch({ segment, offset, length }: LogPlace): Promise<Buffer> {
+  async readEntryBatch({ segment, offset, length }: LogLocation): Promise<Buffer> {
     const bytes = await fromCallback<Buffer>((done) => this.#segments.read(segment, offset, length, done));
     const record = decodeRecord(bytes, segment, offset);
-    if (record?.kind === RECORD.run) return record.body;
+    if (record?.kind === RECORD_KIND.entryBatch) return record.body;
     throw new StorageError('ROT', segmentPath(`${this.directory}/log`, segment), offset, 'an entry batch is corrupt');
   }
 
@@ -121,7 +121,7 @@ export class Survivor {
     if (!isCopied || !(await isIntact())) {
       if (isCopied && (await isIntact(UNUSED_KEY_SPACE))) {
         await open();
-        const checkpoints = headsOf(this.store);
+        const checkpoints = readCheckpointMetadata(this.store);
         await this.#closeStore();
         for (const [group, { space }] of checkpoints) if (!(await isIntact(space))) corrupt.push(group);
         if (corrupt.length > 0) this.problems.push(`${describeGroups(corrupt)} corrupt, and not used`);
@@ -153,15 +153,17 @@ export class Survivor {
   }
 
   /** Returns null if the log is missing or corrupt. A torn last batch was never acknowledged, and is dropped. */
-  async #readLog(checkpoints: ReadonlyMap<string, CheckpointHead>): Promise<Recovered<RecoveredEntryBatch> | null> {
+  async #readLog(
+    checkpoints: ReadonlyMap<string, CheckpointMetadata>,
+  ): Promise<RecoveredGroups<RecoveredEntryBatch> | null> {
     const directory = `${this.directory}/log`;
     const { scheduler } = this.#env;
     try {
-      if (!(await readdir(directory)).some((name) => parseSegmentName(name)?.finished))
+      if (!(await readdir(directory)).some((name) => parseSegmentName(name)?.isComplete))
         throw new StorageError('ROT', directory, 0, 'the log is empty');
-      const options = { files: readOnlyFiles, scheduler, folder: directory, checkpoints, describe: describeEntryBatch };
-      const log = await fromCallbackNonNull<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
-      for (const segment of [log.current, log.spare])
+      const options = { files: readOnlyFiles, scheduler, directory, checkpoints, decodeHeader: describeEntryBatch };
+      const log = await fromCallbackNonNull<LogRecovery<RecoveredEntryBatch>>((done) => recoverLog(options, done));
+      for (const segment of [log.current, log.preallocated])
         if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
       return log.recovered;
     } catch (error) {
@@ -171,7 +173,7 @@ export class Survivor {
     }
   }
 
-  #emptyCheckpoint(space: number): CheckpointHead {
+  #emptyCheckpoint(space: number): CheckpointMetadata {
     const configuration = { voters: this.identity.firstMembers, outgoing: [], learners: [] };
     return { space, index: 0, term: 0, time: 0, configuration, rows: ROWS_VERSION.oldest };
   }

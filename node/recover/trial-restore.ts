@@ -8,7 +8,7 @@ import { errorText } from '../replicas/stop.js';
 import { hashToString } from '../services/files/rows.js';
 import { fromCallbackNonNull } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
-import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 import type { World } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
@@ -20,7 +20,7 @@ export async function trialRestore(env: World, from: string, data: string): Prom
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
-    const checkpoints = headsOf(store);
+    const checkpoints = readCheckpointMetadata(store);
     const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };
     let lastEntryAt = 0;
     for (const [group, metadata] of checkpoints) {
@@ -42,7 +42,7 @@ export async function trialRestore(env: World, from: string, data: string): Prom
       missing_shards: restored.missingShards,
       missing_chunks: await countMissingChunks(
         store,
-        checkpoints.get(COORDINATION_GROUP) as CheckpointHead,
+        checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata,
         `${data}/files`,
       ),
     };
@@ -51,7 +51,7 @@ export async function trialRestore(env: World, from: string, data: string): Prom
   }
 }
 
-async function loadGroup(env: World, store: StateStore, group: string, metadata: CheckpointHead) {
+async function loadGroup(env: World, store: StateStore, group: string, metadata: CheckpointMetadata) {
   try {
     const offline = await OfflineMachine.load(env, store, group, metadata);
     offline.decodeRows();
@@ -61,7 +61,7 @@ async function loadGroup(env: World, store: StateStore, group: string, metadata:
   }
 }
 
-async function countMissingChunks(store: StateStore, metadata: CheckpointHead, directory: string): Promise<number> {
+async function countMissingChunks(store: StateStore, metadata: CheckpointMetadata, directory: string): Promise<number> {
   const reader = await ChunkReader.open(directory);
   let missing = 0;
   try {

@@ -5,7 +5,11 @@
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
-import { type CheckpointHead, decodeHead, encodeHead } from '../storage/checkpoint-head.js';
+import {
+  type CheckpointMetadata,
+  decodeCheckpointMetadata,
+  encodeCheckpointMetadata,
+} from '../storage/checkpoint-head.js';
 import type { StateStore, StoreWrite } from '../world/state-store.js';
 import type { Done } from '../world/world.js';
 import { RowAssembler } from './chunks.js';
@@ -36,7 +40,7 @@ export interface SnapshotReceiverHost {
    * The state store now has this state. `leaderTerm`: the term of the leader that sent it. `bytes`: length of its rows. `since`: when they began to arrive,
    * monotonic ms.
    */
-  onInstalled(group: GroupId, metadata: CheckpointHead, leaderTerm: number, bytes: number, startedAt: number): void;
+  onInstalled(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void;
   /** A snapshot arrived that this node cannot read. */
   onUnreadable(group: GroupId, from: NodeId, error: Error): void;
   /** The state store can no longer be written. */
@@ -192,10 +196,10 @@ export class SnapshotReceiver {
 
   #install(incoming: IncomingSnapshot, bytes: Buffer): void {
     const { group, space } = incoming;
-    let metadata: CheckpointHead;
+    let metadata: CheckpointMetadata;
     try {
       if (!incoming.assembler.isAtRowBoundary) throw new Error('the last row of the snapshot is truncated');
-      metadata = { ...decodeHead(bytes), space };
+      metadata = { ...decodeCheckpointMetadata(bytes), space };
     } catch (error) {
       // The head may be from a newer version of Concord: another member may have one that this version can read.
       this.#host.onUnreadable(group, incoming.from, error as Error);
@@ -208,7 +212,7 @@ export class SnapshotReceiver {
         this.#abort(incoming);
         return false;
       }
-      incoming.transaction.commit({ group, bytes: encodeHead(metadata) }, (error) => {
+      incoming.transaction.commit({ group, bytes: encodeCheckpointMetadata(metadata) }, (error) => {
         if (incoming.isAborted) return;
         this.#incoming.delete(group);
         if (error !== null) return this.#host.fatal(error);

@@ -4,7 +4,7 @@
  */
 import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
-import { type CheckpointHead, encodeHead } from '../storage/checkpoint-head.js';
+import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
 import { SnapshotChunker } from './chunks.js';
 
@@ -39,7 +39,7 @@ export interface SnapshotSenderHost {
   /** The present term of this node's replica. */
   term(group: GroupId): number;
   /** The newest flushed checkpoint of a group. */
-  checkpoint(group: GroupId): CheckpointHead | undefined;
+  checkpoint(group: GroupId): CheckpointMetadata | undefined;
   send(to: NodeId, message: Message): void;
   /** A member has installed a snapshot as of `index`. `bytes` and `ms`: how much was sent, and for how long. */
   onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
@@ -55,7 +55,7 @@ interface OutgoingSnapshot {
   readonly to: NodeId;
   readonly isRebuild: boolean;
   /** The head of the checkpoint that is being sent. */
-  readonly metadata: CheckpointHead;
+  readonly metadata: CheckpointMetadata;
   readonly chunker: SnapshotChunker;
   readonly startedAt: number;
   /** Size of the state store when the transfer began. */
@@ -232,7 +232,7 @@ export class SnapshotSender {
         transfer: id,
         sequence: transfer.ackedChunks + unacknowledged.length + 1,
         rows: rows ?? EMPTY,
-        head: rows === null ? encodeHead(transfer.metadata) : EMPTY,
+        head: rows === null ? encodeCheckpointMetadata(transfer.metadata) : EMPTY,
       };
       unacknowledged.push(message);
       this.#allowance -= message.rows.length;

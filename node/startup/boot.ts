@@ -8,8 +8,8 @@ import { Node } from '../node.js';
 import type { NodeHandlers, NodeOptions } from '../node-options.js';
 import { OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
-import type { Opening } from '../storage/opening-guard.js';
-import { startsOfRefilled } from '../storage/starts.js';
+import type { StoreOpenAttempt } from '../storage/opening-guard.js';
+import { bootIdsAfterRollback } from '../storage/starts.js';
 import type { Done, FileError, World } from '../world/world.js';
 import { IdentityWriter } from './identity-keeper.js';
 import { openData } from './open-data.js';
@@ -58,7 +58,7 @@ function openNode(
   const { event } = handlers;
   let hasFailed = false;
   let node: Node | null = null;
-  let openAttempt: Opening | null = null;
+  let openAttempt: StoreOpenAttempt | null = null;
   const fatal = (error: Error) => {
     if (hasFailed) return;
     hasFailed = true;
@@ -68,7 +68,7 @@ function openNode(
     if (node !== null && isCorruption(error))
       node.halt(() => {
         if (openAttempt === null) quarantineAndReport();
-        else openAttempt.ended(quarantineAndReport);
+        else openAttempt.finish(quarantineAndReport);
       });
     else quarantineAndReport();
   };
@@ -79,7 +79,7 @@ function openNode(
     openAttempt = opened.openAttempt;
     const saveIdentity: NodeHandlers['saveIdentity'] = (newest, onDurable) => identityWriter.persist(newest, onDurable);
     const onLoaded = () =>
-      opened.openAttempt.ended((error) => {
+      opened.openAttempt.finish((error) => {
         openAttempt = null;
         if (error !== null) fatal(error);
       });
@@ -125,7 +125,7 @@ function prepareRepair(
   readIdentity(env.files, data, (readError, identity) => {
     if (readError !== null || identity === null || Object.keys(identity.members).length === 0) return done(null);
     const isRollback = error instanceof OlderCopyError;
-    const starts = isRollback ? startsOfRefilled(identity.starts, env.random) : identity.starts;
+    const starts = isRollback ? bootIdsAfterRollback(identity.starts, env.random) : identity.starts;
     writeIdentity(env.files, data, { ...identity, starts, repairing: allGroupNames(identity.shards) }, (writeError) => {
       if (writeError !== null) return done(null);
       // Everything in an older copy is true; only later data is missing.

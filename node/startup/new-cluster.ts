@@ -15,7 +15,7 @@ import { LOCK_ROW } from '../services/locks/tables.js';
 import { ROWS_VERSION } from '../services/part.js';
 import { SESSION_ROW } from '../services/sessions.js';
 import { numberRow, type RowCodec } from '../services/stored-table.js';
-import type { CheckpointHead } from '../storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 
 /** How far logs and counters leap: at 50,000 a second the old cluster would need 700 days. */
 export const RESTORE_JUMP = 2 ** 40;
@@ -36,7 +36,11 @@ export type EncodedRow = readonly [key: Buffer, value: Buffer];
 type RowTransform = (key: Buffer, value: Buffer) => EncodedRow | null;
 
 /** The head of the group's first checkpoint. */
-export function newCheckpointMetadata(metadata: CheckpointHead, { node }: NewCluster, space: number): CheckpointHead {
+export function newCheckpointMetadata(
+  metadata: CheckpointMetadata,
+  { node }: NewCluster,
+  space: number,
+): CheckpointMetadata {
   return {
     ...metadata,
     space,

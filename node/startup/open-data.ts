@@ -6,12 +6,12 @@ import { basename } from 'node:path';
 import { allGroupNames } from '../../protocol/groups.js';
 import type { Damage } from '../../protocol/node-state.js';
 import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/group-core.js';
-import { headsOf } from '../storage/checkpoint-head.js';
+import { readCheckpointMetadata } from '../storage/checkpoint-head.js';
 import { StorageError } from '../storage/errors.js';
-import { setAside } from '../storage/folder.js';
+import { quarantineDirectory } from '../storage/folder.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import { type OpenedLog, openLog } from '../storage/log.js';
-import { guardOpening, type Opening } from '../storage/opening-guard.js';
+import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/opening-guard.js';
 import { parseSegmentName } from '../storage/segment.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, FileError, World } from '../world/world.js';
@@ -31,7 +31,7 @@ export interface OpenDataOptions {
 export interface OpenedData extends RecoveredStorage {
   readonly identity: Identity;
   /** Has to be ended once the rows of the state store have been read. */
-  readonly openAttempt: Opening;
+  readonly openAttempt: StoreOpenAttempt;
 }
 
 /** Saves the identity, and opens the state store and the log. Fails when they are damaged and there are no others to refill from, or for any other reason. */
@@ -97,12 +97,12 @@ class DataOpener {
   start(): void {
     const { files, stores } = this.#env;
     const directory = `${this.#options.data}/base`;
-    guardOpening(files, directory, (guardError, openAttempt) => {
+    beginOpenAttempt(files, directory, (guardError, openAttempt) => {
       if (guardError !== null || openAttempt === null) return this.#fail(guardError);
-      if (!openAttempt.suspect) return this.#openStore(directory, openAttempt);
+      if (!openAttempt.needsInspection) return this.#openStore(directory, openAttempt);
       // The last attempts may have been ended from outside: power cuts and kills say nothing about the state store.
       stores.inspect(directory, (error, isIntact) => {
-        if (error !== null) return openAttempt.ended(() => this.#fail(error));
+        if (error !== null) return openAttempt.finish(() => this.#fail(error));
         if (isIntact) return this.#openStore(directory, openAttempt);
         const problem = 'the state store cannot be read to its end';
         this.#startRepair('base', new StorageError('ROT', directory, 0, problem), openAttempt);
@@ -110,15 +110,15 @@ class DataOpener {
     });
   }
 
-  #openStore(directory: string, openAttempt: Opening): void {
+  #openStore(directory: string, openAttempt: StoreOpenAttempt): void {
     this.#env.stores.open(directory, (error, store) => {
       if (error === null && store !== null)
         this.#afterPersisted(
           () => this.#openLog(store, openAttempt),
-          (persistError) => store.close(() => openAttempt.ended(() => this.#fail(persistError))),
+          (persistError) => store.close(() => openAttempt.finish(() => this.#fail(persistError))),
         );
       else if (isCorruptionError(error)) this.#startRepair('base', error, openAttempt);
-      else openAttempt.ended(() => this.#fail(error));
+      else openAttempt.finish(() => this.#fail(error));
     });
   }
 
@@ -131,10 +131,10 @@ class DataOpener {
       {
         files,
         scheduler,
-        folder: directory,
+        directory,
         segment_bytes,
         checkpoints,
-        describe: describeEntryBatch,
+        decodeHeader: describeEntryBatch,
         fatal,
         onWaitForSpace,
       },
@@ -142,26 +142,26 @@ class DataOpener {
     );
   }
 
-  #openLog(store: StateStore, openAttempt: Opening): void {
+  #openLog(store: StateStore, openAttempt: StoreOpenAttempt): void {
     const { files } = this.#env;
     const directory = `${this.#options.data}/log`;
     const abort = (error: FileError | null) =>
       store.close(() =>
         isCorruptionError(error)
           ? this.#startRepair('log', error, openAttempt)
-          : openAttempt.ended(() => this.#fail(error)),
+          : openAttempt.finish(() => this.#fail(error)),
       );
     // Check before opening the log, because opening would begin a new one.
     files.list(directory, (listError, names) => {
       if (listError !== null && listError.code !== 'ENOENT') return abort(listError);
-      const isMissing = listError !== null || !names.some((name) => parseSegmentName(name)?.finished === true);
+      const isMissing = listError !== null || !names.some((name) => parseSegmentName(name)?.isComplete === true);
       const { bootstrapped, repairing, shards } = this.#identity;
       // A log that was set aside is missing too.
       if (isMissing && bootstrapped && repairing.length < allGroupNames(shards).length)
         return abort(new StorageError('ROT', directory, 0, 'the log is missing or empty'));
       let checkpoints: OpenedData['checkpointMetadata'];
       try {
-        checkpoints = headsOf(store);
+        checkpoints = readCheckpointMetadata(store);
       } catch (error) {
         return abort(error as FileError);
       }
@@ -181,14 +181,14 @@ class DataOpener {
     });
   }
 
-  #startRepair(part: Damage['part'], error: FileError, openAttempt: Opening): void {
+  #startRepair(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
     this.#afterPersisted(
       () => this.#quarantine(part, error, openAttempt),
       (persistError) => this.#fail(persistError),
     );
   }
 
-  #quarantine(part: Damage['part'], error: FileError, openAttempt: Opening): void {
+  #quarantine(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
     const { data, event } = this.#options;
     // A node that was never a member has promised nothing, so it needs no repair. And a node without others has nobody to refill from: its data is lost.
     const hasNoPeers = Object.keys(this.#identity.members).length === 0;
@@ -203,11 +203,11 @@ class DataOpener {
         if (quarantineError !== null) return this.#fail(quarantineError);
         this.#quarantined.push({ part, aside: path === null ? '' : basename(path) });
         event('damaged', { part, error: error.message, aside: path });
-        openAttempt.ended((endError) => (endError === null ? this.start() : this.#fail(endError)));
+        openAttempt.finish((endError) => (endError === null ? this.start() : this.#fail(endError)));
       };
       const directory = `${data}/${part}`;
       if (part === 'base') this.#env.stores.setAside(directory, aside);
-      else setAside(this.#env.files, directory, aside);
+      else quarantineDirectory(this.#env.files, directory, aside);
     });
   }
 

@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { clusterName } from '../network/bootstrap.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
-import { withNewStart } from '../storage/starts.js';
+import { withNewBootId } from '../storage/starts.js';
 import { atOnce, type Step } from '../world/done.js';
 import { type Done, type Files, isFull, type World } from '../world/world.js';
 
@@ -30,7 +30,7 @@ export function loadIdentity(env: World, options: IdentityOptions, done: Done<Lo
   const { files, random } = env;
   const { id, cluster, data } = options;
   const withBootId = (stored: Identity | null, identity: Identity): LoadedIdentity => ({
-    identity: { ...identity, starts: withNewStart(identity.starts, random) },
+    identity: { ...identity, starts: withNewBootId(identity.starts, random) },
     stored,
   });
   readIdentity(files, data, (error, onDisk) => {

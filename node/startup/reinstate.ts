@@ -13,9 +13,9 @@
  * Otherwise nothing is changed, and the node waits to be refilled.
  */
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/group-core.js';
-import { type CheckpointHead, headsOf } from '../storage/checkpoint-head.js';
-import { type Recovery, recover } from '../storage/recover.js';
-import { versionOfStart } from '../storage/starts.js';
+import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
+import { type LogRecovery, recoverLog } from '../storage/recover.js';
+import { versionOfBootId } from '../storage/starts.js';
 import type { StateStore } from '../world/state-store.js';
 import type { Done, FileError, World } from '../world/world.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
@@ -25,12 +25,12 @@ import type { LoadedIdentity } from './own-identity.js';
 const QUARANTINING_VERSION = 3;
 const QUARANTINED_LOG = 'log.damaged-1';
 
-type CheckpointsByGroup = ReadonlyMap<string, CheckpointHead>;
+type CheckpointsByGroup = ReadonlyMap<string, CheckpointMetadata>;
 
 /** Moves quarantined data back if that is safe. `done` gets true if it did; the caller must then clear `repairing`. */
 export function undoQuarantine(env: World, data: string, { stored }: LoadedIdentity, done: Done<boolean>): void {
   const lastBootId = stored?.starts.at(-1) ?? '';
-  if (stored === null || stored.repairing.length === 0 || versionOfStart(lastBootId) > QUARANTINING_VERSION) {
+  if (stored === null || stored.repairing.length === 0 || versionOfBootId(lastBootId) > QUARANTINING_VERSION) {
     done(null, false);
     return;
   }
@@ -85,7 +85,7 @@ class QuarantineUndo {
       if (current === null || checkpoints === null || checkpoints.size === 0) return false;
       if (logs.length > 0) {
         const { recovered } = await this.#readLog('log', new Map());
-        if (current.size > 0 || [...recovered.values()].some(({ runs }) => runs.length > 0)) return false;
+        if (current.size > 0 || [...recovered.values()].some(({ batches }) => batches.length > 0)) return false;
       }
       return (await this.#readLog(logs[0] ?? 'log', checkpoints)).starts.length === 0;
     } catch (error) {
@@ -100,18 +100,18 @@ class QuarantineUndo {
     if (!(await fromCallback<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
     const store = await fromCallbackNonNull<StateStore>((done) => stores.open(this.#path(name), done));
     try {
-      return headsOf(store);
+      return readCheckpointMetadata(store);
     } finally {
       await new Promise<void>((resolve) => store.close(resolve));
     }
   }
 
   /** @throws StorageError ROT if the log is corrupt, or if entries after the checkpoints are missing */
-  async #readLog(name: string, checkpoints: CheckpointsByGroup): Promise<Recovery<RecoveredEntryBatch>> {
+  async #readLog(name: string, checkpoints: CheckpointsByGroup): Promise<LogRecovery<RecoveredEntryBatch>> {
     const { files, scheduler } = this.#env;
-    const options = { files, scheduler, folder: this.#path(name), checkpoints, describe: describeEntryBatch };
-    const recovery = await fromCallbackNonNull<Recovery<RecoveredEntryBatch>>((done) => recover(options, done));
-    for (const segment of [recovery.current, recovery.spare])
+    const options = { files, scheduler, directory: this.#path(name), checkpoints, decodeHeader: describeEntryBatch };
+    const recovery = await fromCallbackNonNull<LogRecovery<RecoveredEntryBatch>>((done) => recoverLog(options, done));
+    for (const segment of [recovery.current, recovery.preallocated])
       if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
     return recovery;
   }

@@ -21,7 +21,11 @@ import { Bootstrap } from '../network/bootstrap.js';
 import { keyPrefixOf } from '../services/cut.js';
 import { stringKey } from '../services/keys.js';
 import { RowAssembler } from '../snapshots/chunks.js';
-import { type CheckpointHead, decodeHead, encodeHead } from '../storage/checkpoint-head.js';
+import {
+  type CheckpointMetadata,
+  decodeCheckpointMetadata,
+  encodeCheckpointMetadata,
+} from '../storage/checkpoint-head.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { type OpenedLog, openLog } from '../storage/log.js';
 import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
@@ -118,7 +122,7 @@ export async function restoreBackup(env: World, options: RestoreOptions): Promis
 /** What the first pass learns about a backup. */
 interface BackupSummary extends Pick<RestoreResult, 'missingShards' | 'date'> {
   readonly shards: number;
-  readonly coordination: CheckpointHead;
+  readonly coordination: CheckpointMetadata;
 }
 
 /** Reads all of it before anything is written. @throws ConcordError LOCAL_FILE */
@@ -162,8 +166,8 @@ async function writeContents(
   { coordination, missingShards }: BackupSummary,
   cluster: NewCluster,
   users: string[],
-): Promise<Map<string, CheckpointHead>> {
-  const checkpoints = new Map<string, CheckpointHead>();
+): Promise<Map<string, CheckpointMetadata>> {
+  const checkpoints = new Map<string, CheckpointMetadata>();
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   const chunks = new ChunkStore(env.files, `${data}/files`, env.scheduler);
   const writes = new Set<Promise<void>>();
@@ -212,7 +216,7 @@ async function writeContents(
 class RestoredGroupWriter {
   readonly #store: StateStore;
   readonly #group: string;
-  readonly #metadata: CheckpointHead;
+  readonly #metadata: CheckpointMetadata;
   readonly #transform: ReturnType<typeof createRowTransform>;
   readonly #joiner = new RowAssembler();
   readonly #packer = new RowPacker(TRANSACTION_BYTES);
@@ -222,7 +226,7 @@ class RestoredGroupWriter {
   constructor(
     store: StateStore,
     group: string,
-    metadata: CheckpointHead,
+    metadata: CheckpointMetadata,
     cluster: NewCluster,
     users: string[],
     initial: Iterable<EncodedRow>,
@@ -247,7 +251,7 @@ class RestoredGroupWriter {
 
   async end(): Promise<void> {
     if (!this.#joiner.isAtRowBoundary) throw startError(`the last row of ${this.#group} in the backup is truncated`);
-    await this.#commit({ group: this.#group, bytes: encodeHead(this.#metadata) });
+    await this.#commit({ group: this.#group, bytes: encodeCheckpointMetadata(this.#metadata) });
   }
 
   #commit(metadata: { readonly group: string; readonly bytes: Buffer } | null): Promise<void> {
@@ -261,25 +265,31 @@ class RestoredGroupWriter {
 async function createLog(
   { files, scheduler }: World,
   data: string,
-  checkpoints: ReadonlyMap<string, CheckpointHead>,
+  checkpoints: ReadonlyMap<string, CheckpointMetadata>,
 ): Promise<void> {
   let fail = (_: Error) => {};
   const failure = new Promise<never>((_, reject) => {
     fail = reject;
   });
-  const options = { files, scheduler, folder: `${data}/log`, checkpoints: new Map(), describe: describeEntryBatch };
+  const options = {
+    files,
+    scheduler,
+    directory: `${data}/log`,
+    checkpoints: new Map(),
+    decodeHeader: describeEntryBatch,
+  };
   const { log } = await fromCallbackNonNull<OpenedLog<RecoveredEntryBatch>>((done) =>
     openLog({ ...options, fatal: (error) => fail(error) }, done),
   );
   const entries = [...checkpoints];
   const hardStates = entries.map(([group, { term }]) => ({ group, term, vote: '' }));
   const starts = entries.map(([group, { index, term }]) => ({ group, index, term }));
-  const written = new Promise<void>((resolve) => log.append({ states: hardStates, starts, runs: [] }, () => resolve()));
+  const written = new Promise<void>((resolve) => log.append({ hardStates, starts, entryBatches: [] }, () => resolve()));
   await Promise.race([written, failure]);
   await new Promise<void>((resolve) => log.close(resolve));
 }
 
-function decodeGroupRecord({ body }: BackupRecord): { readonly group: string; readonly metadata: CheckpointHead } {
+function decodeGroupRecord({ body }: BackupRecord): { readonly group: string; readonly metadata: CheckpointMetadata } {
   const [group, metadata] = GROUP_RECORD_SCHEMA.check(decode(body));
-  return { group, metadata: decodeHead(metadata) };
+  return { group, metadata: decodeCheckpointMetadata(metadata) };
 }

@@ -2,7 +2,7 @@
  * Marks a data directory while a restore writes to it. The marker is in the log's directory, because a node refuses to
  * start on a log without an identity: so an interrupted restore is never used, and the next restore can discard it.
  */
-import { makeDurableFolder } from '../storage/folder.js';
+import { makeDurableDirectory } from '../storage/folder.js';
 import type { File, Files } from '../world/world.js';
 import { fromCallback } from './join.js';
 import { startError } from './own-identity.js';
@@ -27,7 +27,7 @@ export async function requireRestorable(files: Files, data: string): Promise<voi
 /** Discards an interrupted restore, and creates the marker. */
 export async function markRestoring(files: Files, data: string): Promise<void> {
   await discardRestore(files, data);
-  await fromCallback<void>((done) => makeDurableFolder(files, `${data}/log`, done));
+  await fromCallback<void>((done) => makeDurableDirectory(files, `${data}/log`, done));
   const marker = await fromCallback<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
   await fromCallback<void>((done) => marker.close(done));
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));

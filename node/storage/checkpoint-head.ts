@@ -5,10 +5,10 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Configuration } from '../raft/types.js';
 import { ROWS_VERSION } from '../services/part.js';
 import type { StateStore } from '../world/state-store.js';
-import { formatError, StorageError } from './errors.js';
+import { StorageError, unsupportedFormatError } from './errors.js';
 
 /** What describes a checkpoint besides its rows. */
-export interface CheckpointHead {
+export interface CheckpointMetadata {
   /** The space of the state store that holds the rows of this checkpoint. Rows of the group in other spaces are left over. */
   readonly space: number;
   /** The last entry that was applied, and its term. */
@@ -24,20 +24,27 @@ export interface CheckpointHead {
 
 const FORMAT_VERSION = 1;
 
-const ids = list(text(LIMITS.id_length_max), LIMITS.members_max);
-const HEAD = tuple(u32, u53, u53, u53, u53, tuple(ids, ids, ids), u32);
+const nodeIds = list(text(LIMITS.id_length_max), LIMITS.members_max);
+const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(nodeIds, nodeIds, nodeIds), u32);
 
-export function encodeHead({ space, index, term, time, configuration, rows }: CheckpointHead): Buffer {
+export function encodeCheckpointMetadata({
+  space,
+  index,
+  term,
+  time,
+  configuration,
+  rows,
+}: CheckpointMetadata): Buffer {
   const { voters, outgoing, learners } = configuration;
   return encode([FORMAT_VERSION, space, index, term, time, [voters, outgoing, learners], rows]);
 }
 
 /** @throws StorageError FORMAT for a head of another version, ROT for bytes that are no head */
-export function decodeHead(bytes: Buffer): CheckpointHead {
+export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
   const value: unknown = decode(bytes);
   const [format] = Array.isArray(value) ? value : [FORMAT_VERSION];
-  if (format !== FORMAT_VERSION) throw formatError('checkpoint', 0, 'checkpoint', format, FORMAT_VERSION);
-  const [, space, index, term, time, [voters, outgoing, learners], rows] = HEAD.check(value);
+  if (format !== FORMAT_VERSION) throw unsupportedFormatError('checkpoint', 0, 'checkpoint', format, FORMAT_VERSION);
+  const [, space, index, term, time, [voters, outgoing, learners], rows] = METADATA_SCHEMA.check(value);
   const { oldest, newest } = ROWS_VERSION;
   if (rows < oldest || rows > newest)
     throw new StorageError(
@@ -50,6 +57,6 @@ export function decodeHead(bytes: Buffer): CheckpointHead {
 }
 
 /** All heads in a state store, by group. @throws StorageError FORMAT when one cannot be read */
-export function headsOf(store: StateStore): Map<string, CheckpointHead> {
-  return new Map([...store.heads()].map(([group, bytes]) => [group, decodeHead(bytes)]));
+export function readCheckpointMetadata(store: StateStore): Map<string, CheckpointMetadata> {
+  return new Map([...store.heads()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
 }

@@ -7,11 +7,11 @@ import { LOCK_BYTES, LOCK_FILE } from './lmdb-file.js';
 /** The Linux statfs types of btrfs, ZFS and bcachefs. */
 const COPY_ON_WRITE_TYPES: ReadonlySet<number> = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);
 
-export function isCopyOnWrite(folder: string): boolean {
+export function isCopyOnWrite(directory: string): boolean {
   // macOS has no stable type numbers, and its default is APFS.
   if (process.platform === 'darwin') return true;
   try {
-    return COPY_ON_WRITE_TYPES.has(fs.statfsSync(folder).type >>> 0);
+    return COPY_ON_WRITE_TYPES.has(fs.statfsSync(directory).type >>> 0);
   } catch {
     return false;
   }
@@ -26,15 +26,15 @@ export function isCopyOnWrite(folder: string): boolean {
  * lock of the data directory already excludes other nodes. Only the first handle of a process needs this function:
  * later handles find the open database by the inode of its data file.
  */
-export function withLockInMemory<T>(folder: string, open: (folder: string) => T): T {
+export function withLockInMemory<T>(directory: string, open: (directory: string) => T): T {
   let temporary: string | null = null;
   try {
     try {
       temporary = fs.mkdtempSync('/dev/shm/concord-');
       fs.writeFileSync(`${temporary}/${LOCK_FILE}`, Buffer.alloc(LOCK_BYTES), { mode: 0o600 });
-      fs.symlinkSync(resolve(folder, DATA_FILE), `${temporary}/${DATA_FILE}`);
+      fs.symlinkSync(resolve(directory, DATA_FILE), `${temporary}/${DATA_FILE}`);
     } catch {
-      return open(folder);
+      return open(directory);
     }
     return open(temporary);
   } finally {

@@ -2,9 +2,9 @@
 import type { FileError } from '../world/world.js';
 
 /** ROT: bytes are damaged or missing. FORMAT: written by a version of Concord whose format this one does not read. */
-export type StorageCode = 'ROT' | 'FORMAT';
+export type StorageErrorCode = 'ROT' | 'FORMAT';
 
-const ADVICE: Record<StorageCode, string> = {
+const ADVICE_BY_CODE: Record<StorageErrorCode, string> = {
   ROT: "This node's data is corrupt. A node with peers quarantines the data and resyncs from them; a single node must be restored from a backup.",
   FORMAT: 'Run the version of Concord that wrote it, or a newer one that still reads it.',
 };
@@ -12,13 +12,13 @@ const ADVICE: Record<StorageCode, string> = {
 /** A file that must not be used as it is. */
 export class StorageError extends Error implements FileError {
   override readonly name = 'StorageError';
-  readonly code: StorageCode;
+  readonly code: StorageErrorCode;
   readonly path: string;
   /** Where in the file the error is, bytes from its start. */
   readonly offset: number;
 
-  constructor(code: StorageCode, path: string, offset: number, what: string) {
-    super(`${path}, byte ${offset}: ${what}. ${ADVICE[code]}`);
+  constructor(code: StorageErrorCode, path: string, offset: number, problem: string) {
+    super(`${path}, byte ${offset}: ${problem}. ${ADVICE_BY_CODE[code]}`);
     this.code = code;
     this.path = path;
     this.offset = offset;
@@ -26,17 +26,23 @@ export class StorageError extends Error implements FileError {
 }
 
 /** The error for a file whose format version this release does not read. `what` is the subject: "log", "identity". */
-export function formatError(path: string, offset: number, what: string, found: unknown, read: number): StorageError {
+export function unsupportedFormatError(
+  path: string,
+  offset: number,
+  subject: string,
+  found: unknown,
+  supported: number,
+): StorageError {
   return new StorageError(
     'FORMAT',
     path,
     offset,
-    `the ${what} has format ${found}, but this version reads format ${read}`,
+    `the ${subject} has format ${found}, but this version reads format ${supported}`,
   );
 }
 
 /** The error for reading a part of the log that was removed: a checkpoint replaces its entries. */
-export class ReleasedError extends Error implements FileError {
+export class CompactedError extends Error implements FileError {
   override readonly name = 'CompactedError';
   readonly code = 'RELEASED';
 

@@ -1,13 +1,13 @@
 /** Where the log of one group begins and ends, and the terms of its entries, as its records tell in order. */
-import type { RunHead, WrittenStart } from './record.js';
+import type { EntryBatchHeader, ResolvedStartRecord } from './record.js';
 
 /** Entries of one term. A stretch ends where the next one begins, or at the end of the log. */
-interface Stretch {
+interface TermRange {
   readonly first: number;
   readonly term: number;
 }
 
-export class Extent {
+export class LogExtent {
   /** Entries up to this index are not in the log: they were removed, or never written. */
   floor = 0;
   /** Index of the last entry; equal to `floor` when there is none. */
@@ -15,36 +15,36 @@ export class Extent {
   /** Entries up to this index are not needed any more. */
   released = 0;
   /** Ascending. The terms of entries before the first stretch are not known. */
-  #stretches: Stretch[] = [];
+  #termRanges: TermRange[] = [];
 
   /** The term of an entry, or of the checkpoint that replaces it; undefined when it is not known. */
   termAt(index: number): number | undefined {
-    return index > this.last ? undefined : this.#stretches.findLast(({ first }) => first <= index)?.term;
+    return index > this.last ? undefined : this.#termRanges.findLast(({ first }) => first <= index)?.term;
   }
 
   /** Empties the log: it begins behind `index`. */
-  begin(index: number): void {
+  resetTo(index: number): void {
     this.floor = index;
     this.last = index;
-    this.#stretches = [];
+    this.#termRanges = [];
   }
 
   /** Takes a start into account: a checkpoint replaces the entries up to its index. */
-  start({ index, term, keeps }: WrittenStart): void {
-    if (keeps) {
+  applyStart({ index, term, keepsSuffix }: ResolvedStartRecord): void {
+    if (keepsSuffix) {
       this.floor = Math.max(this.floor, index);
       return;
     }
-    this.begin(index);
-    this.#stretches.push({ first: index, term });
+    this.resetTo(index);
+    this.#termRanges.push({ first: index, term });
   }
 
   /** Takes a run into account: it continues the log, or replaces all entries from its first one on. */
-  run({ first, count, term }: RunHead): void {
-    if (first > this.last + 1) this.begin(first - 1);
+  applyEntryBatch({ first, count, term }: EntryBatchHeader): void {
+    if (first > this.last + 1) this.resetTo(first - 1);
     this.floor = Math.min(this.floor, first - 1);
-    while ((this.#stretches.at(-1)?.first ?? 0) >= first) this.#stretches.pop();
-    if (this.#stretches.at(-1)?.term !== term) this.#stretches.push({ first, term });
+    while ((this.#termRanges.at(-1)?.first ?? 0) >= first) this.#termRanges.pop();
+    if (this.#termRanges.at(-1)?.term !== term) this.#termRanges.push({ first, term });
     this.last = first + count - 1;
   }
 
@@ -52,6 +52,6 @@ export class Extent {
   release(index: number): void {
     this.released = Math.max(this.released, index);
     // Terms of later entries are still asked for, so keep the stretch that holds `released`.
-    while ((this.#stretches[1]?.first ?? Number.POSITIVE_INFINITY) <= this.released) this.#stretches.shift();
+    while ((this.#termRanges[1]?.first ?? Number.POSITIVE_INFINITY) <= this.released) this.#termRanges.shift();
   }
 }

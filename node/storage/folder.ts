@@ -6,24 +6,24 @@ import type { Done, Files } from '../world/world.js';
  * Makes a folder and its missing parents, and makes their names durable. The name of a folder that is there counts as durable: a node that starts makes durable
  * what it finds in its data folder before anything else (identity.ts).
  */
-export function makeDurableFolder(files: Files, path: string, done: Done): void {
+export function makeDurableDirectory(files: Files, path: string, done: Done): void {
   files.list(path, (error) => {
     if (error?.code !== 'ENOENT') return done(error);
     const parent = dirname(path);
-    const make: Done = (failed) => (failed ? done(failed) : files.makeFolder(path, name));
-    const name: Done = (failed) => (failed ? done(failed) : files.syncFolder(parent, done));
+    const create: Done = (stepError) => (stepError ? done(stepError) : files.makeFolder(path, syncParent));
+    const syncParent: Done = (stepError) => (stepError ? done(stepError) : files.syncFolder(parent, done));
     if (parent === path) done(error);
-    else makeDurableFolder(files, parent, make);
+    else makeDurableDirectory(files, parent, create);
   });
 }
 
 /** Renames a folder, durably. `done` gets its new path, or null when there was no such folder. Nothing in it may be open. */
-export function setAside(files: Files, folder: string, done: Done<string | null>): void {
-  const parent = dirname(folder);
+export function quarantineDirectory(files: Files, directory: string, done: Done<string | null>): void {
+  const parent = dirname(directory);
   files.list(parent, (listError, names) => {
     if (listError) return done(listError.code === 'ENOENT' ? null : listError, null);
-    const path = `${parent}/${freeName(basename(folder), names)}`;
-    files.rename(folder, path, (error) => {
+    const path = `${parent}/${unusedQuarantineName(basename(directory), names)}`;
+    files.rename(directory, path, (error) => {
       if (error && error.code !== 'ENOENT') return done(error, null);
       // Sync even when there was no folder: an earlier attempt may have died before its sync.
       files.syncFolder(parent, (syncError) => done(syncError, error || syncError ? null : path));
@@ -31,8 +31,8 @@ export function setAside(files: Files, folder: string, done: Done<string | null>
   });
 }
 
-function freeName(name: string, taken: readonly string[]): string {
-  let number = 1;
-  while (taken.includes(`${name}.damaged-${number}`)) number++;
-  return `${name}.damaged-${number}`;
+function unusedQuarantineName(name: string, existingNames: readonly string[]): string {
+  let suffix = 1;
+  while (existingNames.includes(`${name}.damaged-${suffix}`)) suffix++;
+  return `${name}.damaged-${suffix}`;
 }

@@ -5,8 +5,8 @@ import { LIMITS } from '../../protocol/limits.js';
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
 import { inOrder } from '../world/done.js';
 import type { Done, Files } from '../world/world.js';
-import { formatError, StorageError } from './errors.js';
-import { STARTS_MAX } from './starts.js';
+import { StorageError, unsupportedFormatError } from './errors.js';
+import { BOOT_IDS_MAX } from './starts.js';
 
 /** What a node must remember about itself and the other members. */
 export interface Identity {
@@ -38,81 +38,81 @@ export interface Identity {
 
 export type SkippedEntry = readonly [group: string, index: number, term: number];
 
-const NAME = 'identity.json';
-const VERSION = 4;
+const IDENTITY_FILE = 'identity.json';
+const FORMAT_VERSION = 4;
 /** A longer file cannot be an identity. */
-const BYTES_MAX = 128 << 10;
-const START_LENGTH_MAX = 32;
+const IDENTITY_BYTES_MAX = 128 << 10;
+const BOOT_ID_LENGTH_MAX = 32;
 
-const id = text(LIMITS.id_length_max);
-const FIRST_MEMBERS = list(id, LIMITS.members_max);
-const GROUPS = list(text(LIMITS.group_length_max), LIMITS.shards_max + 1);
-const MEMBERS = list(tuple(id, text(LIMITS.incarnation_length_max)), LIMITS.members_max);
-const ADDRESSES = list(tuple(id, text(LIMITS.address_length_max)), LIMITS.members_max);
+const nodeId = text(LIMITS.id_length_max);
+const INITIAL_MEMBERS_FIELD = list(nodeId, LIMITS.members_max);
+const GROUPS_FIELD = list(text(LIMITS.group_length_max), LIMITS.shards_max + 1);
+const MEMBERS_FIELD = list(tuple(nodeId, text(LIMITS.incarnation_length_max)), LIMITS.members_max);
+const ADDRESSES_FIELD = list(tuple(nodeId, text(LIMITS.address_length_max)), LIMITS.members_max);
 
-const STARTS = list(text(START_LENGTH_MAX), STARTS_MAX);
-const MET = list(tuple(id, text(START_LENGTH_MAX)), LIMITS.members_max);
+const BOOT_IDS_FIELD = list(text(BOOT_ID_LENGTH_MAX), BOOT_IDS_MAX);
+const PEER_BOOT_IDS_FIELD = list(tuple(nodeId, text(BOOT_ID_LENGTH_MAX)), LIMITS.members_max);
 
-const SKIPPED = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
+const SKIPPED_FIELD = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
 
 /** The identity as the file has it. Two fields have the names that the first release gave them. */
-type Stored = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
+type StoredIdentity = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
   readonly born: boolean;
   readonly founders: readonly string[];
 };
 
 /** What a file may hold. Release b0681a1 does not know about starts: it reads all other fields, which `crc` covers, and drops the starts when it writes. */
-type Written = Partial<Record<keyof Stored | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
+type RawIdentity = Partial<Record<keyof StoredIdentity | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
 
 /** The identity of a node with an empty data folder. */
 export function newIdentity(cluster: string, node: string, incarnation: string): Identity {
-  const unknown = { firstMembers: [], shards: 0, members: {}, addresses: {}, asOf: 0 };
-  return { cluster, node, incarnation, bootstrapped: false, ...unknown, repairing: [], starts: [], met: {} };
+  const noMembers = { firstMembers: [], shards: 0, members: {}, addresses: {}, asOf: 0 };
+  return { cluster, node, incarnation, bootstrapped: false, ...noMembers, repairing: [], starts: [], met: {} };
 }
 
-export function identityPath(folder: string): string {
-  return `${folder}/${NAME}`;
+export function identityPath(directory: string): string {
+  return `${directory}/${IDENTITY_FILE}`;
 }
 
 /** Reads the identity from a data folder; null when there is none yet. Fails with StorageError when the file is damaged or has an unknown format. */
-export function readIdentity(files: Files, folder: string, done: Done<Identity | null>): void {
-  const path = identityPath(folder);
+export function readIdentity(files: Files, directory: string, done: Done<Identity | null>): void {
+  const path = identityPath(directory);
   files.open(path, {}, (openError, file) => {
     if (openError) return done(openError.code === 'ENOENT' ? null : openError, null);
-    file.read(0, BYTES_MAX + 1, (readError, bytes) => {
+    file.read(0, IDENTITY_BYTES_MAX + 1, (readError, bytes) => {
       file.close(() => {
         if (readError) return done(readError, null);
-        const identity = decode(bytes, path);
+        const identity = decodeIdentity(bytes, path);
         if (identity instanceof StorageError) return done(identity, null);
         // The file may have been renamed just before the node died. Its name has to be durable before the node acts on what it says.
-        files.syncFolder(folder, (error) => done(error, error ? null : identity));
+        files.syncFolder(directory, (error) => done(error, error ? null : identity));
       });
     });
   });
 }
 
 /** Replaces the identity in a data folder, and makes durable all other names in that folder. One call at a time. */
-export function writeIdentity(files: Files, folder: string, identity: Identity, done: Done): void {
-  const path = identityPath(folder);
+export function writeIdentity(files: Files, directory: string, identity: Identity, done: Done): void {
+  const path = identityPath(directory);
   const temporary = `${path}.tmp`;
-  const checks = { crc: crcOf(identity), starts_crc: startsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
-  const { bootstrapped: born, firstMembers: founders, ...others } = identity;
-  const stored: Stored = { ...others, born, founders };
-  const bytes = Buffer.from(`${JSON.stringify({ version: VERSION, ...stored, ...checks }, null, 2)}\n`);
+  const checksums = { crc: crcOf(identity), starts_crc: bootIdsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
+  const { bootstrapped: born, firstMembers: founders, ...rest } = identity;
+  const stored: StoredIdentity = { ...rest, born, founders };
+  const bytes = Buffer.from(`${JSON.stringify({ version: FORMAT_VERSION, ...stored, ...checksums }, null, 2)}\n`);
   inOrder(
     [
       // An earlier attempt may have left a longer file.
       (next) => files.remove(temporary, () => next(null)),
-      (next) => writeWhole(files, temporary, bytes, next),
+      (next) => writeNewFile(files, temporary, bytes, next),
       (next) => files.rename(temporary, path, next),
-      (next) => files.syncFolder(folder, next),
+      (next) => files.syncFolder(directory, next),
     ],
     done,
   );
 }
 
 /** Writes a new file, makes its bytes durable and closes it. */
-function writeWhole(files: Files, path: string, bytes: Buffer, done: Done): void {
+function writeNewFile(files: Files, path: string, bytes: Buffer, done: Done): void {
   files.open(path, { exclusive: true }, (openError, file) => {
     if (openError) return done(openError);
     const close: Done = (error) => file.close((closeError) => done(error ?? closeError));
@@ -120,43 +120,45 @@ function writeWhole(files: Files, path: string, bytes: Buffer, done: Done): void
   });
 }
 
-function decode(bytes: Buffer, path: string): Identity | StorageError {
-  const rot = (what: string) => new StorageError('ROT', path, 0, what);
-  if (bytes.length > BYTES_MAX) return rot('the identity file is too large');
-  let value: Written;
+function decodeIdentity(bytes: Buffer, path: string): Identity | StorageError {
+  const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem);
+  if (bytes.length > IDENTITY_BYTES_MAX) return corrupt('the identity file is too large');
+  let value: RawIdentity;
   try {
     value = Object(JSON.parse(bytes.toString('utf8')));
   } catch {
-    return rot('the file is not JSON');
+    return corrupt('the file is not JSON');
   }
   const { version } = value;
-  if (typeof version !== 'number') return rot('the file is not a node identity');
-  const identity = identityIn(value);
+  if (typeof version !== 'number') return corrupt('the file is not a node identity');
+  const identity = parseIdentity(value);
   // A checksum that fits shows that only the version number is damaged: a file of another format would not pass as a whole one of this format.
   if (!(identity instanceof FieldError) && hasValidChecksums(value, identity))
-    return version === VERSION
+    return version === FORMAT_VERSION
       ? identity
-      : rot(`the identity's version field is ${version}, but its contents and checksum are those of format ${VERSION}`);
-  if (version !== VERSION) return formatError(path, 0, 'identity', version, VERSION);
-  return rot(identity instanceof FieldError ? identity.message : 'the identity fails its checksum');
+      : corrupt(
+          `the identity's version field is ${version}, but its contents and checksum are those of format ${FORMAT_VERSION}`,
+        );
+  if (version !== FORMAT_VERSION) return unsupportedFormatError(path, 0, 'identity', version, FORMAT_VERSION);
+  return corrupt(identity instanceof FieldError ? identity.message : 'the identity fails its checksum');
 }
 
-function identityIn(value: Written): Identity | FieldError {
+function parseIdentity(value: RawIdentity): Identity | FieldError {
   try {
     return {
-      cluster: checked('cluster', text(LIMITS.name_length_max), value.cluster),
-      node: checked('node', text(LIMITS.id_length_max), value.node),
-      incarnation: checked('incarnation', text(LIMITS.incarnation_length_max), value.incarnation),
-      bootstrapped: checked('born', flag, value.born),
-      firstMembers: checked('founders', FIRST_MEMBERS, value.founders),
-      shards: checked('shards', u32, value.shards),
-      members: Object.fromEntries(checked('members', MEMBERS, Object.entries(Object(value.members)))),
-      addresses: Object.fromEntries(checked('addresses', ADDRESSES, Object.entries(Object(value.addresses)))),
-      asOf: checked('asOf', u53, value.asOf),
-      repairing: checked('repairing', GROUPS, value.repairing),
-      starts: checked('starts', STARTS, value.starts ?? []),
-      met: Object.fromEntries(checked('met', MET, Object.entries(Object(value.met)))),
-      ...(value.skipped !== undefined && { skipped: checked('skipped', SKIPPED, value.skipped) }),
+      cluster: checkField('cluster', text(LIMITS.name_length_max), value.cluster),
+      node: checkField('node', text(LIMITS.id_length_max), value.node),
+      incarnation: checkField('incarnation', text(LIMITS.incarnation_length_max), value.incarnation),
+      bootstrapped: checkField('born', flag, value.born),
+      firstMembers: checkField('founders', INITIAL_MEMBERS_FIELD, value.founders),
+      shards: checkField('shards', u32, value.shards),
+      members: Object.fromEntries(checkField('members', MEMBERS_FIELD, Object.entries(Object(value.members)))),
+      addresses: Object.fromEntries(checkField('addresses', ADDRESSES_FIELD, Object.entries(Object(value.addresses)))),
+      asOf: checkField('asOf', u53, value.asOf),
+      repairing: checkField('repairing', GROUPS_FIELD, value.repairing),
+      starts: checkField('starts', BOOT_IDS_FIELD, value.starts ?? []),
+      met: Object.fromEntries(checkField('met', PEER_BOOT_IDS_FIELD, Object.entries(Object(value.met)))),
+      ...(value.skipped !== undefined && { skipped: checkField('skipped', SKIPPED_FIELD, value.skipped) }),
     };
   } catch (error) {
     if (error instanceof FieldError) return error;
@@ -168,13 +170,13 @@ function identityIn(value: Written): Identity | FieldError {
 function crcOf(identity: Identity): number {
   const { cluster, node, incarnation, bootstrapped, firstMembers, shards, members, addresses, asOf, repairing } =
     identity;
-  const known = [Object.entries(members), Object.entries(addresses)];
+  const memberEntries = [Object.entries(members), Object.entries(addresses)];
   return crc32(
-    JSON.stringify([cluster, node, incarnation, bootstrapped, firstMembers, shards, known, asOf, repairing]),
+    JSON.stringify([cluster, node, incarnation, bootstrapped, firstMembers, shards, memberEntries, asOf, repairing]),
   );
 }
 
-function startsCrcOf({ starts, met }: Identity): number {
+function bootIdsCrcOf({ starts, met }: Identity): number {
   return crc32(JSON.stringify([starts, Object.entries(met)]));
 }
 
@@ -183,14 +185,14 @@ function skippedCrcOf({ skipped }: Identity): number | undefined {
 }
 
 // Fields that were added later have checksums of their own, so that earlier releases can still verify theirs.
-function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: Written, identity: Identity): boolean {
-  const hasNoStarts = starts === undefined && met === undefined && starts_crc === undefined;
-  const hasValidStarts = hasNoStarts || starts_crc === startsCrcOf(identity);
-  return crc === crcOf(identity) && hasValidStarts && skipped_crc === skippedCrcOf(identity);
+function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: RawIdentity, identity: Identity): boolean {
+  const hasNoBootIds = starts === undefined && met === undefined && starts_crc === undefined;
+  const hasValidBootIds = hasNoBootIds || starts_crc === bootIdsCrcOf(identity);
+  return crc === crcOf(identity) && hasValidBootIds && skipped_crc === skippedCrcOf(identity);
 }
 
 /** @throws FieldError that names the field */
-function checked<T>(name: keyof Stored, field: Field<T>, value: unknown): T {
+function checkField<T>(name: keyof StoredIdentity, field: Field<T>, value: unknown): T {
   try {
     return field.check(value);
   } catch (error) {

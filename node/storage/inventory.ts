@@ -3,11 +3,11 @@
  * recovery, then by the log. So it knows which segments nobody needs any more, with a few bytes for each segment and group.
  */
 import { getOrInsert } from '../../protocol/maps.js';
-import { Extent } from './extent.js';
-import type { Mark, RunHead, Start, WrittenStart } from './record.js';
+import { LogExtent } from './extent.js';
+import type { EndMarker, EntryBatchHeader, ResolvedStartRecord, StartRecord } from './record.js';
 
 /** A segment, and which of its entries may still be needed. */
-interface Holding {
+interface SegmentContents {
   readonly segment: number;
   /** Bytes in use; 0 while it is the newest segment. */
   bytes: number;
@@ -15,11 +15,11 @@ interface Holding {
    * By group, the greatest index of an entry in this segment. Entries that were replaced, or removed by a start, do not count: so old segments can be removed
    * even when a group gets no new entries.
    */
-  readonly held: Map<string, number>;
+  readonly lastIndexes: Map<string, number>;
 }
 
 /** The group that keeps the oldest segment from being removed. */
-export interface Pin {
+export interface SegmentPin {
   readonly group: string;
   /** The segment is free of this group once its entries up to this index are released. */
   readonly index: number;
@@ -27,99 +27,100 @@ export interface Pin {
   readonly bytes: number;
 }
 
-export class Inventory {
+export class SegmentInventory {
   /** Bytes in use in all segments but the newest. */
   sealed_bytes = 0;
-  readonly #extents = new Map<string, Extent>();
+  readonly #extents = new Map<string, LogExtent>();
   /** Oldest first; the last one is being written to. */
-  readonly #holdings: Holding[] = [];
+  readonly #segments: SegmentContents[] = [];
 
   /** The oldest segment; 0 while there is none. */
-  get oldest(): number {
-    return this.#holdings[0]?.segment ?? 0;
+  get oldestSegment(): number {
+    return this.#segments[0]?.segment ?? 0;
   }
 
   /** The newest segment; 0 while there is none. */
-  get newest(): number {
-    return this.#holdings.at(-1)?.segment ?? 0;
+  get newestSegment(): number {
+    return this.#segments.at(-1)?.segment ?? 0;
   }
 
   /** Further records are in `segment`. The segment before it is complete, with `bytes_before` bytes in use. */
-  begin(segment: number, bytes_before: number): void {
-    const before = this.#holdings.at(-1);
-    if (before !== undefined) before.bytes = bytes_before;
-    this.sealed_bytes += before?.bytes ?? 0;
-    this.#holdings.push({ segment, bytes: 0, held: new Map() });
+  beginSegment(segment: number, previous_bytes: number): void {
+    const previous = this.#segments.at(-1);
+    if (previous !== undefined) previous.bytes = previous_bytes;
+    this.sealed_bytes += previous?.bytes ?? 0;
+    this.#segments.push({ segment, bytes: 0, lastIndexes: new Map() });
   }
 
   /** Where the log of a group begins and ends, as far as records have told. */
-  extent(group: string): Extent {
-    return getOrInsert(this.#extents, group, () => new Extent());
+  extentOf(group: string): LogExtent {
+    return getOrInsert(this.#extents, group, () => new LogExtent());
   }
 
   /** Where the log of each group ends. */
-  marks(): Mark[] {
-    const ends = [...this.#extents].map(([group, { last }]) => ({ group, index: last }));
-    return ends.filter(({ index }) => index > 0);
+  endMarkers(): EndMarker[] {
+    const markers = [...this.#extents].map(([group, { last }]) => ({ group, index: last }));
+    return markers.filter(({ index }) => index > 0);
   }
 
   /** A start, with whether entries behind its index stay in the log. */
-  resolve(start: Start): WrittenStart {
-    return { ...start, keeps: this.extent(start.group).termAt(start.index) === start.term };
+  resolveStart(start: StartRecord): ResolvedStartRecord {
+    return { ...start, keepsSuffix: this.extentOf(start.group).termAt(start.index) === start.term };
   }
 
-  start(start: WrittenStart): void {
-    const { group, index, keeps } = start;
-    this.extent(group).start(start);
-    for (const { held } of this.#holdings) if (!keeps || (held.get(group) ?? 0) <= index) held.delete(group);
+  applyStart(start: ResolvedStartRecord): void {
+    const { group, index, keepsSuffix } = start;
+    this.extentOf(group).applyStart(start);
+    for (const { lastIndexes } of this.#segments)
+      if (!keepsSuffix || (lastIndexes.get(group) ?? 0) <= index) lastIndexes.delete(group);
   }
 
-  run(run: RunHead): void {
-    const { group, first } = run;
-    const extent = this.extent(group);
-    if (first <= extent.last) this.#cut(group, first - 1);
-    extent.run(run);
-    this.#holdings.at(-1)?.held.set(group, extent.last);
+  applyEntryBatch(batch: EntryBatchHeader): void {
+    const { group, first } = batch;
+    const extent = this.extentOf(group);
+    if (first <= extent.last) this.#truncateGroup(group, first - 1);
+    extent.applyEntryBatch(batch);
+    this.#segments.at(-1)?.lastIndexes.set(group, extent.last);
   }
 
   release(group: string, index: number): void {
-    this.extent(group).release(index);
+    this.extentOf(group).release(index);
   }
 
   /** True when the oldest segment is complete and no group needs it. */
-  get spent(): boolean {
-    const [first] = this.#holdings;
-    return first !== undefined && this.#holdings.length > 1 && this.#keeper(first) === null;
+  get canDeleteOldest(): boolean {
+    const [oldest] = this.#segments;
+    return oldest !== undefined && this.#segments.length > 1 && this.#pinningGroup(oldest) === null;
   }
 
   /** The oldest segment was removed. */
-  shift(): void {
-    this.sealed_bytes -= this.#holdings.shift()?.bytes ?? 0;
+  removeOldest(): void {
+    this.sealed_bytes -= this.#segments.shift()?.bytes ?? 0;
   }
 
   /** The group that keeps the oldest segment from being removed; null when that segment is the newest. `bytes`: bytes in use of the newest one. */
-  pin(bytes: number): Pin | null {
-    let rest = this.sealed_bytes + bytes;
-    for (const holding of this.#holdings.slice(0, -1)) {
-      const keeper = this.#keeper(holding);
-      if (keeper !== null) return { ...keeper, bytes: rest };
-      rest -= holding.bytes;
+  findPin(bytes: number): SegmentPin | null {
+    let remaining_bytes = this.sealed_bytes + bytes;
+    for (const contents of this.#segments.slice(0, -1)) {
+      const pinning = this.#pinningGroup(contents);
+      if (pinning !== null) return { ...pinning, bytes: remaining_bytes };
+      remaining_bytes -= contents.bytes;
     }
     return null;
   }
 
   /** Entries of the group behind `last` are replaced. */
-  #cut(group: string, last: number): void {
-    const { floor } = this.extent(group);
-    for (const { held } of this.#holdings)
-      if ((held.get(group) ?? 0) > last) {
-        if (last > floor) held.set(group, last);
-        else held.delete(group);
+  #truncateGroup(group: string, last: number): void {
+    const { floor } = this.extentOf(group);
+    for (const { lastIndexes } of this.#segments)
+      if ((lastIndexes.get(group) ?? 0) > last) {
+        if (last > floor) lastIndexes.set(group, last);
+        else lastIndexes.delete(group);
       }
   }
 
-  #keeper({ held }: Holding): { group: string; index: number } | null {
-    for (const [group, index] of held) if (index > this.extent(group).released) return { group, index };
+  #pinningGroup({ lastIndexes }: SegmentContents): { group: string; index: number } | null {
+    for (const [group, index] of lastIndexes) if (index > this.extentOf(group).released) return { group, index };
     return null;
   }
 }

@@ -5,23 +5,23 @@ import { fileURLToPath } from 'node:url';
 import type { Head, RowReader, StateStore, StateStores, StoredRow, StoreWrite } from '../world/state-store.js';
 import type { Done, FileError, Files } from '../world/world.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
-import { formatError, StorageError } from './errors.js';
-import { makeDurableFolder, setAside } from './folder.js';
-import { DATA_FILE, errorOf, failureOf, isPanic, type Lmdb, openLmdb, SharedView } from './lmdb.js';
-import { prepareFiles } from './lmdb-file.js';
+import { StorageError, unsupportedFormatError } from './errors.js';
+import { makeDurableDirectory, quarantineDirectory } from './folder.js';
+import { DATA_FILE, isPanic, type Lmdb, openLmdb, SharedReadTransaction, toFileError, toStoreFailure } from './lmdb.js';
+import { prepareLmdbFiles } from './lmdb-file.js';
 import type { SpaceRows } from './store-orders.js';
 import {
+  addChecksum,
   FORMAT_KEY,
-  groupOf,
-  HEAD_RANGE,
-  keyOf,
+  groupOfMetadataKey,
+  METADATA_RANGE,
   ROW_RANGE,
-  rangeBehind,
   rowKey,
-  STORE_FORMAT,
-  seal,
-  spaceOf,
-  unseal,
+  rowRangeAfter,
+  STORE_FORMAT_VERSION,
+  spaceOfRowKey,
+  stripRowPrefix,
+  verifyChecksum,
 } from './store-rows.js';
 import { StoreWriter } from './store-writer.js';
 
@@ -29,26 +29,26 @@ import { StoreWriter } from './store-writer.js';
  * State stores on the disk of this machine. `files` makes their folders, and makes names durable. `detectCopyOnWrite`
  * is for tests.
  */
-export function lmdbStores(files: Files, detectCopyOnWrite = isCopyOnWrite): StateStores {
+export function createLmdbStores(files: Files, detectCopyOnWrite = isCopyOnWrite): StateStores {
   return {
     inspect: inspectStore,
-    setAside: (folder, done) => setAside(files, folder, done),
-    open(folder, done) {
-      const failed = (error: FileError) => done(error, null);
-      makeDurableFolder(files, folder, (folderError) => {
-        if (folderError) return failed(folderError);
-        prepareFiles(files, folder, (prepareError) => {
-          if (prepareError) return failed(prepareError);
-          const copyOnWrite = detectCopyOnWrite(folder);
+    setAside: (directory, done) => quarantineDirectory(files, directory, done),
+    open(directory, done) {
+      const fail = (error: FileError) => done(error, null);
+      makeDurableDirectory(files, directory, (directoryError) => {
+        if (directoryError) return fail(directoryError);
+        prepareLmdbFiles(files, directory, (prepareError) => {
+          if (prepareError) return fail(prepareError);
+          const copyOnWrite = detectCopyOnWrite(directory);
           let db: Lmdb;
           try {
-            db = copyOnWrite ? withLockInMemory(folder, openForWriting) : openForWriting(folder);
+            db = copyOnWrite ? withLockInMemory(directory, openForWriting) : openForWriting(directory);
           } catch (error) {
-            return failed(errorOf(failureOf(error), folder));
+            return fail(toFileError(toStoreFailure(error), directory));
           }
-          files.syncFolder(folder, (error) => {
+          files.syncFolder(directory, (error) => {
             // LMDB keeps the mode of the first opening: open the store before this writable handle is closed, so that it stays writable.
-            const store = error === null ? openStore(folder, copyOnWrite) : error;
+            const store = error === null ? openStore(directory, copyOnWrite) : error;
             void db.close();
             if (store instanceof LmdbStore) done(null, store);
             else done(store, null);
@@ -60,13 +60,13 @@ export function lmdbStores(files: Files, detectCopyOnWrite = isCopyOnWrite): Sta
 }
 
 /** Opens the database for writing, and writes the format into a new one. */
-function openForWriting(folder: string): Lmdb {
-  const db = openLmdb(folder, { readOnly: false });
+function openForWriting(directory: string): Lmdb {
+  const db = openLmdb(directory, { readOnly: false });
   try {
     if (db.getKeysCount({ limit: 1 }) === 0) {
       const version = Buffer.alloc(4);
-      version.writeUInt32BE(STORE_FORMAT);
-      db.putSync(FORMAT_KEY, seal(FORMAT_KEY, version));
+      version.writeUInt32BE(STORE_FORMAT_VERSION);
+      db.putSync(FORMAT_KEY, addChecksum(FORMAT_KEY, version));
     }
     return db;
   } catch (error) {
@@ -75,11 +75,11 @@ function openForWriting(folder: string): Lmdb {
   }
 }
 
-function openStore(folder: string, copyOnWrite: boolean): LmdbStore | FileError {
+function openStore(directory: string, copyOnWrite: boolean): LmdbStore | FileError {
   try {
-    return new LmdbStore(folder, copyOnWrite);
+    return new LmdbStore(directory, copyOnWrite);
   } catch (error) {
-    return error instanceof StorageError ? error : errorOf(failureOf(error), folder);
+    return error instanceof StorageError ? error : toFileError(toStoreFailure(error), directory);
   }
 }
 
@@ -89,32 +89,32 @@ function openStore(folder: string, copyOnWrite: boolean): LmdbStore | FileError 
  * one pinned transaction, which is replaced after each write, and the database is reopened once no reader is open.
  */
 class LmdbStore implements StateStore {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #writer: StoreWriter;
   #db: Lmdb;
   /** null unless the file system is copy-on-write. */
-  #pinned: SharedView | null = null;
+  #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
   /** Callbacks of finished writes whose rows cannot be read until the database is reopened. */
-  readonly #unreported: Done[] = [];
-  readonly #heads: Map<string, Buffer>;
+  readonly #deferredCallbacks: Done[] = [];
+  readonly #metadata: Map<string, Buffer>;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<LmdbReader>();
-  #closed = false;
+  #isClosed = false;
 
   /** @throws StorageError, or an error of lmdb */
-  constructor(folder: string, copyOnWrite: boolean) {
-    this.#folder = folder;
-    this.#db = openLmdb(folder, { readOnly: true });
+  constructor(directory: string, copyOnWrite: boolean) {
+    this.#directory = directory;
+    this.#db = openLmdb(directory, { readOnly: true });
     try {
       checkFormat(this.#db, this.#path);
-      this.#heads = readHeads(this.#db, this.#path);
+      this.#metadata = readMetadata(this.#db, this.#path);
       this.#spaces = findSpaces(this.#db);
-      this.#writer = new StoreWriter(folder, copyOnWrite, () => {
+      this.#writer = new StoreWriter(directory, copyOnWrite, () => {
         this.#hasPanicked = true;
         this.#reopenIfUnused();
       });
-      if (copyOnWrite) this.#pinned = new SharedView(this.#db);
+      if (copyOnWrite) this.#pinnedTransaction = new SharedReadTransaction(this.#db);
     } catch (error) {
       void this.#db.close();
       throw error;
@@ -122,15 +122,15 @@ class LmdbStore implements StateStore {
   }
 
   get full(): boolean {
-    return this.#writer.full;
+    return this.#writer.isDiskFull;
   }
 
   get #path(): string {
-    return `${this.#folder}/${DATA_FILE}`;
+    return `${this.#directory}/${DATA_FILE}`;
   }
 
   heads(): ReadonlyMap<string, Buffer> {
-    return this.#heads;
+    return this.#metadata;
   }
 
   spaces(): readonly number[] {
@@ -142,15 +142,16 @@ class LmdbStore implements StateStore {
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
-    const at = rowKey(space, key);
-    const options = this.#pinned === null ? undefined : { transaction: this.#pinned.transaction };
-    const sealed = this.#reading(() => this.#db.get(at, options));
-    return sealed && unseal(at, sealed, this.#path);
+    const storedKey = rowKey(space, key);
+    const options = this.#pinnedTransaction === null ? undefined : { transaction: this.#pinnedTransaction.transaction };
+    const sealed = this.#withErrorMapping(() => this.#db.get(storedKey, options));
+    return sealed && verifyChecksum(storedKey, sealed, this.#path);
   }
 
   read(space: number, after: Buffer | null): RowReader {
-    const view = this.#pinned?.share() ?? this.#reading(() => new SharedView(this.#db));
-    const reader = new LmdbReader(this.#db, view, this.#folder, space, after, () => {
+    const snapshot =
+      this.#pinnedTransaction?.share() ?? this.#withErrorMapping(() => new SharedReadTransaction(this.#db));
+    const reader = new LmdbReader(this.#db, snapshot, this.#directory, space, after, () => {
       this.#readers.delete(reader);
       // Deferred, because reopening calls the callbacks of writes.
       if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
@@ -162,12 +163,12 @@ class LmdbStore implements StateStore {
   begin(): StoreWrite {
     let rows: SpaceRows[] = [];
     return {
-      spare: () => this.#writer.spare.take(),
+      spare: () => this.#writer.bufferPool.take(),
       add: (space, packed) => {
-        rows.push({ space, packed: owned(packed) });
+        rows.push({ space, packed: toTransferable(packed) });
       },
-      commit: (head, done) => {
-        this.#order(done, (over) => this.#writer.commit(rows, head, over), head);
+      commit: (metadata, done) => {
+        this.#submit(done, (onComplete) => this.#writer.commit(rows, metadata, onComplete), metadata);
         rows = [];
       },
       abandon: () => {
@@ -177,83 +178,83 @@ class LmdbStore implements StateStore {
   }
 
   drop(space: number, done: Done): void {
-    this.#order(done, (over) => this.#writer.drop(space, over), null);
+    this.#submit(done, (onComplete) => this.#writer.drop(space, onComplete), null);
   }
 
   close(done: () => void): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#writer.close(() => {
       for (const reader of this.#readers) reader.close();
-      this.#unpin();
-      const error = errorOf({ code: 'ENOSPC', message: 'it was closed while the disk was full' }, this.#folder);
-      for (const report of this.#unreported.splice(0)) report(error);
+      this.#releasePinned();
+      const error = toFileError({ code: 'ENOSPC', message: 'it was closed while the disk was full' }, this.#directory);
+      for (const report of this.#deferredCallbacks.splice(0)) report(error);
       this.#db.close().then(done, done);
     });
   }
 
-  #order(done: Done, give: (over: Done) => void, head: Head | null): void {
-    if (this.#closed) {
-      const error = errorOf({ code: 'EBADF', message: 'it is closed' }, this.#folder);
+  #submit(done: Done, send: (onComplete: Done) => void, metadata: Head | null): void {
+    if (this.#isClosed) {
+      const error = toFileError({ code: 'EBADF', message: 'it is closed' }, this.#directory);
       setImmediate(() => done(error));
       return;
     }
     const report: Done = (error) => {
-      if (error === null && head !== null) this.#heads.set(head.group, head.bytes);
+      if (error === null && metadata !== null) this.#metadata.set(metadata.group, metadata.bytes);
       done(error);
     };
-    give((error) => {
+    send((error) => {
       // The read transaction of this turn does not show the write yet.
       this.#db.resetReadTxn();
-      if (error !== null || (this.#unreported.length === 0 && this.#repin())) report(error);
-      else this.#unreported.push(report);
+      if (error !== null || (this.#deferredCallbacks.length === 0 && this.#renewPinned())) report(error);
+      else this.#deferredCallbacks.push(report);
     });
   }
 
   /** Returns false if a later write has made LMDB panic. The writer reports that panic, or else that write's error. */
-  #repin(): boolean {
-    const pinned = this.#pinned;
+  #renewPinned(): boolean {
+    const pinned = this.#pinnedTransaction;
     if (pinned === null) return true;
     try {
-      this.#pinned = new SharedView(this.#db);
+      this.#pinnedTransaction = new SharedReadTransaction(this.#db);
     } catch (error) {
       if (isPanic(error)) return false;
-      throw errorOf(failureOf(error), this.#folder);
+      throw toFileError(toStoreFailure(error), this.#directory);
     }
     pinned.release();
     return true;
   }
 
-  #unpin(): void {
-    this.#pinned?.release();
-    this.#pinned = null;
+  #releasePinned(): void {
+    this.#pinnedTransaction?.release();
+    this.#pinnedTransaction = null;
   }
 
   /** Synchronous, so that no read finds the database closed. */
   #reopenIfUnused(): void {
-    if (!this.#hasPanicked || this.#closed || this.#readers.size > 0) return;
+    if (!this.#hasPanicked || this.#isClosed || this.#readers.size > 0) return;
     this.#hasPanicked = false;
     let error: FileError | null = null;
     try {
-      this.#unpin();
+      this.#releasePinned();
       void this.#db.close();
-      const writable = withLockInMemory(this.#folder, openForWriting);
-      this.#db = openLmdb(this.#folder, { readOnly: true });
+      const writable = withLockInMemory(this.#directory, openForWriting);
+      this.#db = openLmdb(this.#directory, { readOnly: true });
       void writable.close();
-      this.#pinned = new SharedView(this.#db);
+      this.#pinnedTransaction = new SharedReadTransaction(this.#db);
       this.#writer.reopen();
     } catch (thrown) {
-      error = errorOf(failureOf(thrown), this.#folder);
-      this.#writer.fail(failureOf(thrown));
+      error = toFileError(toStoreFailure(thrown), this.#directory);
+      this.#writer.fail(toStoreFailure(thrown));
     }
-    for (const report of this.#unreported.splice(0)) report(error);
+    for (const report of this.#deferredCallbacks.splice(0)) report(error);
   }
 
   /** @throws StorageError, or FileError that names the folder */
-  #reading<T>(read: () => T): T {
+  #withErrorMapping<T>(read: () => T): T {
     try {
       return read();
     } catch (error) {
-      throw errorOf(failureOf(error), this.#folder);
+      throw toFileError(toStoreFailure(error), this.#directory);
     }
   }
 }
@@ -261,52 +262,59 @@ class LmdbStore implements StateStore {
 /** Reads the state store as it was when the reader was made. */
 class LmdbReader implements RowReader {
   readonly #db: Lmdb;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #space: number;
-  readonly #view: SharedView;
-  readonly #closed: () => void;
+  readonly #snapshot: SharedReadTransaction;
+  readonly #onClose: () => void;
   #after: Buffer | null;
-  #open = true;
+  #isOpen = true;
 
-  constructor(db: Lmdb, view: SharedView, folder: string, space: number, after: Buffer | null, closed: () => void) {
+  constructor(
+    db: Lmdb,
+    snapshot: SharedReadTransaction,
+    directory: string,
+    space: number,
+    after: Buffer | null,
+    onClose: () => void,
+  ) {
     this.#db = db;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#space = space;
     this.#after = after;
-    this.#view = view;
-    this.#closed = closed;
+    this.#snapshot = snapshot;
+    this.#onClose = onClose;
   }
 
   next(bytes_max: number): StoredRow[] {
     const rows: StoredRow[] = [];
-    if (!this.#open) return rows;
-    const range = { ...rangeBehind(this.#space, this.#after), transaction: this.#view.transaction };
+    if (!this.#isOpen) return rows;
+    const range = { ...rowRangeAfter(this.#space, this.#after), transaction: this.#snapshot.transaction };
     let bytes = 0;
     try {
-      for (const { key: stored, value: sealed } of this.#db.getRange(range)) {
-        const key = keyOf(stored);
-        const value = unseal(stored, sealed, `${this.#folder}/${DATA_FILE}`);
+      for (const { key: storedKey, value: sealed } of this.#db.getRange(range)) {
+        const key = stripRowPrefix(storedKey);
+        const value = verifyChecksum(storedKey, sealed, `${this.#directory}/${DATA_FILE}`);
         rows.push({ key, value });
         bytes += key.length + value.length;
         if (bytes >= bytes_max) break;
       }
     } catch (error) {
-      throw error instanceof StorageError ? error : errorOf(failureOf(error), this.#folder);
+      throw error instanceof StorageError ? error : toFileError(toStoreFailure(error), this.#directory);
     }
     this.#after = rows.at(-1)?.key ?? this.#after;
     return rows;
   }
 
   close(): void {
-    if (!this.#open) return;
-    this.#open = false;
-    this.#view.release();
-    this.#closed();
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.#snapshot.release();
+    this.#onClose();
   }
 }
 
 /** A buffer that can be transferred to another thread. Small buffers share their memory with others, so they are copied. */
-function owned(packed: Buffer): Uint8Array {
+function toTransferable(packed: Buffer): Uint8Array {
   return packed.buffer.byteLength > Buffer.poolSize ? packed : new Uint8Array(packed);
 }
 
@@ -314,16 +322,18 @@ function owned(packed: Buffer): Uint8Array {
 function checkFormat(db: Lmdb, path: string): void {
   const sealed = db.get(FORMAT_KEY);
   if (sealed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
-  const version = unseal(FORMAT_KEY, sealed, path);
-  const found = version.length === 4 ? version.readUInt32BE() : 'unknown';
-  if (found !== STORE_FORMAT) throw formatError(path, 0, 'state store', found, STORE_FORMAT);
+  const version = verifyChecksum(FORMAT_KEY, sealed, path);
+  const storedFormat = version.length === 4 ? version.readUInt32BE() : 'unknown';
+  if (storedFormat !== STORE_FORMAT_VERSION)
+    throw unsupportedFormatError(path, 0, 'state store', storedFormat, STORE_FORMAT_VERSION);
 }
 
 /** @throws StorageError */
-function readHeads(db: Lmdb, path: string): Map<string, Buffer> {
-  const heads = new Map<string, Buffer>();
-  for (const { key, value } of db.getRange(HEAD_RANGE)) heads.set(groupOf(key), Buffer.from(unseal(key, value, path)));
-  return heads;
+function readMetadata(db: Lmdb, path: string): Map<string, Buffer> {
+  const metadata = new Map<string, Buffer>();
+  for (const { key, value } of db.getRange(METADATA_RANGE))
+    metadata.set(groupOfMetadataKey(key), Buffer.from(verifyChecksum(key, value, path)));
+  return metadata;
 }
 
 function findSpaces(db: Lmdb): number[] {
@@ -331,25 +341,25 @@ function findSpaces(db: Lmdb): number[] {
   for (let start = ROW_RANGE.start; ; ) {
     const [first] = db.getKeys({ ...ROW_RANGE, start, limit: 1 });
     if (first === undefined) return spaces;
-    spaces.push(spaceOf(first));
-    start = rangeBehind(spaceOf(first), null).end;
+    spaces.push(spaceOfRowKey(first));
+    start = rowRangeAfter(spaceOfRowKey(first), null).end;
   }
 }
 
-const PROBE = fileURLToPath(new URL('./store-probe.js', import.meta.url));
+const PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url));
 
 /**
  * Reads a closed state store to its end in a child process, because reading a corrupt one can crash the reader.
  * `done` receives false if a row is corrupt or the child dies. `space` limits the check to one space (default: all).
  */
-export function inspectStore(folder: string, done: Done<boolean>, space?: number): void {
-  const only = space === undefined ? [] : [String(space)];
-  const probe = spawn(process.execPath, [PROBE, folder, ...only], { stdio: 'ignore' });
-  let told = false;
-  const tell: Done<boolean> = (error, sound) => {
-    if (!told) done(error, sound);
-    told = true;
+export function inspectStore(directory: string, done: Done<boolean>, space?: number): void {
+  const spaceArgs = space === undefined ? [] : [String(space)];
+  const probe = spawn(process.execPath, [PROBE_SCRIPT, directory, ...spaceArgs], { stdio: 'ignore' });
+  let isDone = false;
+  const finish: Done<boolean> = (error, isIntact) => {
+    if (!isDone) done(error, isIntact);
+    isDone = true;
   };
-  probe.once('error', (error) => tell(error, false));
-  probe.once('exit', (code) => tell(null, code === 0));
+  probe.once('error', (error) => finish(error, false));
+  probe.once('exit', (code) => finish(null, code === 0));
 }

@@ -20,31 +20,31 @@ import { StorageError } from './errors.js';
 export type Lmdb = RootDatabase<Buffer, Buffer>;
 
 /** The database as it was at one moment. While a view is open, the pages that it uses are not reused. */
-export type View = ReturnType<Lmdb['useReadTransaction']>;
+export type ReadTransaction = ReturnType<Lmdb['useReadTransaction']>;
 
 /** A view of the database as it is now. Call its `done` exactly once. */
-export function viewOf(db: Lmdb): View {
+export function beginRead(db: Lmdb): ReadTransaction {
   // With a dot, the linter would take this call for a React hook.
   return db['useReadTransaction']();
 }
 
 /** A read transaction with several users. It ends when the last user releases it. */
-export class SharedView {
-  readonly transaction: View;
-  #users = 1;
+export class SharedReadTransaction {
+  readonly transaction: ReadTransaction;
+  #refCount = 1;
 
   /** The caller is the first user. @throws an error of lmdb */
   constructor(db: Lmdb) {
-    this.transaction = viewOf(db);
+    this.transaction = beginRead(db);
   }
 
   share(): this {
-    this.#users++;
+    this.#refCount++;
     return this;
   }
 
   release(): void {
-    if (--this.#users === 0) this.transaction.done();
+    if (--this.#refCount === 0) this.transaction.done();
   }
 }
 
@@ -57,7 +57,7 @@ const MDB_PANIC = -30795;
 export function hasPanicked(db: Lmdb): boolean {
   try {
     db.resetReadTxn();
-    viewOf(db).done();
+    beginRead(db).done();
     return false;
   } catch (error) {
     return isPanic(error);
@@ -77,28 +77,32 @@ const FILE_MODE = 0o600;
 /** Address space reserved for the file. It costs nothing; when the file outgrows it, LMDB maps the file again and keeps the earlier mappings. */
 const MAP_BYTES = 16 * 2 ** 30;
 
-const BINARY = { encoding: 'binary', keyEncoding: 'binary' } as const;
+const BINARY_ENCODING = { encoding: 'binary', keyEncoding: 'binary' } as const;
 
 /**
  * For reading: keys and values are copied into Node's buffer pool. The binary encoding of lmdb would give each a memory of its own, and V8 makes that only when
  * a part of it is wanted, which takes longer than reading the row.
  */
-const POOLED = {
+const POOLED_ENCODING = {
   encoder: {
     encode: (value: Buffer) => value,
-    decode: (value: Buffer, end: unknown) => copyOf(value, 0, typeof end === 'number' ? end : value.length),
+    decode: (value: Buffer, end: unknown) => copyBytes(value, 0, typeof end === 'number' ? end : value.length),
   },
-  keyEncoder: { writeKey: (key: Buffer, into: Buffer, at: number) => at + key.copy(into, at), readKey: copyOf },
+  keyEncoder: {
+    writeKey: (key: Buffer, target: Buffer, offset: number) => offset + key.copy(target, offset),
+    readKey: copyBytes,
+  },
 };
 
 /** Up to this length, a loop copies faster than a native call. */
-const SHORT = 64;
+const LOOP_COPY_BYTES_MAX = 64;
 
-function copyOf(from: Buffer, start: number, end: number): Buffer {
+function copyBytes(source: Buffer, start: number, end: number): Buffer {
   const copy = Buffer.allocUnsafe(end - start);
   // lmdb sets the length of its buffer to that of the value, and Buffer.copy trips over that.
-  if (copy.length > SHORT) copy.set(new Uint8Array(from.buffer, from.byteOffset + start, copy.length));
-  else for (let i = 0; i < copy.length; i++) copy[i] = from[start + i] as number;
+  if (copy.length > LOOP_COPY_BYTES_MAX)
+    copy.set(new Uint8Array(source.buffer, source.byteOffset + start, copy.length));
+  else for (let i = 0; i < copy.length; i++) copy[i] = source[start + i] as number;
   return copy;
 }
 
@@ -106,11 +110,11 @@ function copyOf(from: Buffer, start: number, end: number): Buffer {
  * Opens the database in a folder. All threads of this process share it: if it is first opened for reading only, it stays so.
  * @throws what `failureOf` explains
  */
-export function openLmdb(folder: string, { readOnly }: { readonly readOnly: boolean }): Lmdb {
+export function openLmdb(directory: string, { readOnly }: { readonly readOnly: boolean }): Lmdb {
   const options = {
-    path: folder,
+    path: directory,
     noSubdir: false,
-    ...(readOnly ? POOLED : BINARY),
+    ...(readOnly ? POOLED_ENCODING : BINARY_ENCODING),
     maxDbs: 1,
     mapSize: MAP_BYTES,
     overlappingSync: false,
@@ -122,19 +126,19 @@ export function openLmdb(folder: string, { readOnly }: { readonly readOnly: bool
 }
 
 /** Size of the database file in a folder, bytes. */
-export function sizeOf(folder: string): number {
-  return statSync(`${folder}/${DATA_FILE}`).size;
+export function databaseSize(directory: string): number {
+  return statSync(`${directory}/${DATA_FILE}`).size;
 }
 
 /** An error as it is passed between threads. */
-export interface Failure {
+export interface StoreFailure {
   /** A code of FileError or of StorageError. */
   readonly code: string;
   readonly message: string;
 }
 
 /** Codes of LMDB itself, and what they mean for the file. */
-const OF_LMDB: ReadonlyMap<number, string> = new Map([
+const CODE_BY_LMDB_ERROR: ReadonlyMap<number, string> = new Map([
   [-30797, 'ROT'], // a page is missing
   [-30796, 'ROT'], // a page is of the wrong kind
   [MDB_PANIC, 'EIO'], // an earlier write of the root failed
@@ -147,7 +151,7 @@ const OF_LMDB: ReadonlyMap<number, string> = new Map([
 ]);
 
 /** What an error of lmdb means. */
-export function failureOf(error: unknown): Failure {
+export function toStoreFailure(error: unknown): StoreFailure {
   const { code, errno, message } = Object(error) as {
     readonly code?: unknown;
     readonly errno?: unknown;
@@ -155,16 +159,16 @@ export function failureOf(error: unknown): Failure {
   };
   // Node.js has no name for some error numbers, such as EDQUOT.
   if (typeof errno === 'number') return { code: errnoName(-errno) ?? String(code), message: String(message) };
-  const name = typeof code === 'number' ? (OF_LMDB.get(code) ?? errnoName(code)) : code;
+  const name = typeof code === 'number' ? (CODE_BY_LMDB_ERROR.get(code) ?? errnoName(code)) : code;
   // To a message of the system, lmdb adds whatever it noticed last.
-  const what = typeof code === 'number' ? String(message).replace(/:.*/s, '') : String(message ?? error);
-  return { code: typeof name === 'string' ? name : 'LMDB', message: what };
+  const description = typeof code === 'number' ? String(message).replace(/:.*/s, '') : String(message ?? error);
+  return { code: typeof name === 'string' ? name : 'LMDB', message: description };
 }
 
 /** The error that a caller gets for a failure of the state store in `folder`. */
-export function errorOf({ code, message }: Failure, folder: string): FileError {
-  if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${folder}/${DATA_FILE}`, 0, message);
-  return fileError(code, `The state store in ${folder} cannot be used: ${message}`);
+export function toFileError({ code, message }: StoreFailure, directory: string): FileError {
+  if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${directory}/${DATA_FILE}`, 0, message);
+  return fileError(code, `The state store in ${directory} cannot be used: ${message}`);
 }
 
 function errnoName(code: number): string | undefined {
@@ -172,17 +176,17 @@ function errnoName(code: number): string | undefined {
 }
 
 /** A folder counts as full when it has no room for a file of this size. */
-const FULL_BYTES = 1 << 20;
+const SPACE_PROBE_BYTES = 1 << 20;
 
 /**
  * Tests for free space by writing a file and deleting it, because a user's quota can be used up on a disk that has
  * space. Synchronous, so it must not run on the main thread.
  */
-export function hasRoom(folder: string): boolean {
-  const path = `${folder}/room`;
+export function hasFreeSpace(directory: string): boolean {
+  const path = `${directory}/room`;
   try {
     // Random bytes, because a file system could compress others.
-    fs.writeFileSync(path, randomBytes(FULL_BYTES));
+    fs.writeFileSync(path, randomBytes(SPACE_PROBE_BYTES));
     return true;
   } catch {
     return false;

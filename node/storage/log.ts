@@ -18,48 +18,48 @@
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { DurationHistogram } from '../../protocol/histogram.js';
 import { type Done, type FileError, isFull } from '../world/world.js';
-import { ReleasedError, StorageError } from './errors.js';
-import type { Inventory, Pin } from './inventory.js';
+import { CompactedError, StorageError } from './errors.js';
+import type { SegmentInventory, SegmentPin } from './inventory.js';
 import {
-  type Batch,
-  batchLength,
   decodeRecord,
-  encodeBatch,
-  type HardState,
-  type LogPlace,
-  RECORD,
-  type RunHead,
-  type Start,
-  type WrittenBatch,
-  wholeSectors,
+  type EntryBatchHeader,
+  encodeWriteBatch,
+  type GroupHardState,
+  type LogLocation,
+  RECORD_KIND,
+  type ResolvedWriteBatch,
+  roundUpToSectors,
+  type StartRecord,
+  type WriteBatch,
+  writeBatchLength,
 } from './record.js';
-import { type RecoverOptions, type Recovery, recover } from './recover.js';
-import { Removal } from './removal.js';
-import type { Recovered } from './replay.js';
-import { createSegment, HEADER_BYTES, type Segment, segmentPath } from './segment.js';
+import { type LogRecovery, type LogRecoveryOptions, recoverLog } from './recover.js';
+import { SegmentDeleter } from './removal.js';
+import type { RecoveredGroups } from './replay.js';
+import { createSegment, SEGMENT_HEADER_BYTES, type Segment, segmentPath } from './segment.js';
 import { SegmentFiles } from './segment-files.js';
-import { Spare } from './spare.js';
+import { SegmentPreallocator } from './spare.js';
 
-export type { Pin } from './inventory.js';
-export type { Batch, HardState, LogPlace, RunHead, Start } from './record.js';
-export type { CheckpointEntry, Recovered, RecoveredGroup, RecoveredRun } from './replay.js';
+export type { SegmentPin } from './inventory.js';
+export type { EntryBatchHeader, GroupHardState, LogLocation, StartRecord, WriteBatch } from './record.js';
+export type { CheckpointEntry, RecoveredBatch, RecoveredGroup, RecoveredGroups } from './replay.js';
 
 /** Default length of a segment. */
-const SEGMENT_BYTES = 64 << 20;
+const DEFAULT_SEGMENT_BYTES = 64 << 20;
 /** A new node starts with a smaller segment, so that it is made at once. */
 const FIRST_SEGMENT_BYTES = 1 << 20;
 /** When no next segment can be made and the current one has less than this free, `space` returns 'full'. */
 const RESERVE_BYTES = 256 << 10;
 /** Limit for the length of a batch. */
-const BATCH_BYTES_MAX = 1 << 30;
+const WRITE_BATCH_BYTES_MAX = 1 << 30;
 /** The buffer for encoding batches is replaced when a batch made it larger than this. */
-const BUFFER_BYTES_KEPT = 4 << 20;
+const REUSED_BUFFER_BYTES_MAX = 4 << 20;
 /** Delay before a write that failed for lack of space is repeated. */
 const WRITE_RETRY_MS = 100;
 /** `space` returns 'full' after this many failures of one write. Until then, deleting the next segment may still help. */
 const WRITE_FAILURES_UNTIL_FULL = 4;
 
-export interface LogOptions<Head extends RunHead> extends RecoverOptions<Head> {
+export interface WriteAheadLogOptions<Header extends EntryBatchHeader> extends LogRecoveryOptions<Header> {
   /** Length of new segments; default SEGMENT_BYTES. */
   readonly segment_bytes?: number;
   /** Called at most once, when the disk failed: nothing more becomes durable and the process has to end. */
@@ -70,79 +70,97 @@ export interface LogOptions<Head extends RunHead> extends RecoverOptions<Head> {
  * 'low': there is no space for the next segment. 'full': in addition, the current segment is nearly used up, or writes
  * to it keep failing. Both states end by themselves when there is free space again.
  */
-export type Space = 'ok' | 'low' | 'full';
+export type LogSpaceStatus = 'ok' | 'low' | 'full';
 
 /** The result of `openLog`. */
-export interface OpenedLog<Head extends RunHead> {
-  readonly log: Log;
-  readonly recoveredLog: Recovered<Head>;
+export interface OpenedLog<Header extends EntryBatchHeader> {
+  readonly log: WriteAheadLog;
+  readonly recoveredLog: RecoveredGroups<Header>;
 }
 
 /** Opens the log in a folder, or begins one. Fails with StorageError when the log is damaged or has an unknown format. */
-export function openLog<Head extends RunHead>(options: LogOptions<Head>, done: Done<OpenedLog<Head> | null>): void {
-  recover(options, (error, recovery) => {
+export function openLog<Header extends EntryBatchHeader>(
+  options: WriteAheadLogOptions<Header>,
+  done: Done<OpenedLog<Header> | null>,
+): void {
+  recoverLog(options, (error, recovery) => {
     if (error || recovery === null) return done(error, null);
-    const opened = (current: Segment, position: number) => {
-      const log = new Log(options, recovery, current, position);
+    const onOpened = (current: Segment, position: number) => {
+      const log = new WriteAheadLog(options, recovery, current, position);
       done(null, { log, recoveredLog: recovery.recovered });
     };
-    if (recovery.current !== null) return opened(recovery.current, recovery.position);
-    const size = Math.min(FIRST_SEGMENT_BYTES, wholeSectors(options.segment_bytes ?? SEGMENT_BYTES));
+    if (recovery.current !== null) return onOpened(recovery.current, recovery.position);
+    const size = Math.min(FIRST_SEGMENT_BYTES, roundUpToSectors(options.segment_bytes ?? DEFAULT_SEGMENT_BYTES));
     createSegment({ ...options, id: 1, size }, (createError, segment) => {
       if (createError || segment === null) done(createError, null);
-      else opened(segment, HEADER_BYTES);
+      else onOpened(segment, SEGMENT_HEADER_BYTES);
     });
   });
 }
 
-export class Log {
+export class WriteAheadLog {
   /** Durations of writes. Each write is a sync too. */
-  readonly syncs = new DurationHistogram();
+  readonly syncDurations = new DurationHistogram();
   /** Number of runs that were read. */
-  reads = 0;
+  readCount = 0;
   readonly #scheduler: Scheduler;
-  readonly #folder: string;
-  readonly #spare: Spare;
-  readonly #files: SegmentFiles;
-  readonly #states = new Map<string, HardState>();
-  #current: Segment;
+  readonly #directory: string;
+  readonly #preallocator: SegmentPreallocator;
+  readonly #segmentFiles: SegmentFiles;
+  readonly #hardStates = new Map<string, GroupHardState>();
+  #segment: Segment;
   /** Where the next batch goes. */
   #position: number;
   /** Number of the next batch. */
-  #next: number;
-  readonly #inventory: Inventory;
+  #nextBatchNumber: number;
+  readonly #inventory: SegmentInventory;
   /** Starts that recovery found necessary. They are written with the next batch. */
-  #starts: readonly Start[];
-  readonly #removal: Removal;
+  #pendingStarts: readonly StartRecord[];
+  readonly #deleter: SegmentDeleter;
   #buffer: Buffer = Buffer.alloc(0);
-  #appending: 'no' | 'waiting' | 'writing' = 'no';
+  #appendState: 'no' | 'waiting' | 'writing' = 'no';
   /** How often the current batch has failed for lack of space. */
   #writeFailures = 0;
   #writeRetry: Timer | null = null;
-  #failed = false;
-  #closed = false;
-  #closing: (() => void) | null = null;
-  readonly #report: (error: FileError) => void;
+  #hasFailed = false;
+  #isClosed = false;
+  #onClosed: (() => void) | null = null;
+  readonly #onFatal: (error: FileError) => void;
 
-  constructor(options: LogOptions<RunHead>, recovery: Recovery<RunHead>, current: Segment, position: number) {
-    const { files, folder, scheduler } = options;
+  constructor(
+    options: WriteAheadLogOptions<EntryBatchHeader>,
+    recovery: LogRecovery<EntryBatchHeader>,
+    current: Segment,
+    position: number,
+  ) {
+    const { files, directory, scheduler } = options;
     this.#scheduler = scheduler;
-    this.#folder = folder;
-    this.#report = options.fatal;
-    this.#current = current;
+    this.#directory = directory;
+    this.#onFatal = options.fatal;
+    this.#segment = current;
     this.#position = position;
-    this.#next = recovery.next;
+    this.#nextBatchNumber = recovery.nextBatchNumber;
     this.#inventory = recovery.inventory;
-    this.#starts = recovery.starts;
-    if (this.#inventory.newest === 0) this.#inventory.begin(current.id, 0);
-    for (const [group, { term, vote }] of recovery.recovered) this.#states.set(group, { group, term, vote });
-    this.#files = new SegmentFiles(files, folder);
-    this.#files.add(current.id, current.file);
-    const segment_bytes = options.segment_bytes ?? SEGMENT_BYTES;
+    this.#pendingStarts = recovery.starts;
+    if (this.#inventory.newestSegment === 0) this.#inventory.beginSegment(current.id, 0);
+    for (const [group, { term, vote }] of recovery.recovered) this.#hardStates.set(group, { group, term, vote });
+    this.#segmentFiles = new SegmentFiles(files, directory);
+    this.#segmentFiles.add(current.id, current.file);
+    const segment_bytes = options.segment_bytes ?? DEFAULT_SEGMENT_BYTES;
     const fatal = (error: FileError) => this.#fail(error);
-    this.#spare = new Spare({ files, scheduler, folder, segment_bytes, fatal }, current.id + 1, recovery.spare);
-    this.#removal = new Removal({ files, scheduler, folder, inventory: this.#inventory, open: this.#files });
-    this.#spare.prepare();
+    this.#preallocator = new SegmentPreallocator(
+      { files, scheduler, directory, segment_bytes, fatal },
+      current.id + 1,
+      recovery.preallocated,
+    );
+    this.#deleter = new SegmentDeleter({
+      files,
+      scheduler,
+      directory,
+      inventory: this.#inventory,
+      segmentFiles: this.#segmentFiles,
+    });
+    this.#preallocator.preallocate();
   }
 
   /**
@@ -150,44 +168,47 @@ export class Log {
    * until then. If the disk has no space for the batch, the append waits. After `fatal`, `done` is never called; after `close`, only for an append
    * that was being written.
    */
-  append(batch: Batch, done: (places: LogPlace[]) => void): void {
-    if (this.#failed || this.#closed || this.#closing !== null) return;
-    if (this.#appending !== 'no') throw new Error('a log append began while another was in progress');
-    for (const state of batch.states) this.#states.set(state.group, state);
-    const whole = this.#position === HEADER_BYTES ? this.#first(batch) : this.#whole(batch);
-    const length = batchLength(whole);
-    if (length > BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
-    if (this.#position + length <= this.#current.size) this.#write(whole, length, done);
-    else this.#writeToNext(this.#first(batch), done);
+  append(batch: WriteBatch, done: (locations: LogLocation[]) => void): void {
+    if (this.#hasFailed || this.#isClosed || this.#onClosed !== null) return;
+    if (this.#appendState !== 'no') throw new Error('a log append began while another was in progress');
+    for (const state of batch.hardStates) this.#hardStates.set(state.group, state);
+    const resolved = this.#position === SEGMENT_HEADER_BYTES ? this.#asFirstBatch(batch) : this.#resolveBatch(batch);
+    const length = writeBatchLength(resolved);
+    if (length > WRITE_BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
+    if (this.#position + length <= this.#segment.size) this.#write(resolved, length, done);
+    else this.#writeToNextSegment(this.#asFirstBatch(batch), done);
   }
 
   /**
    * Reads the run at `place`. Fails with StorageError ROT when its bytes are damaged, and with ReleasedError when its segment was removed before the read
    * began.
    */
-  read(place: LogPlace, done: Done<Buffer>): void {
-    const { segment, offset, length } = place;
-    this.reads++;
-    if (this.#removal.took(segment)) {
-      const gone = new ReleasedError(segmentPath(this.#folder, segment));
-      this.#scheduler.defer(() => done(gone, Buffer.alloc(0)));
+  read(location: LogLocation, done: Done<Buffer>): void {
+    const { segment, offset, length } = location;
+    this.readCount++;
+    if (this.#deleter.isDeleted(segment)) {
+      const compacted = new CompactedError(segmentPath(this.#directory, segment));
+      this.#scheduler.defer(() => done(compacted, Buffer.alloc(0)));
       return;
     }
-    const check: Done<Buffer> = (error, bytes) => {
+    const verify: Done<Buffer> = (error, bytes) => {
       if (error) return done(error, bytes);
       const record = decodeRecord(bytes, segment, offset);
-      if (record !== null && record.kind === RECORD.run) done(null, record.body);
+      if (record !== null && record.kind === RECORD_KIND.entryBatch) done(null, record.body);
       else
-        done(new StorageError('ROT', segmentPath(this.#folder, segment), offset, 'an entry batch is corrupt'), bytes);
+        done(
+          new StorageError('ROT', segmentPath(this.#directory, segment), offset, 'an entry batch is corrupt'),
+          bytes,
+        );
     };
-    this.#files.read(segment, offset, length, check);
+    this.#segmentFiles.read(segment, offset, length, verify);
   }
 
-  space(): Space {
+  spaceStatus(): LogSpaceStatus {
     if (this.#writeFailures > 0) return this.#writeFailures < WRITE_FAILURES_UNTIL_FULL ? 'low' : 'full';
-    if (!this.#spare.low) return 'ok';
-    const reserve = Math.min(RESERVE_BYTES, this.#current.size / 4);
-    return this.#appending === 'waiting' || this.#current.size - this.#position < reserve ? 'full' : 'low';
+    if (!this.#preallocator.isOutOfSpace) return 'ok';
+    const reserve = Math.min(RESERVE_BYTES, this.#segment.size / 4);
+    return this.#appendState === 'waiting' || this.#segment.size - this.#position < reserve ? 'full' : 'low';
   }
 
   /**
@@ -196,129 +217,133 @@ export class Log {
    */
   release(group: string, index: number): void {
     this.#inventory.release(group, index);
-    this.#giveBack();
+    this.#deleteUnneededSegments();
   }
 
   /** The group, and its entry, that keep the oldest remaining segment from being removed; null when that segment is the one being written to. */
-  pinned(): Pin | null {
-    return this.#inventory.pin(this.#position);
+  findPin(): SegmentPin | null {
+    return this.#inventory.findPin(this.#position);
   }
 
   /** Bytes of log in all segments, without the segment made in advance. */
-  bytes(): number {
+  usedBytes(): number {
     return this.#inventory.sealed_bytes + this.#position;
   }
 
   /** Waits for a running append, removal and reads, then closes all files. Nothing may be read after this call. */
   close(done: () => void): void {
-    this.#closing = done;
+    this.#onClosed = done;
     this.#writeRetry?.cancel();
-    this.#removal.close();
-    this.#closeWhenQuiet();
+    this.#deleter.close();
+    this.#closeIfIdle();
   }
 
   /** A batch with the starts that the log itself adds. */
-  #whole({ states, starts, runs }: Batch): WrittenBatch {
-    const all = [...this.#starts, ...starts].map((start) => this.#inventory.resolve(start));
-    return { states, marks: [], starts: all, runs };
+  #resolveBatch({ hardStates, starts, entryBatches }: WriteBatch): ResolvedWriteBatch {
+    const resolvedStarts = [...this.#pendingStarts, ...starts].map((start) => this.#inventory.resolveStart(start));
+    return { hardStates, endMarkers: [], starts: resolvedStarts, entryBatches };
   }
 
   /** A batch as the first one of a segment: it repeats all hard states and marks, so that only entries of older segments are still needed. */
-  #first(batch: Batch): WrittenBatch {
-    return { ...this.#whole(batch), states: [...this.#states.values()], marks: this.#inventory.marks() };
+  #asFirstBatch(batch: WriteBatch): ResolvedWriteBatch {
+    return {
+      ...this.#resolveBatch(batch),
+      hardStates: [...this.#hardStates.values()],
+      endMarkers: this.#inventory.endMarkers(),
+    };
   }
 
-  #writeToNext(batch: WrittenBatch, done: (places: LogPlace[]) => void): void {
-    this.#appending = 'waiting';
-    const length = batchLength(batch);
-    this.#spare.take(HEADER_BYTES + length, (segment) => {
-      this.#files.letGo(this.#current.id);
-      this.#files.add(segment.id, segment.file);
-      this.#inventory.begin(segment.id, this.#position);
-      this.#current = segment;
-      this.#position = HEADER_BYTES;
+  #writeToNextSegment(batch: ResolvedWriteBatch, done: (locations: LogLocation[]) => void): void {
+    this.#appendState = 'waiting';
+    const length = writeBatchLength(batch);
+    this.#preallocator.take(SEGMENT_HEADER_BYTES + length, (segment) => {
+      this.#segmentFiles.endWriting(this.#segment.id);
+      this.#segmentFiles.add(segment.id, segment.file);
+      this.#inventory.beginSegment(segment.id, this.#position);
+      this.#segment = segment;
+      this.#position = SEGMENT_HEADER_BYTES;
       this.#write(batch, length, done);
     });
   }
 
-  #write(batch: WrittenBatch, length: number, done: (places: LogPlace[]) => void): void {
-    const current = this.#current;
+  #write(batch: ResolvedWriteBatch, length: number, done: (locations: LogLocation[]) => void): void {
+    const current = this.#segment;
     const position = this.#position;
-    const bytes = this.#room(length);
-    const places = encodeBatch(bytes, batch, this.#next, current.id, position);
-    const started = this.#scheduler.now();
+    const bytes = this.#encodingBuffer(length);
+    const locations = encodeWriteBatch(bytes, batch, this.#nextBatchNumber, current.id, position);
+    const startedAt = this.#scheduler.now();
     this.#writeWithRetry(position, bytes, (error) => {
-      this.#appending = 'no';
-      if (!error) this.syncs.recordMs(this.#scheduler.now() - started);
+      this.#appendState = 'no';
+      if (!error) this.syncDurations.recordMs(this.#scheduler.now() - startedAt);
       if (error) this.#fail(error);
-      else if (!this.#failed) this.#advance(batch, length, () => done(places));
-      this.#closeWhenQuiet();
+      else if (!this.#hasFailed) this.#onBatchDurable(batch, length, () => done(locations));
+      this.#closeIfIdle();
     });
   }
 
   /** If the log is closed or fails while the write waits for space, `done` is not called. */
   #writeWithRetry(position: number, bytes: Buffer, done: Done): void {
-    this.#appending = 'writing';
-    this.#current.file.write(position, bytes, (error) => {
+    this.#appendState = 'writing';
+    this.#segment.file.write(position, bytes, (error) => {
       if (!isFull(error)) {
         this.#writeFailures = 0;
         done(error);
         return;
       }
       this.#writeFailures++;
-      this.#appending = 'waiting';
-      if (this.#failed || this.#closing !== null) {
-        this.#closeWhenQuiet();
+      this.#appendState = 'waiting';
+      if (this.#hasFailed || this.#onClosed !== null) {
+        this.#closeIfIdle();
         return;
       }
-      this.#spare.freeSpace();
+      this.#preallocator.deletePreallocated();
       this.#writeRetry = this.#scheduler.after(WRITE_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
     });
   }
 
   /** A batch has become durable. */
-  #advance({ starts, runs }: WrittenBatch, length: number, done: () => void): void {
+  #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
     this.#position += length;
-    this.#next++;
-    this.#starts = [];
-    for (const start of starts) this.#inventory.start(start);
-    for (const run of runs) this.#inventory.run(run);
+    this.#nextBatchNumber++;
+    this.#pendingStarts = [];
+    for (const start of starts) this.#inventory.applyStart(start);
+    for (const entryBatch of entryBatches) this.#inventory.applyEntryBatch(entryBatch);
     // Not earlier: so there is never more than one segment behind one that has no durable batch.
-    this.#spare.prepare();
-    this.#giveBack();
+    this.#preallocator.preallocate();
+    this.#deleteUnneededSegments();
     done();
   }
 
   /** The buffer for a batch. One is enough, since only one batch is written at a time. */
-  #room(length: number): Buffer {
-    if (length > this.#buffer.length || this.#buffer.length > BUFFER_BYTES_KEPT)
-      this.#buffer = Buffer.allocUnsafeSlow(length <= BUFFER_BYTES_KEPT ? ceilPowerOfTwo(length) : length);
+  #encodingBuffer(length: number): Buffer {
+    if (length > this.#buffer.length || this.#buffer.length > REUSED_BUFFER_BYTES_MAX)
+      this.#buffer = Buffer.allocUnsafeSlow(length <= REUSED_BUFFER_BYTES_MAX ? ceilPowerOfTwo(length) : length);
     return this.#buffer.subarray(0, length);
   }
 
   /** Removes segments that nobody needs. Not while the current segment is empty, because the newest hard states are in the one before it then. */
-  #giveBack(): void {
-    if (this.#failed || this.#closed || this.#closing !== null || this.#position === HEADER_BYTES) return;
-    this.#removal.next((error) => {
+  #deleteUnneededSegments(): void {
+    if (this.#hasFailed || this.#isClosed || this.#onClosed !== null || this.#position === SEGMENT_HEADER_BYTES) return;
+    this.#deleter.deleteOldest((error) => {
       if (error) this.#fail(error);
-      else this.#spare.hurry();
-      this.#giveBack();
-      this.#closeWhenQuiet();
+      else this.#preallocator.retryNow();
+      this.#deleteUnneededSegments();
+      this.#closeIfIdle();
     });
   }
 
   #fail(error: FileError): void {
-    if (this.#failed) return;
-    this.#failed = true;
-    this.#report(error);
+    if (this.#hasFailed) return;
+    this.#hasFailed = true;
+    this.#onFatal(error);
   }
 
-  #closeWhenQuiet(): void {
-    const done = this.#closing;
-    if (done === null || this.#appending === 'writing' || this.#removal.busy) return;
-    this.#closing = null;
-    this.#closed = true;
-    this.#spare.close(() => this.#files.close(done));
+  #closeIfIdle(): void {
+    const done = this.#onClosed;
+    if (done === null || this.#appendState === 'writing' || this.#deleter.isDeleting) return;
+    this.#onClosed = null;
+    this.#isClosed = true;
+    this.#preallocator.close(() => this.#segmentFiles.close(done));
   }
 }
 

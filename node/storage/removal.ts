@@ -1,38 +1,38 @@
 /** Removes segments that nobody needs from the front of the log, one at a time. */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { type Done, type Files, isFull } from '../world/world.js';
-import type { Inventory } from './inventory.js';
+import type { SegmentInventory } from './inventory.js';
 import { removeSegment } from './segment.js';
 import type { SegmentFiles } from './segment-files.js';
 
 /** Delay before a removal that failed for lack of space is repeated. */
-const RETRY_MS = 1000;
+const DELETE_RETRY_MS = 1000;
 
-interface RemovalOptions {
+interface SegmentDeleterOptions {
   readonly files: Files;
   readonly scheduler: Scheduler;
-  readonly folder: string;
-  readonly inventory: Inventory;
+  readonly directory: string;
+  readonly inventory: SegmentInventory;
   /** Segments that are open for reading. */
-  readonly open: SegmentFiles;
+  readonly segmentFiles: SegmentFiles;
 }
 
-export class Removal {
+export class SegmentDeleter {
   /** True while a segment is being removed. */
-  busy = false;
-  readonly #options: RemovalOptions;
+  isDeleting = false;
+  readonly #options: SegmentDeleterOptions;
   /** The newest segment that was removed or is being removed. */
-  #last = 0;
-  #retry: Timer | null = null;
+  #lastDeleted = 0;
+  #retryTimer: Timer | null = null;
   #isClosed = false;
 
-  constructor(options: RemovalOptions) {
+  constructor(options: SegmentDeleterOptions) {
     this.#options = options;
   }
 
   /** True when the segment was removed or is being removed: it must not be read any more. */
-  took(segment: number): boolean {
-    return segment <= this.#last;
+  isDeleted(segment: number): boolean {
+    return segment <= this.#lastDeleted;
   }
 
   /**
@@ -40,29 +40,29 @@ export class Removal {
    * copy-on-write file system even a removal can fail for lack of space: it is then repeated, and `done` is called
    * after each attempt, without an error.
    */
-  next(done: Done): void {
-    const { files, scheduler, folder, inventory, open } = this.#options;
-    if (this.busy || this.#retry !== null || !inventory.spent) return;
-    const { oldest } = inventory;
-    this.busy = true;
-    this.#last = oldest;
-    const over: Done = (error) => {
-      this.busy = false;
-      if (!error) inventory.shift();
-      if (isFull(error) && !this.#isClosed) this.#retry = scheduler.after(RETRY_MS, retry);
+  deleteOldest(done: Done): void {
+    const { files, scheduler, directory, inventory, segmentFiles } = this.#options;
+    if (this.isDeleting || this.#retryTimer !== null || !inventory.canDeleteOldest) return;
+    const { oldestSegment } = inventory;
+    this.isDeleting = true;
+    this.#lastDeleted = oldestSegment;
+    const onDeleted: Done = (error) => {
+      this.isDeleting = false;
+      if (!error) inventory.removeOldest();
+      if (isFull(error) && !this.#isClosed) this.#retryTimer = scheduler.after(DELETE_RETRY_MS, retry);
       done(isFull(error) ? null : error);
     };
     const retry = () => {
-      this.#retry = null;
-      this.next(done);
+      this.#retryTimer = null;
+      this.deleteOldest(done);
     };
     // Running reads of the segment may finish.
-    open.retire(oldest, () => removeSegment(files, folder, oldest, over));
+    segmentFiles.retire(oldestSegment, () => removeSegment(files, directory, oldestSegment, onDeleted));
   }
 
   /** Stops repeating a failed removal. */
   close(): void {
     this.#isClosed = true;
-    this.#retry?.cancel();
+    this.#retryTimer?.cancel();
   }
 }

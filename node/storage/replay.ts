@@ -1,35 +1,35 @@
 /** Replays the records of a log in order: the result is the hard state of each group, and the runs behind its checkpoint. */
 import { getOrInsert } from '../../protocol/maps.js';
 import { StorageError } from './errors.js';
-import { Inventory } from './inventory.js';
+import { SegmentInventory } from './inventory.js';
 import {
-  decodeMark,
-  decodeStart,
-  decodeState,
-  type LogPlace,
+  decodeEndMarker,
+  decodeHardState,
+  decodeStartRecord,
+  type EntryBatchHeader,
+  type LogLocation,
   type LogRecord,
-  RECORD,
-  type RunHead,
-  type Start,
+  RECORD_KIND,
+  type StartRecord,
 } from './record.js';
-import { HEADER_BYTES, type Segment, segmentPath } from './segment.js';
+import { SEGMENT_HEADER_BYTES, type Segment, segmentPath } from './segment.js';
 
 /**
  * A run that is still part of the log. When a later run replaced its end, `count` is smaller than in the record at `place`; when the checkpoint covers its
  * beginning, `first` is greater.
  */
-export type RecoveredRun<Head extends RunHead> = Head & { readonly location: LogPlace };
+export type RecoveredBatch<Header extends EntryBatchHeader> = Header & { readonly location: LogLocation };
 
 /** What the log holds of a group. Term 0 and no vote when there is no hard state in it. */
-export interface RecoveredGroup<Head extends RunHead> {
+export interface RecoveredGroup<Header extends EntryBatchHeader> {
   term: number;
   vote: string;
   /** The runs behind the checkpoint, in the order of their indexes, without gaps. */
-  runs: RecoveredRun<Head>[];
+  batches: RecoveredBatch<Header>[];
 }
 
 /** By group. */
-export type Recovered<Head extends RunHead> = Map<string, RecoveredGroup<Head>>;
+export type RecoveredGroups<Header extends EntryBatchHeader> = Map<string, RecoveredGroup<Header>>;
 
 /** An entry whose effects are durable in a checkpoint, like those of all entries before it. */
 export interface CheckpointEntry {
@@ -40,110 +40,110 @@ export interface CheckpointEntry {
 const NO_CHECKPOINT: CheckpointEntry = { index: 0, term: 0 };
 
 /** Call `begin` for each segment and `take` for each of its batches, in order; at the end call `join`. */
-export class Replay<Head extends RunHead> {
-  readonly recovered: Recovered<Head> = new Map();
-  readonly inventory = new Inventory();
+export class LogReplay<Header extends EntryBatchHeader> {
+  readonly recovered: RecoveredGroups<Header> = new Map();
+  readonly inventory = new SegmentInventory();
   /** Checkpoints that the log does not continue. */
-  readonly starts: Start[] = [];
+  readonly starts: StartRecord[] = [];
   readonly #checkpoints: ReadonlyMap<string, CheckpointEntry>;
-  readonly #describe: (bytes: Buffer) => Head;
+  readonly #decodeHeader: (bytes: Buffer) => Header;
 
-  constructor(checkpoints: ReadonlyMap<string, CheckpointEntry>, describe: (bytes: Buffer) => Head) {
+  constructor(checkpoints: ReadonlyMap<string, CheckpointEntry>, decodeHeader: (bytes: Buffer) => Header) {
     this.#checkpoints = checkpoints;
-    this.#describe = describe;
+    this.#decodeHeader = decodeHeader;
   }
 
   /** Further records are in `segment`. `bytes_before`: bytes in use of the segment before it. */
-  begin(segment: number, bytes_before: number): void {
-    if (this.inventory.newest !== segment) this.inventory.begin(segment, bytes_before);
+  beginSegment(segment: number, previous_bytes: number): void {
+    if (this.inventory.newestSegment !== segment) this.inventory.beginSegment(segment, previous_bytes);
   }
 
-  take(segment: Segment, records: readonly LogRecord[]): StorageError | null {
+  applyRecords(segment: Segment, records: readonly LogRecord[]): StorageError | null {
     for (const record of records) {
-      const refused = this.#takeRecord(segment, record);
-      if (refused !== null) return refused;
+      const error = this.#applyRecord(segment, record);
+      if (error !== null) return error;
     }
     return null;
   }
 
   /** Keeps, for each group, the runs that continue its checkpoint: none if the log contradicts the checkpoint or ends before it. */
-  join(folder: string): StorageError | null {
-    const path = segmentPath(folder, this.inventory.oldest);
+  finish(directory: string): StorageError | null {
+    const path = segmentPath(directory, this.inventory.oldestSegment);
     for (const group of new Set([...this.recovered.keys(), ...this.#checkpoints.keys()])) {
       const checkpoint = this.#checkpointOf(group);
-      const extent = this.inventory.extent(group);
+      const extent = this.inventory.extentOf(group);
       const { index, term } = checkpoint;
       if (extent.floor > index) {
-        const missing = `entries of ${group} from ${index + 1} to ${extent.floor} are missing`;
-        return new StorageError('ROT', path, HEADER_BYTES, missing);
+        const problem = `entries of ${group} from ${index + 1} to ${extent.floor} are missing`;
+        return new StorageError('ROT', path, SEGMENT_HEADER_BYTES, problem);
       }
-      const found = this.#groupOf(group);
+      const recoveredGroup = this.#groupOf(group);
       // If the log does not know the term, the entry was removed from it: so it was committed, like everything that the checkpoint covers.
-      if (extent.last >= index && (extent.termAt(index) ?? term) === term) cutUpTo(found.runs, index);
+      if (extent.last >= index && (extent.termAt(index) ?? term) === term) dropUpTo(recoveredGroup.batches, index);
       else {
-        found.runs = [];
+        recoveredGroup.batches = [];
         this.starts.push({ group, index, term });
       }
     }
     return null;
   }
 
-  #takeRecord(segment: Segment, record: LogRecord): StorageError | null {
-    const refuse = (code: 'ROT' | 'FORMAT', what: string) =>
-      new StorageError(code, segment.path, record.place.offset, what);
+  #applyRecord(segment: Segment, record: LogRecord): StorageError | null {
+    const makeError = (code: 'ROT' | 'FORMAT', problem: string) =>
+      new StorageError(code, segment.path, record.location.offset, problem);
     const group = this.#groupOf(record.group);
-    const extent = this.inventory.extent(record.group);
+    const extent = this.inventory.extentOf(record.group);
     switch (record.kind) {
-      case RECORD.state: {
-        const { term, vote } = decodeState(record);
+      case RECORD_KIND.hardState: {
+        const { term, vote } = decodeHardState(record);
         group.term = term;
         group.vote = vote;
         return null;
       }
-      case RECORD.mark: {
-        const { index } = decodeMark(record);
-        if (segment.id === this.inventory.oldest) extent.begin(index);
+      case RECORD_KIND.endMarker: {
+        const { index } = decodeEndMarker(record);
+        if (segment.id === this.inventory.oldestSegment) extent.resetTo(index);
         else if (extent.last !== index)
-          return refuse(
+          return makeError(
             'ROT',
             `the log of ${record.group} ends at entry ${extent.last}, but the next log segment expects it to end at entry ${index}`,
           );
         return null;
       }
-      case RECORD.start: {
-        const start = decodeStart(record);
-        this.inventory.start(start);
-        if (!start.keeps) group.runs = [];
+      case RECORD_KIND.start: {
+        const start = decodeStartRecord(record);
+        this.inventory.applyStart(start);
+        if (!start.keepsSuffix) group.batches = [];
         return null;
       }
-      case RECORD.run:
-        return this.#takeRun(group, record, refuse);
+      case RECORD_KIND.entryBatch:
+        return this.#applyEntryBatch(group, record, makeError);
       default:
-        return refuse('FORMAT', `unknown log record kind ${record.kind}`);
+        return makeError('FORMAT', `unknown log record kind ${record.kind}`);
     }
   }
 
-  #takeRun(
-    { runs }: RecoveredGroup<Head>,
+  #applyEntryBatch(
+    { batches }: RecoveredGroup<Header>,
     record: LogRecord,
-    refuse: (code: 'ROT' | 'FORMAT', what: string) => StorageError,
+    makeError: (code: 'ROT' | 'FORMAT', problem: string) => StorageError,
   ): StorageError | null {
-    let head: Head;
+    let header: Header;
     try {
-      head = this.#describe(record.body);
+      header = this.#decodeHeader(record.body);
     } catch (error) {
-      return refuse('FORMAT', `an entry batch cannot be read: ${(error as Error).message}`);
+      return makeError('FORMAT', `an entry batch cannot be read: ${(error as Error).message}`);
     }
-    const { group, first, count } = head;
+    const { group, first, count } = header;
     if (group !== record.group)
-      return refuse('ROT', `an entry batch of ${group} is stored in a record of ${record.group}`);
+      return makeError('ROT', `an entry batch of ${group} is stored in a record of ${record.group}`);
     const checkpoint = this.#checkpointOf(group);
-    if (first > Math.max(this.inventory.extent(group).last, checkpoint.index) + 1)
-      return refuse('ROT', `entries of ${group} before ${first} are missing`);
-    this.inventory.run(head);
-    cutFrom(runs, first);
+    if (first > Math.max(this.inventory.extentOf(group).last, checkpoint.index) + 1)
+      return makeError('ROT', `entries of ${group} before ${first} are missing`);
+    this.inventory.applyEntryBatch(header);
+    truncateFrom(batches, first);
     // Runs that the checkpoint covers are not kept in memory: a log may have many of them.
-    if (first + count - 1 > checkpoint.index) runs.push({ ...head, location: record.place });
+    if (first + count - 1 > checkpoint.index) batches.push({ ...header, location: record.location });
     return null;
   }
 
@@ -151,23 +151,24 @@ export class Replay<Head extends RunHead> {
     return this.#checkpoints.get(group) ?? NO_CHECKPOINT;
   }
 
-  #groupOf(name: string): RecoveredGroup<Head> {
-    return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', runs: [] }));
+  #groupOf(name: string): RecoveredGroup<Header> {
+    return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', batches: [] }));
   }
 }
 
 /** Removes the entries from index `from` on. */
-function cutFrom<Head extends RunHead>(runs: RecoveredRun<Head>[], from: number): void {
-  for (let last = runs.at(-1); last !== undefined && last.first >= from; last = runs.at(-1)) runs.pop();
-  const last = runs.at(-1);
+function truncateFrom<Header extends EntryBatchHeader>(batches: RecoveredBatch<Header>[], from: number): void {
+  for (let last = batches.at(-1); last !== undefined && last.first >= from; last = batches.at(-1)) batches.pop();
+  const last = batches.at(-1);
   if (last !== undefined && last.first + last.count > from)
-    runs[runs.length - 1] = { ...last, count: from - last.first };
+    batches[batches.length - 1] = { ...last, count: from - last.first };
 }
 
 /** Removes the entries up to index `to`. */
-function cutUpTo<Head extends RunHead>(runs: RecoveredRun<Head>[], to: number): void {
-  const kept = runs.findIndex(({ first, count }) => first + count - 1 > to);
-  runs.splice(0, kept < 0 ? runs.length : kept);
-  const [run] = runs;
-  if (run !== undefined && run.first <= to) runs[0] = { ...run, first: to + 1, count: run.first + run.count - 1 - to };
+function dropUpTo<Header extends EntryBatchHeader>(batches: RecoveredBatch<Header>[], to: number): void {
+  const firstKept = batches.findIndex(({ first, count }) => first + count - 1 > to);
+  batches.splice(0, firstKept < 0 ? batches.length : firstKept);
+  const [batch] = batches;
+  if (batch !== undefined && batch.first <= to)
+    batches[0] = { ...batch, first: to + 1, count: batch.first + batch.count - 1 - to };
 }

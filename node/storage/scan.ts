@@ -2,38 +2,38 @@
 import type { Done, File } from '../world/world.js';
 import { StorageError } from './errors.js';
 import {
-  type BatchHead,
-  decodeBatchHead,
+  countZeroSectors,
+  decodeBatchHeader,
   decodeRecords,
-  isZero,
+  isAllZero,
   type LogRecord,
   SECTOR_BYTES,
-  zeroSectors,
+  type WriteBatchHeader,
 } from './record.js';
-import { HEADER_BYTES, type Segment } from './segment.js';
+import { SEGMENT_HEADER_BYTES, type Segment } from './segment.js';
 
 /** The result of scanning a segment. */
-export interface Scan {
-  readonly batches: number;
+export interface SegmentScan {
+  readonly batchCount: number;
   /** Number of the next batch; null when it may be any. */
-  readonly next: number | null;
+  readonly nextBatchNumber: number | null;
   /** Where the last whole batch starts. */
-  readonly last: number;
+  readonly lastBatchAt: number;
   /** Where the next batch goes. */
   readonly end: number;
   /** The remains of a batch that was cut short, and never acknowledged, end here. Equal to `end` when there are none. */
-  readonly torn_to: number;
+  readonly tornEnd: number;
 }
 
 /** Bytes that are read at once, unless a batch is longer. */
-const WINDOW_BYTES = 1 << 20;
+const READ_WINDOW_BYTES = 1 << 20;
 
 /** What is known from the segments before this one. */
-export interface Before {
+export interface ScanContext {
   /** Number of the next batch; null when the batches before it were removed: then it may be any. */
-  readonly next: number | null;
+  readonly nextBatchNumber: number | null;
   /** Where that batch would be, had it been written to the segment before; null for the first segment. */
-  readonly end: { readonly path: string; readonly offset: number } | null;
+  readonly previousEnd: { readonly path: string; readonly offset: number } | null;
 }
 
 /**
@@ -42,120 +42,134 @@ export interface Before {
  */
 export function scanSegment(
   segment: Segment,
-  before: Before,
+  context: ScanContext,
   visit: (records: LogRecord[]) => StorageError | null,
-  done: Done<Scan>,
+  done: Done<SegmentScan>,
 ): void {
   const { id, size, path } = segment;
-  const window = new Window(segment.file);
-  let { next } = before;
-  let batches = 0;
-  let last = HEADER_BYTES;
-  let at = HEADER_BYTES;
+  const window = new ReadWindow(segment.file);
+  let { nextBatchNumber } = context;
+  let batchCount = 0;
+  let lastBatchAt = SEGMENT_HEADER_BYTES;
+  let position = SEGMENT_HEADER_BYTES;
 
-  const finish = (torn_to: number) => done(null, { batches, next, last, end: at, torn_to });
-  const fail = (error: Error) => done(error, { batches, next, last, end: at, torn_to: at });
-  const rot = (offset: number, what: string) => fail(new StorageError('ROT', path, offset, what));
+  const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });
+  const fail = (error: Error) =>
+    done(error, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd: position });
+  const failCorrupt = (offset: number, problem: string) => fail(new StorageError('ROT', path, offset, problem));
 
   /** Scans until bytes are needed that are not in the window. */
-  const proceed = (): void => {
-    while (at < size) {
-      const sector = window.view(at, SECTOR_BYTES);
+  const scanWindow = (): void => {
+    while (position < size) {
+      const sector = window.view(position, SECTOR_BYTES);
       if (sector === null) {
         load(SECTOR_BYTES);
         return;
       }
-      if (isZero(sector)) {
-        checkRest(at, true);
+      if (isAllZero(sector)) {
+        checkTail(position, true);
         return;
       }
-      const head = headIn(sector);
-      if (head instanceof StorageError) {
-        fail(head);
+      const header = readHeader(sector);
+      if (header instanceof StorageError) {
+        fail(header);
         return;
       }
-      const bytes = window.view(at, head.length);
+      const bytes = window.view(position, header.length);
       if (bytes === null) {
-        load(head.length);
+        load(header.length);
         return;
       }
-      const records = decodeRecords(bytes, head, id, at);
+      const records = decodeRecords(bytes, header, id, position);
       if (typeof records === 'number') {
-        judge(bytes, head, records);
+        classifyBadBatch(bytes, header, records);
         return;
       }
-      const refused = visit(records);
-      if (refused !== null) {
-        fail(refused);
+      const visitError = visit(records);
+      if (visitError !== null) {
+        fail(visitError);
         return;
       }
-      last = at;
-      at += head.length;
-      next = head.number + 1;
-      batches++;
+      lastBatchAt = position;
+      position += header.length;
+      nextBatchNumber = header.batchNumber + 1;
+      batchCount++;
     }
-    finish(at);
+    finish(position);
   };
 
   /** The head of the batch at `at`, or the error that is there instead. */
-  const headIn = (sector: Buffer): BatchHead | StorageError => {
-    const head = decodeBatchHead(sector, id, at);
-    if (head === null) return new StorageError('ROT', path, at, 'the header of a write batch is corrupt');
-    if (at + head.length > size)
-      return new StorageError('ROT', path, at, 'a write batch is longer than its log segment');
-    if (next === null || head.number === next) return head;
-    if (batches === 0 && head.number > next && before.end !== null)
-      return new StorageError('ROT', before.end.path, before.end.offset, `write batch ${next} is missing`);
-    return new StorageError('ROT', path, at, `expected write batch ${next}, but found ${head.number}`);
+  const readHeader = (sector: Buffer): WriteBatchHeader | StorageError => {
+    const header = decodeBatchHeader(sector, id, position);
+    if (header === null) return new StorageError('ROT', path, position, 'the header of a write batch is corrupt');
+    if (position + header.length > size)
+      return new StorageError('ROT', path, position, 'a write batch is longer than its log segment');
+    if (nextBatchNumber === null || header.batchNumber === nextBatchNumber) return header;
+    if (batchCount === 0 && header.batchNumber > nextBatchNumber && context.previousEnd !== null)
+      return new StorageError(
+        'ROT',
+        context.previousEnd.path,
+        context.previousEnd.offset,
+        `write batch ${nextBatchNumber} is missing`,
+      );
+    return new StorageError(
+      'ROT',
+      path,
+      position,
+      `expected write batch ${nextBatchNumber}, but found ${header.batchNumber}`,
+    );
   };
 
   const load = (length: number): void => {
-    window.load(at, Math.min(Math.max(length, WINDOW_BYTES), size - at), (error) => (error ? fail(error) : proceed()));
+    window.load(position, Math.min(Math.max(length, READ_WINDOW_BYTES), size - position), (error) =>
+      error ? fail(error) : scanWindow(),
+    );
   };
 
   /** Decides on a batch that is wrong at `where`: it was cut short if a sector of it is missing and nothing follows. */
-  const judge = (bytes: Buffer, head: BatchHead, where: number): void => {
-    if (zeroSectors(bytes) <= head.zero_sectors) rot(at + where, 'a log record is corrupt');
-    else checkRest(at + head.length, false);
+  const classifyBadBatch = (bytes: Buffer, header: WriteBatchHeader, badOffset: number): void => {
+    if (countZeroSectors(bytes) <= header.zero_sectors) failCorrupt(position + badOffset, 'a log record is corrupt');
+    else checkTail(position + header.length, false);
   };
 
   /**
    * Checks that there are only zeros from `from` on. With `remains`, when a sector of zeros is where a head belongs, parts of the batch that belongs there may
    * follow too; but not a later batch, since that would show that this one had been acknowledged.
    */
-  const checkRest = (from: number, remains: boolean, torn_to = from): void => {
+  const checkTail = (from: number, allowsTorn: boolean, tornEnd = from): void => {
     if (from >= size) {
-      finish(torn_to);
+      finish(tornEnd);
       return;
     }
-    window.load(from, Math.min(WINDOW_BYTES, size - from), (error) => {
+    window.load(from, Math.min(READ_WINDOW_BYTES, size - from), (error) => {
       if (error) return fail(error);
       const { bytes } = window;
-      let end = torn_to;
+      let end = tornEnd;
       for (let i = 0; i < bytes.length; i += SECTOR_BYTES) {
         // Mostly the rest is all zero.
-        if (isZero(bytes, i)) break;
+        if (isAllZero(bytes, i)) break;
         const sector = bytes.subarray(i, i + SECTOR_BYTES);
-        if (isZero(sector)) continue;
-        if (!remains || followsLater(sector, from + i)) return rot(at, 'a write batch before the last one is corrupt');
+        if (isAllZero(sector)) continue;
+        if (!allowsTorn || isLaterBatch(sector, from + i))
+          return failCorrupt(position, 'a write batch before the last one is corrupt');
         end = from + i + sector.length;
       }
-      checkRest(from + bytes.length, remains, end);
+      checkTail(from + bytes.length, allowsTorn, end);
     });
   };
 
-  const followsLater = (sector: Buffer, offset: number): boolean =>
-    (decodeBatchHead(sector, id, offset)?.number ?? 0) >= (next ?? 1);
+  const isLaterBatch = (sector: Buffer, offset: number): boolean =>
+    (decodeBatchHeader(sector, id, offset)?.batchNumber ?? 0) >= (nextBatchNumber ?? 1);
 
-  proceed();
+  scanWindow();
 }
 
 /** The part of a file that is in memory. The same memory is used for each part: to allocate new memory takes longer than to read. */
-class Window {
+class ReadWindow {
   readonly #file: File;
   #start = 0;
   bytes: Buffer = Buffer.alloc(0);
-  #room: Buffer = Buffer.alloc(0);
+  #buffer: Buffer = Buffer.alloc(0);
 
   constructor(file: File) {
     this.#file = file;
@@ -168,13 +182,13 @@ class Window {
   }
 
   load(offset: number, length: number, done: Done): void {
-    if (this.#room.length < length) this.#room = Buffer.allocUnsafeSlow(length);
-    const loaded: Done<Buffer> = (error, bytes) => {
+    if (this.#buffer.length < length) this.#buffer = Buffer.allocUnsafeSlow(length);
+    const onRead: Done<Buffer> = (error, bytes) => {
       if (error) return done(error);
       this.#start = offset;
       this.bytes = bytes;
       done(bytes.length < length ? new Error(`byte ${offset + bytes.length} cannot be read`) : null);
     };
-    this.#file.read(offset, length, loaded, this.#room);
+    this.#file.read(offset, length, onRead, this.#buffer);
   }
 }

@@ -5,39 +5,39 @@
 import { MessageChannel } from 'node:worker_threads';
 
 /** A little more than the rows that make a checkpoint due, with the default memory budget. */
-const KEPT_BYTES_MAX = 32 << 20;
+const POOL_BYTES_MAX = 32 << 20;
 /** Memory that was not taken within this time is freed, ms. */
-const KEPT_MS = 3000;
+const POOL_IDLE_MS = 3000;
 
-export class SpareMemory {
-  readonly #pieces: ArrayBuffer[] = [];
-  readonly #kept_ms: number;
+export class RowBufferPool {
+  readonly #buffers: ArrayBuffer[] = [];
+  readonly #idle_ms: number;
   #bytes = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(kept_ms = KEPT_MS) {
-    this.#kept_ms = kept_ms;
+  constructor(idle_ms = POOL_IDLE_MS) {
+    this.#idle_ms = idle_ms;
   }
 
   /** Takes memory that nobody uses any more, in place of what was kept: the next checkpoint is likely to be as large as the last one. */
-  keep(pieces: readonly ArrayBuffer[]): void {
-    if (pieces.length === 0) return;
+  recycle(buffers: readonly ArrayBuffer[]): void {
+    if (buffers.length === 0) return;
     this.#shrink(0);
-    for (const piece of pieces) {
-      this.#pieces.push(piece);
-      this.#bytes += piece.byteLength;
+    for (const buffer of buffers) {
+      this.#buffers.push(buffer);
+      this.#bytes += buffer.byteLength;
     }
-    this.#shrink(KEPT_BYTES_MAX);
+    this.#shrink(POOL_BYTES_MAX);
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#shrink(0), this.#kept_ms).unref();
+    this.#timer = setTimeout(() => this.#shrink(0), this.#idle_ms).unref();
   }
 
   /** A piece of any size, with old bytes in it; undefined when there is none. */
   take(): Buffer | undefined {
-    const piece = this.#pieces.pop();
-    if (piece === undefined) return undefined;
-    this.#bytes -= piece.byteLength;
-    return Buffer.from(piece);
+    const buffer = this.#buffers.pop();
+    if (buffer === undefined) return undefined;
+    this.#bytes -= buffer.byteLength;
+    return Buffer.from(buffer);
   }
 
   /** Frees all of it. */
@@ -50,9 +50,9 @@ export class SpareMemory {
   #shrink(bytes_max: number): void {
     const freed: ArrayBuffer[] = [];
     while (this.#bytes > bytes_max) {
-      const piece = this.#pieces.pop() as ArrayBuffer;
-      this.#bytes -= piece.byteLength;
-      freed.push(piece);
+      const buffer = this.#buffers.pop() as ArrayBuffer;
+      this.#bytes -= buffer.byteLength;
+      freed.push(buffer);
     }
     if (freed.length === 0) return;
     const { port1, port2 } = new MessageChannel();

@@ -1,10 +1,10 @@
 /** The messages between the main thread and the thread that writes a state store. */
 import os from 'node:os';
-import type { Failure } from './lmdb.js';
+import type { StoreFailure } from './lmdb.js';
 
 /** The data that the writing thread is started with. */
-export interface WriterOptions {
-  readonly folder: string;
+export interface StoreWorkerData {
+  readonly directory: string;
   readonly isCopyOnWrite: boolean;
   /** One 32-bit number, one of STATE. */
   readonly state: SharedArrayBuffer;
@@ -14,7 +14,7 @@ export interface WriterOptions {
  * Whether the writing thread may be ended. If a process exits while that thread is inside a transaction, it would wait for the thread for ever. So on exit the
  * main thread sets `stop` and waits while it stays `stop`: the transaction is undone, and no other begins.
  */
-export const STATE = { idle: 0, writing: 1, stop: 2, stopped: 3 } as const;
+export const WRITER_STATE = { idle: 0, writing: 1, stop: 2, stopped: 3 } as const;
 
 /** Packed rows for one space. */
 export interface SpaceRows {
@@ -23,12 +23,12 @@ export interface SpaceRows {
 }
 
 /** The memory of rows: it is transferred to the writing thread, and back. */
-export function memoryOf(rows: readonly SpaceRows[]): ArrayBuffer[] {
+export function buffersOf(rows: readonly SpaceRows[]): ArrayBuffer[] {
   return rows.map(({ packed }) => packed.buffer as ArrayBuffer);
 }
 
 /** Messages to the writing thread. */
-export type Order =
+export type WriterRequest =
   | {
       readonly order: 'commit';
       readonly id: number;
@@ -41,11 +41,11 @@ export type Order =
   | { readonly order: 'close' };
 
 /** Messages from the writing thread: an order is done, or the disk has become full or has room again. `bytes`: the size of the file. `memory`: that of the rows, which comes back. */
-export type Report =
+export type WriterReport =
   | {
       readonly report: 'over';
       readonly id: number;
-      readonly failure: Failure | null;
+      readonly failure: StoreFailure | null;
       readonly bytes: number;
       readonly memory: readonly ArrayBuffer[];
     }
@@ -53,17 +53,20 @@ export type Report =
   /** A write of the root page failed for lack of space, and the thread has closed its handle of the database. */
   | { readonly report: 'panic' };
 
-const NICENESS = 10;
+const WRITER_NICENESS = 10;
 
 /**
  * Lowers the priority of the checkpoint thread, because client commands are more urgent than a checkpoint.
  * An even lower priority is kept, since only root can raise a priority.
  */
-export function giveWay({ getPriority, setPriority }: Pick<typeof os, 'getPriority' | 'setPriority'> = os): void {
+export function lowerThreadPriority({
+  getPriority,
+  setPriority,
+}: Pick<typeof os, 'getPriority' | 'setPriority'> = os): void {
   // On other systems the priority would be that of the whole process.
   if (process.platform !== 'linux') return;
   try {
-    if (getPriority() < NICENESS) setPriority(NICENESS);
+    if (getPriority() < WRITER_NICENESS) setPriority(WRITER_NICENESS);
   } catch {
     // A container may forbid it. The node works without it too.
   }

@@ -3,20 +3,20 @@ import { crc32 } from 'node:zlib';
 import { StorageError } from './errors.js';
 
 /** Version of the format in this file. */
-export const STORE_FORMAT = 1;
+export const STORE_FORMAT_VERSION = 1;
 
 /** Greatest number of a space. */
-const SPACE_MAX = 2 ** 48 - 1;
+const KEY_SPACE_MAX = 2 ** 48 - 1;
 
 /** First byte of a key. */
-const KIND = { format: 1, head: 2, row: 3 } as const;
+const KEY_KIND = { format: 1, metadata: 2, row: 3 } as const;
 
 const SPACE_BYTES = 6;
 const ROW_PREFIX_BYTES = 1 + SPACE_BYTES;
 const CRC_BYTES = 4;
 
 /** The key of the format version. */
-export const FORMAT_KEY = Buffer.from([KIND.format]);
+export const FORMAT_KEY = Buffer.from([KEY_KIND.format]);
 
 /** Keys from `start` on and before `end`. */
 export interface KeyRange {
@@ -25,62 +25,69 @@ export interface KeyRange {
 }
 
 /** Keys of all heads, and of all rows. */
-export const HEAD_RANGE: KeyRange = { start: Buffer.from([KIND.head]), end: Buffer.from([KIND.head + 1]) };
-export const ROW_RANGE: KeyRange = { start: Buffer.from([KIND.row]), end: Buffer.from([KIND.row + 1]) };
+export const METADATA_RANGE: KeyRange = {
+  start: Buffer.from([KEY_KIND.metadata]),
+  end: Buffer.from([KEY_KIND.metadata + 1]),
+};
+export const ROW_RANGE: KeyRange = { start: Buffer.from([KEY_KIND.row]), end: Buffer.from([KEY_KIND.row + 1]) };
 
-export function headKey(group: string): Buffer {
-  return Buffer.concat([HEAD_RANGE.start, Buffer.from(group)]);
+export function metadataKey(group: string): Buffer {
+  return Buffer.concat([METADATA_RANGE.start, Buffer.from(group)]);
 }
 
 /** The group of a head's key. */
-export function groupOf(stored: Buffer): string {
-  return stored.toString('utf8', 1);
+export function groupOfMetadataKey(storedKey: Buffer): string {
+  return storedKey.toString('utf8', 1);
 }
 
 /** @throws RangeError for a space that is no integer of 0 to SPACE_MAX */
 export function rowKey(space: number, key: Buffer): Buffer {
-  const stored = Buffer.allocUnsafe(ROW_PREFIX_BYTES + key.length);
-  stored[0] = KIND.row;
-  stored.writeUIntBE(space, 1, SPACE_BYTES);
-  key.copy(stored, ROW_PREFIX_BYTES);
-  return stored;
+  const storedKey = Buffer.allocUnsafe(ROW_PREFIX_BYTES + key.length);
+  storedKey[0] = KEY_KIND.row;
+  storedKey.writeUIntBE(space, 1, SPACE_BYTES);
+  key.copy(storedKey, ROW_PREFIX_BYTES);
+  return storedKey;
 }
 
 /** The space of a row's key. */
-export function spaceOf(stored: Buffer): number {
-  return stored.readUIntBE(1, SPACE_BYTES);
+export function spaceOfRowKey(storedKey: Buffer): number {
+  return storedKey.readUIntBE(1, SPACE_BYTES);
 }
 
 /** The key of a row without its space; a view. */
-export function keyOf(stored: Buffer): Buffer {
-  return stored.subarray(ROW_PREFIX_BYTES);
+export function stripRowPrefix(storedKey: Buffer): Buffer {
+  return storedKey.subarray(ROW_PREFIX_BYTES);
 }
 
 /** Keys of all rows of a space behind `after`; null: of all rows. */
-export function rangeBehind(space: number, after: Buffer | null): KeyRange {
+export function rowRangeAfter(space: number, after: Buffer | null): KeyRange {
   // No key can sort between a key and the same key followed by a zero.
-  const start = after === null ? rowKey(space, NO_KEY) : Buffer.concat([rowKey(space, after), ZERO]);
-  return { start, end: space === SPACE_MAX ? ROW_RANGE.end : rowKey(space + 1, NO_KEY) };
+  const start = after === null ? rowKey(space, EMPTY_KEY) : Buffer.concat([rowKey(space, after), ZERO_BYTE]);
+  return { start, end: space === KEY_SPACE_MAX ? ROW_RANGE.end : rowKey(space + 1, EMPTY_KEY) };
 }
 
-const NO_KEY = Buffer.alloc(0);
-const ZERO = Buffer.alloc(1);
+const EMPTY_KEY = Buffer.alloc(0);
+const ZERO_BYTE = Buffer.alloc(1);
 
 /** A value with a checksum of its key and itself, so that a row in the wrong place is noticed too. */
-export function seal(stored: Buffer, value: Buffer, into = Buffer.allocUnsafe(sealedBytes(value))): Buffer {
-  into.writeUInt32BE(crc32(value, crc32(stored)), 0);
-  value.copy(into, CRC_BYTES);
-  return into;
+export function addChecksum(
+  storedKey: Buffer,
+  value: Buffer,
+  target = Buffer.allocUnsafe(checksummedLength(value)),
+): Buffer {
+  target.writeUInt32BE(crc32(value, crc32(storedKey)), 0);
+  value.copy(target, CRC_BYTES);
+  return target;
 }
 
-export function sealedBytes(value: Buffer): number {
+export function checksummedLength(value: Buffer): number {
   return CRC_BYTES + value.length;
 }
 
 /** The value in what `seal` returned; a view. @throws StorageError ROT when the value is damaged or belongs to another key */
-export function unseal(stored: Buffer, sealed: Buffer, path: string): Buffer {
-  const value = sealed.subarray(CRC_BYTES);
-  if (sealed.length < CRC_BYTES || sealed.readUInt32BE(0) !== crc32(value, crc32(stored)))
-    throw new StorageError('ROT', path, 0, `row ${stored.toString('hex', 0, 32)} fails its checksum`);
+export function verifyChecksum(storedKey: Buffer, checksummed: Buffer, path: string): Buffer {
+  const value = checksummed.subarray(CRC_BYTES);
+  if (checksummed.length < CRC_BYTES || checksummed.readUInt32BE(0) !== crc32(value, crc32(storedKey)))
+    throw new StorageError('ROT', path, 0, `row ${storedKey.toString('hex', 0, 32)} fails its checksum`);
   return value;
 }

@@ -5,113 +5,128 @@
 import { Worker } from 'node:worker_threads';
 import type { Head } from '../world/state-store.js';
 import type { Done, FileError } from '../world/world.js';
-import { errorOf, type Failure, failureOf, sizeOf } from './lmdb.js';
-import { SpareMemory } from './spare-memory.js';
-import { memoryOf, type Order, type Report, type SpaceRows, STATE, type WriterOptions } from './store-orders.js';
+import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
+import { RowBufferPool } from './spare-memory.js';
+import {
+  buffersOf,
+  type SpaceRows,
+  type StoreWorkerData,
+  WRITER_STATE,
+  type WriterReport,
+  type WriterRequest,
+} from './store-orders.js';
 
 /** Longest time that an exiting process waits for a transaction to be undone, ms. A running sync cannot be interrupted. */
-const EXIT_MS_MAX = 10_000;
+const EXIT_WAIT_MS_MAX = 10_000;
 
 /** The database must be open already. */
 export class StoreWriter {
   /** The memory of rows that are written. */
-  readonly spare = new SpareMemory();
+  readonly bufferPool = new RowBufferPool();
   #worker: Worker | undefined;
   readonly #state = new SharedArrayBuffer(4);
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #isCopyOnWrite: boolean;
   readonly #onPanic: () => void;
-  readonly #waiting = new Map<number, Done>();
-  #ids = 0;
-  #dead: FileError | null = null;
-  #gone = false;
-  #closed: () => void = () => {};
+  readonly #pending = new Map<number, Done>();
+  #nextId = 0;
+  #fatalError: FileError | null = null;
+  #hasExited = false;
+  #onClosed: () => void = () => {};
   /** As in StateStore. */
-  full = false;
+  isDiskFull = false;
   bytes: number;
 
   /** `onPanic` is called when the thread starts to wait for `reopen`, which happens only if `isCopyOnWrite`. */
-  constructor(folder: string, isCopyOnWrite: boolean, onPanic: () => void) {
-    this.#folder = folder;
+  constructor(directory: string, isCopyOnWrite: boolean, onPanic: () => void) {
+    this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
     this.#onPanic = onPanic;
-    this.bytes = sizeOf(folder);
+    this.bytes = databaseSize(directory);
   }
 
   /** Writes rows and a head in one transaction. The buffers of the rows are transferred to the thread. */
   commit(rows: readonly SpaceRows[], head: Head | null, done: Done): void {
-    this.#order({ order: 'commit', id: this.#ids++, rows, head }, done, memoryOf(rows));
+    this.#submit({ order: 'commit', id: this.#nextId++, rows, head }, done, buffersOf(rows));
   }
 
   drop(space: number, done: Done): void {
-    this.#order({ order: 'drop', id: this.#ids++, space }, done, []);
+    this.#submit({ order: 'drop', id: this.#nextId++, space }, done, []);
   }
 
   /** Lets the thread continue after a panic. The database must be open again. */
   reopen(): void {
-    this.#worker?.postMessage({ order: 'reopen' } satisfies Order);
+    this.#worker?.postMessage({ order: 'reopen' } satisfies WriterRequest);
   }
 
   /** Ends the thread once all orders are done, or given up because the disk is full. */
-  close(closed: () => void): void {
-    this.#closed = closed;
-    if (this.#gone || this.#worker === undefined) setImmediate(closed);
-    else this.#worker.postMessage({ order: 'close' } satisfies Order);
+  close(onClosed: () => void): void {
+    this.#onClosed = onClosed;
+    if (this.#hasExited || this.#worker === undefined) setImmediate(onClosed);
+    else this.#worker.postMessage({ order: 'close' } satisfies WriterRequest);
   }
 
-  #start(): Worker {
-    const workerData: WriterOptions = { folder: this.#folder, isCopyOnWrite: this.#isCopyOnWrite, state: this.#state };
+  #startWorker(): Worker {
+    const workerData: StoreWorkerData = {
+      directory: this.#directory,
+      isCopyOnWrite: this.#isCopyOnWrite,
+      state: this.#state,
+    };
     const worker = new Worker(new URL('./store-worker.js', import.meta.url), { workerData, execArgv: [] });
-    worker.on('message', (report: Report) => this.#hear(report));
-    worker.on('error', (error) => this.fail(failureOf(error)));
-    worker.once('exit', () => this.#ended());
-    process.on('exit', this.#stop);
+    worker.on('message', (report: WriterReport) => this.#onReport(report));
+    worker.on('error', (error) => this.fail(toStoreFailure(error)));
+    worker.once('exit', () => this.#onWorkerExit());
+    process.on('exit', this.#onProcessExit);
     return worker;
   }
 
   /** Fails all waiting orders and all later ones. */
-  fail(failure: Failure): void {
-    const dead = errorOf(failure, this.#folder);
-    this.#dead ??= dead;
-    const waiting = [...this.#waiting.values()];
-    this.#waiting.clear();
-    for (const done of waiting) done(dead);
+  fail(failure: StoreFailure): void {
+    const fatalError = toFileError(failure, this.#directory);
+    this.#fatalError ??= fatalError;
+    const callbacks = [...this.#pending.values()];
+    this.#pending.clear();
+    for (const done of callbacks) done(fatalError);
   }
 
-  #ended(): void {
-    process.off('exit', this.#stop);
-    this.#gone = true;
-    this.spare.close();
+  #onWorkerExit(): void {
+    process.off('exit', this.#onProcessExit);
+    this.#hasExited = true;
+    this.bufferPool.close();
     this.fail({ code: 'EIO', message: 'its writer thread has exited' });
-    this.#closed();
+    this.#onClosed();
   }
 
-  #order(order: Extract<Order, { readonly id: number }>, done: Done, handed: readonly ArrayBuffer[]): void {
-    const dead = this.#dead;
-    if (dead !== null) {
-      setImmediate(() => done(dead));
+  #submit(
+    request: Extract<WriterRequest, { readonly id: number }>,
+    done: Done,
+    transferList: readonly ArrayBuffer[],
+  ): void {
+    const fatalError = this.#fatalError;
+    if (fatalError !== null) {
+      setImmediate(() => done(fatalError));
       return;
     }
-    this.#waiting.set(order.id, done);
-    this.#worker ??= this.#start();
-    this.#worker.postMessage(order, handed);
+    this.#pending.set(request.id, done);
+    this.#worker ??= this.#startWorker();
+    this.#worker.postMessage(request, transferList);
   }
 
-  #hear(report: Report): void {
-    if (report.report === 'full') this.full = report.full;
+  #onReport(report: WriterReport): void {
+    if (report.report === 'full') this.isDiskFull = report.full;
     if (report.report === 'panic') this.#onPanic();
     if (report.report !== 'over') return;
-    const done = this.#waiting.get(report.id);
-    this.#waiting.delete(report.id);
+    const done = this.#pending.get(report.id);
+    this.#pending.delete(report.id);
     this.bytes = report.bytes;
-    this.spare.keep(report.memory);
-    done?.(report.failure && errorOf(report.failure, this.#folder));
+    this.bufferPool.recycle(report.memory);
+    done?.(report.failure && toFileError(report.failure, this.#directory));
   }
 
   /** Called when the process exits. */
-  readonly #stop = (): void => {
+  readonly #onProcessExit = (): void => {
     const state = new Int32Array(this.#state);
-    const was = Atomics.exchange(state, 0, STATE.stop);
-    if (was === STATE.writing) Atomics.wait(state, 0, STATE.stop, EXIT_MS_MAX);
+    const previous = Atomics.exchange(state, 0, WRITER_STATE.stop);
+    if (previous === WRITER_STATE.writing) Atomics.wait(state, 0, WRITER_STATE.stop, EXIT_WAIT_MS_MAX);
   };
 }

@@ -10,7 +10,7 @@ import { allMembers, isQuorum, isVoter } from '../../node/raft/quorum.js';
 import { lastIndexOf } from '../../node/raft/run.js';
 import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import type { CheckpointHead } from '../../node/storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import type { Message } from '../../protocol/messages.js';
 import { GroupFacts, type GroupWitness } from './group-facts.js';
 import { BrokenPromise } from './promise.js';
@@ -133,7 +133,7 @@ export class Judge {
    * From now on, a checkpoint of a node survives a power cut. So the term in which its last entry was committed has to be durable: only leaders of that or a
    * later term have everything that the checkpoint covers. @throws BrokenPromise
    */
-  checkpointed(id: string, group: string, { index, configuration }: CheckpointHead): void {
+  checkpointed(id: string, group: string, { index, configuration }: CheckpointMetadata): void {
     this.#factsOf(group).checkpointed(id, index, configuration);
     // The log of an older copy is checked only once the node knows that it begins anew.
     if (this.#court.isOlder(id)) return;

@@ -2,7 +2,7 @@
 
 import type { Node } from '../../node/node.js';
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
-import { type CheckpointHead, decodeHead } from '../../node/storage/checkpoint-head.js';
+import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import type { FileError, World } from '../../node/world/world.js';
@@ -147,19 +147,19 @@ export class Machine {
   segments(): string[] {
     const folder = `/${this.id}/log/`;
     const paths = this.disk.paths().filter((path) => path.startsWith(folder));
-    return paths.filter((path) => parseSegmentName(path.slice(folder.length))?.finished);
+    return paths.filter((path) => parseSegmentName(path.slice(folder.length))?.isComplete);
   }
 
   /** The checkpoint of a group that the node would have after a power cut. */
-  checkpoint(group: string): CheckpointHead | undefined {
+  checkpoint(group: string): CheckpointMetadata | undefined {
     const bytes = this.stores.flushed(this.#store).heads.get(group);
-    return bytes && decodeHead(bytes);
+    return bytes && decodeCheckpointMetadata(bytes);
   }
 
   /** Number of spaces in the state store whose rows belong to no checkpoint. */
   leftOver(): number {
     const { heads, spaces } = this.stores.flushed(this.#store);
-    const named = new Set([...heads.values()].map((bytes) => decodeHead(bytes).space));
+    const named = new Set([...heads.values()].map((bytes) => decodeCheckpointMetadata(bytes).space));
     return [...spaces.keys()].filter((space) => !named.has(space)).length;
   }
 

@@ -1,7 +1,7 @@
 /** Faults of checkpoints, of snapshots on their way, and of the data on a disk. */
 import { toProposal } from '../../node/replicas/replica.js';
 import { encodeTickEntry } from '../../node/services/entry.js';
-import { HEADER_BYTES } from '../../node/storage/segment.js';
+import { SEGMENT_HEADER_BYTES } from '../../node/storage/segment.js';
 import type { SimulatedCluster } from './cluster.js';
 import { between, block, type Mischief, node, nothing, type Stage } from './stage.js';
 
@@ -244,7 +244,7 @@ function segments(cluster: SimulatedCluster, id: string): string[] {
   const isUsed = (path: string) =>
     disk
       .contents(path)
-      .subarray(HEADER_BYTES)
+      .subarray(SEGMENT_HEADER_BYTES)
       .some((byte) => byte !== 0);
   return cluster.machine(id).segments().filter(isUsed);
 }

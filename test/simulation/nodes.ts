@@ -11,7 +11,7 @@ import { decodeEntry } from '../../node/services/entry.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
-import { decodeHead } from '../../node/storage/checkpoint-head.js';
+import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import type { Head } from '../../node/world/state-store.js';
 import type { FileError } from '../../node/world/world.js';
 import type { Scheduler } from '../../protocol/env.js';
@@ -437,7 +437,7 @@ export class SimulatedNodes extends SimulatedWorld {
     const disk = new SimulatedDisk(scheduler);
     disk.faults.count = (fault) => this.count(fault);
     const written = (head: Head, state: State) => {
-      this.judge.checkpointed(id, head.group, decodeHead(head.bytes));
+      this.judge.checkpointed(id, head.group, decodeCheckpointMetadata(head.bytes));
       this.written(id, head, state);
     };
     return { disk, stores: new SimStores({ scheduler, random: this.random, faults: disk.faults, written }) };

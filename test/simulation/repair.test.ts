@@ -1,7 +1,7 @@
 /** Repair: a node whose disk has lost some of its data refills from the others. Until that is complete, it has no vote, and says so. */
 import { basename } from 'node:path';
 import { expect } from 'chai';
-import type { LogPlace } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/log.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { agreed, drained, Load, lead, running, SMALL, SOON_MS } from './words.js';
@@ -95,7 +95,7 @@ describe('repair of a node with a corrupt disk', () => {
       const log = cluster.replica('n3', group)?.raft.log;
       const next = log?.batchAt((cluster.machine('n3').checkpoint(group)?.index ?? 0) + 1);
       return (
-        next === undefined || (next.location as LogPlace | null)?.segment !== Number.parseInt(basename(oldest()), 10)
+        next === undefined || (next.location as LogLocation | null)?.segment !== Number.parseInt(basename(oldest()), 10)
       );
     };
     while (!isWritten('c') || !isWritten('s0')) await load.flows(5);

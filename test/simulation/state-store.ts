@@ -1,6 +1,6 @@
 /** A simulated state store, as opened by one process. A transaction is first written, then flushed, then reported. */
 
-import { rowKey, seal } from '../../node/storage/store-rows.js';
+import { addChecksum, rowKey } from '../../node/storage/store-rows.js';
 import { eachPackedRow } from '../../node/world/packed-rows.js';
 import type { Head, RowReader, StateStore, StoredRow, StoreWrite } from '../../node/world/state-store.js';
 import type { Done, FileError } from '../../node/world/world.js';
@@ -114,7 +114,7 @@ export class SimStore implements StateStore {
         const changes = spaces.get(space) ?? new Map<string, Change>();
         spaces.set(space, changes);
         eachPackedRow(handedOver(packed), (key, value) => {
-          const sealed = value && seal(rowKey(space, key), value);
+          const sealed = value && addChecksum(rowKey(space, key), value);
           changes.set(key.toString('latin1'), { key: Buffer.from(key), sealed });
         });
       },

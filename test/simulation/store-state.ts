@@ -1,6 +1,6 @@
 /** The content of a simulated state store at one moment. It never changes, so readers and media can share it. */
 
-import { rowKey, unseal } from '../../node/storage/store-rows.js';
+import { rowKey, verifyChecksum } from '../../node/storage/store-rows.js';
 import type { Head } from '../../node/world/state-store.js';
 
 /** A stored row. */
@@ -64,5 +64,5 @@ export function bytesOf(state: State): number {
 
 /** The value of a row. @throws StorageError ROT */
 export function checkedValue(space: number, { key, sealed }: Stored, path: string): Buffer {
-  return Buffer.from(unseal(rowKey(space, key), sealed, path));
+  return Buffer.from(verifyChecksum(rowKey(space, key), sealed, path));
 }

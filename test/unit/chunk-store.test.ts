@@ -7,7 +7,7 @@ import { matchesChunkHash } from '../../node/files/chunks.js';
 import type { ChunkLocation } from '../../node/files/places.js';
 import { groupIntoRanges } from '../../node/files/stretches.js';
 import { hashToString } from '../../node/services/files/rows.js';
-import { makeDurableFolder } from '../../node/storage/folder.js';
+import { makeDurableDirectory } from '../../node/storage/folder.js';
 import { sha256 } from '../simulation/file-client.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { seeded, VirtualTime } from './virtual-time.js';
@@ -28,7 +28,7 @@ class StoreWorld {
   store: ChunkStore;
 
   constructor() {
-    makeDurableFolder(this.disk.mount(), dirname(FOLDER), () => {});
+    makeDurableDirectory(this.disk.mount(), dirname(FOLDER), () => {});
     this.time.settle();
     this.store = this.#open();
   }

@@ -143,7 +143,7 @@ if (process.platform === 'linux')
     it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
       const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
       try {
-        const options = { files: realFiles, scheduler: realEnv().scheduler, folder, id: 1, size: 4096 };
+        const options = { files: realFiles, scheduler: realEnv().scheduler, directory: folder, id: 1, size: 4096 };
         const { path, file } = (await call<Segment | null>((done) => createSegment(options, done))) as Segment;
         const flags = flagsOf(path);
         await call<void>((done) => file.close(done));

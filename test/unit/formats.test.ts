@@ -7,7 +7,7 @@ import { createShardMachine } from '../../node/services/machines.js';
 import { ROWS_VERSION } from '../../node/services/part.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import { Tables } from '../../node/services/tables.js';
-import { decodeHead, encodeHead } from '../../node/storage/checkpoint-head.js';
+import { decodeCheckpointMetadata, encodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import { answer, envelopeOf, valueBytes } from './replica.js';
 
 const { oldest, newest } = ROWS_VERSION;
@@ -20,11 +20,11 @@ describe('row format version', () => {
 
   it('reads checkpoint metadata of every supported version', () => {
     for (let rows = oldest; rows <= newest; rows++)
-      expect(decodeHead(encodeHead(headOf(rows)))).to.deep.equal(headOf(rows));
+      expect(decodeCheckpointMetadata(encodeCheckpointMetadata(headOf(rows)))).to.deep.equal(headOf(rows));
   });
 
   it('rejects a newer version, and names the release to run instead', () => {
-    expect(() => decodeHead(encodeHead(headOf(newest + 1)))).to.throw(
+    expect(() => decodeCheckpointMetadata(encodeCheckpointMetadata(headOf(newest + 1)))).to.throw(
       `the checkpoint has rows of version ${newest + 1}, but this release reads versions ${oldest} to ${newest}. Run the version of Concord that wrote it, or a newer one`,
     );
   });

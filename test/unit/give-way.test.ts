@@ -1,13 +1,13 @@
 /** The priority of the thread that writes the state. */
 import { expect } from 'chai';
-import { giveWay } from '../../node/storage/store-orders.js';
+import { lowerThreadPriority } from '../../node/storage/store-orders.js';
 
 describe("priority of the state store's writer thread", () => {
   if (process.platform !== 'linux') return;
 
   /** A system as it is for others than root. Gives the priority that the thread has at the end. */
   function priority(niceness: number, allowed = true): number {
-    giveWay({
+    lowerThreadPriority({
       getPriority: () => niceness,
       setPriority: (wanted: number) => {
         if (!allowed || wanted < niceness) throw new Error('EACCES');

@@ -8,7 +8,7 @@ import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../.
 import { type CommandWaiter, type Replica, toProposal } from '../../node/replicas/replica.js';
 import { ReadHandler } from '../../node/requests/reads.js';
 import { encodeCommandEntry } from '../../node/services/entry.js';
-import type { Recovered } from '../../node/storage/log.js';
+import type { RecoveredGroups } from '../../node/storage/log.js';
 import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
@@ -96,7 +96,7 @@ export class GroupsWorld {
   ) {
     const random = seededRandom(1);
     for (const self of ids) {
-      const recoveredLog: Recovered<RecoveredEntryBatch> = new Map();
+      const recoveredLog: RecoveredGroups<RecoveredEntryBatch> = new Map();
       this.nodes.set(
         self,
         new Groups(

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { StateLoader } from '../../node/checkpoints/loading.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import type { CheckpointHead } from '../../node/storage/checkpoint-head.js';
+import type { CheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 
-const HEAD = {} as CheckpointHead;
+const HEAD = {} as CheckpointMetadata;
 
 class FakeReplica {
   readonly raft = { id: '', isLeader: false };

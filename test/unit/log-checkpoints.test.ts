@@ -42,7 +42,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
   it('resumes in the middle of an entry batch, whose bytes stay at the same location', () => {
     const [location] = world.append([run('c', 1, 9, { term: 3 })]);
     checkpoint('c', 5, 3).crash().open();
-    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 6, count: 4, term: 3, location }]);
+    expect(world.recovered.get('c')?.batches).to.deep.equal([{ group: 'c', first: 6, count: 4, term: 3, location }]);
     if (location) expect(world.read(location)).to.deep.equal(run('c', 1, 9, { term: 3 }).bytes);
   });
 
@@ -109,11 +109,11 @@ describe('write-ahead log recovery after a checkpoint', () => {
           world = new LogWorld(4096).open();
           world.append([run('c', 1, 9, { fill: 2900 })]);
           checkpoint('c', 5, 2).crash().open();
-          const runs = [run('c', 6, 1, { term: 2, fill: 900 })];
-          world.log.append({ states: [], starts: [], runs }, () => {});
+          const entryBatches = [run('c', 6, 1, { term: 2, fill: 900 })];
+          world.log.append({ hardStates: [], starts: [], entryBatches }, () => {});
           for (let i = 0; i < steps; i++) world.time.step();
           world.crash({ seed }).open();
-          const left = world.recovered.get('c')?.runs.map(({ first, term }) => `${first} of term ${term}`);
+          const left = world.recovered.get('c')?.batches.map(({ first, term }) => `${first} of term ${term}`);
           expect(left?.join()).to.be.oneOf(['', '6 of term 2']);
         }
     });
@@ -261,7 +261,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
         .remove(6)
         .put(4, end, Buffer.alloc(4096 - end))
         .open();
-      expect(world.recovered.get('c')?.runs).to.have.length(1);
+      expect(world.recovered.get('c')?.batches).to.have.length(1);
       world.kill();
       for (const [from, to] of [
         [512, end],

@@ -1,7 +1,7 @@
 /** The log on a full copy-on-write file system, where overwriting a preallocated segment can fail for lack of space. */
 import { constants } from 'node:os';
 import { expect } from 'chai';
-import { failureOf } from '../../node/storage/lmdb.js';
+import { toStoreFailure } from '../../node/storage/lmdb.js';
 import { isFull } from '../../node/world/world.js';
 import { LogWorld, run, summary, type TestRun } from './log-world.js';
 
@@ -11,7 +11,7 @@ describe('exceeded disk quota', () => {
   it('counts as a full disk, although Node.js has no name for the error', () => {
     const errno = -constants.errno.EDQUOT;
     const error = Object.assign(new Error('write failed'), { errno, code: `Unknown system error ${errno}` });
-    expect([isFull(error), isFull(failureOf(error))]).to.deep.equal([true, true]);
+    expect([isFull(error), isFull(toStoreFailure(error))]).to.deep.equal([true, true]);
   });
 });
 
@@ -27,7 +27,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
   /** Starts an append. The returned function tells whether it was acknowledged. */
   const append = (appended: TestRun) => {
     let isAcknowledged = false;
-    world.log.append({ states: [], starts: [], runs: [appended] }, () => {
+    world.log.append({ hardStates: [], starts: [], entryBatches: [appended] }, () => {
       isAcknowledged = true;
     });
     return () => isAcknowledged;
@@ -39,10 +39,10 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       world.disk.faults.fail({ operation, code, times: ALWAYS });
       const isAcknowledged = append(run('c', 2));
       world.time.pass(5000);
-      expect([isAcknowledged(), world.log.space()]).to.deep.equal([false, 'full']);
+      expect([isAcknowledged(), world.log.spaceStatus()]).to.deep.equal([false, 'full']);
       world.disk.faults.heal();
       world.time.pass(2000);
-      expect([isAcknowledged(), world.log.space(), world.fatal]).to.deep.equal([true, 'ok', []]);
+      expect([isAcknowledged(), world.log.spaceStatus(), world.fatal]).to.deep.equal([true, 'ok', []]);
       world.crash().open();
       expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
     }
@@ -73,10 +73,10 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     const isAcknowledged = append(run('c', 2));
     world.time.pass(5000);
-    expect([isAcknowledged(), world.log.space(), world.names()]).to.deep.equal([true, 'low', ['0000000001.log']]);
+    expect([isAcknowledged(), world.log.spaceStatus(), world.names()]).to.deep.equal([true, 'low', ['0000000001.log']]);
     world.disk.faults.leave(2 * world.segment_bytes);
     world.time.pass(1000);
-    expect([world.log.space(), world.names().length]).to.deep.equal(['ok', 2]);
+    expect([world.log.spaceStatus(), world.names().length]).to.deep.equal(['ok', 2]);
   });
 
   it('treats an I/O error during a retried write as fatal', () => {

@@ -1,6 +1,6 @@
 /** The log on a disk that is full, fails or lies: it waits, ends or refuses, and never says what is not so. */
 import { expect } from 'chai';
-import type { LogPlace } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/log.js';
 import { LogWorld, run, summary } from './log-world.js';
 
 describe('write-ahead log under disk faults', () => {
@@ -19,30 +19,30 @@ describe('write-ahead log under disk faults', () => {
 
     it('reports space as low, then as full, and resumes automatically when space is freed', () => {
       fill();
-      expect(world.log.space()).to.equal('low');
+      expect(world.log.spaceStatus()).to.equal('low');
       let next = 1;
-      while (world.log.space() === 'low') world.append([run('c', next++, 1, { fill: 400 })]);
-      expect(world.log.space()).to.equal('full');
+      while (world.log.spaceStatus() === 'low') world.append([run('c', next++, 1, { fill: 400 })]);
+      expect(world.log.spaceStatus()).to.equal('full');
       world.disk.faults.heal();
       world.time.pass(1000);
-      expect(world.log.space()).to.equal('ok');
+      expect(world.log.spaceStatus()).to.equal('ok');
       for (let i = 0; i < 20; i++) world.append([run('c', next++, 1, { fill: 400 })]);
       world.crash().open();
-      expect(world.recovered.get('c')?.runs).to.have.length(next - 1);
+      expect(world.recovered.get('c')?.batches).to.have.length(next - 1);
       expect(world.fatal).to.deep.equal([]);
     });
 
     it('delays an append that needs a new segment, and loses nothing', () => {
       fill();
       let durable = false;
-      world.log.append({ states: [], starts: [], runs: [run('c', 1, 1, { fill: 7800 })] }, () => {
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 1, 1, { fill: 7800 })] }, () => {
         durable = true;
       });
       world.time.pass(5000);
-      expect([durable, world.log.space()]).to.deep.equal([false, 'full']);
+      expect([durable, world.log.spaceStatus()]).to.deep.equal([false, 'full']);
       world.disk.faults.heal();
       world.time.pass(1000);
-      expect([durable, world.log.space()]).to.deep.equal([true, 'ok']);
+      expect([durable, world.log.spaceStatus()]).to.deep.equal([true, 'ok']);
       world.crash().open();
       expect(summary(world.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
     });
@@ -54,7 +54,7 @@ describe('write-ahead log under disk faults', () => {
       world.disk.faults.heal();
       world.time.pass(1000);
       expect(world.names()).to.deep.equal(['0000000001.log', '0000000002.log']);
-      expect(world.log.space()).to.equal('ok');
+      expect(world.log.spaceStatus()).to.equal('ok');
     });
 
     it('leaves the remaining free space unused while it waits', () => {
@@ -67,9 +67,9 @@ describe('write-ahead log under disk faults', () => {
       world.disk.faults.fail({ operation: 'open', path: '0000000002', code: 'EMFILE' });
       world.open();
       world.time.pass(0);
-      expect(world.log.space()).to.equal('low');
+      expect(world.log.spaceStatus()).to.equal('low');
       world.time.pass(1000);
-      expect([world.log.space(), world.fatal.length]).to.deep.equal(['ok', 0]);
+      expect([world.log.spaceStatus(), world.fatal.length]).to.deep.equal(['ok', 0]);
     });
 
     it('fails with ENOSPC if there is no space to create a new log', () => {
@@ -90,11 +90,12 @@ describe('write-ahead log under disk faults', () => {
         world.append([run('c', 1)]);
         world.disk.faults.fail({ operation, code: 'EIO' });
         let answered = false;
-        world.log.append({ states: [], starts: [], runs: [run('c', 2)] }, () => {
+        world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 2)] }, () => {
           answered = true;
         });
         world.time.pass(5000);
-        const append = () => world.log.append({ states: [], starts: [], runs: [run('c', 3)] }, () => assertNever());
+        const append = () =>
+          world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 3)] }, () => assertNever());
         append();
         append();
         world.time.pass(5000);
@@ -116,11 +117,11 @@ describe('write-ahead log under disk faults', () => {
         world.append([run('c', 1, 1, { fill: 7000 })]);
         world.disk.faults.fail({ operation: 'write', path: '0000000003', code: 'EIO' });
         world.disk.faults.slow({ operation: 'write', path: '0000000003', ms: 20 });
-        world.log.append({ states: [], starts: [], runs: [run('c', 2, 1, { fill: 7000 })] }, () => {
+        world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 2, 1, { fill: 7000 })] }, () => {
           // Now segment 3 is being made.
           world.disk.faults.slow({ operation: 'sync', path: '0000000002', ms: 50 });
           if (sync === 'fails too') world.disk.faults.fail({ operation: 'sync', path: '0000000002', code: 'EIO' });
-          world.log.append({ states: [], starts: [], runs: [run('c', 3)] }, () => assertNever());
+          world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 3)] }, () => assertNever());
         });
         world.time.pass(30);
         expect(world.fatal.map((error) => error.message)).to.deep.equal(['EIO: /data/n1/log/0000000003.tmp']);
@@ -132,7 +133,7 @@ describe('write-ahead log under disk faults', () => {
       world.open();
       world.append([run('c', 1)]);
       world.disk.faults.fail({ operation: 'sync', code: 'EIO' });
-      world.log.append({ states: [], starts: [], runs: [run('c', 2)] }, () => {});
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 2)] }, () => {});
       world.time.settle();
       world.kill().open();
       const seen = summary(world.recovered);
@@ -142,21 +143,21 @@ describe('write-ahead log under disk faults', () => {
     });
 
     it('opens after power failures in each of the last two segments, with an interrupted recovery in between', () => {
-      const words = { states: [], starts: [] };
+      const words = { hardStates: [], starts: [] };
       for (let seed = 1; seed <= 40; seed++)
         for (let steps = 0; steps < 24; steps += 2) {
           world = new LogWorld().open();
           world.append([run('c', 1, 1, { fill: 5000 })]);
           world.disk.faults.slow({ operation: 'write', path: '0000000002', ms: 20 });
-          world.log.append({ ...words, runs: [run('c', 2, 1, { fill: 4000 })] }, () => assertNever());
+          world.log.append({ ...words, entryBatches: [run('c', 2, 1, { fill: 4000 })] }, () => assertNever());
           world.time.pass(5);
           world.disk.faults.hasten();
           world.crash({ seed }).tryOpen();
           for (let i = 0; i < steps; i++) world.time.step();
           world.kill().tryOpen();
           while (!world.isOpen) if (!world.time.step()) assertNever();
-          const next = (world.recovered.get('c')?.runs.length ?? 0) + 1;
-          world.log.append({ ...words, runs: [run('c', next, 1, { fill: 1500 })] }, () => {});
+          const next = (world.recovered.get('c')?.batches.length ?? 0) + 1;
+          world.log.append({ ...words, entryBatches: [run('c', next, 1, { fill: 1500 })] }, () => {});
           for (let i = 0; i < seed % 5; i++) world.time.step();
           world.crash({ seed: seed + 100 }).open();
         }
@@ -166,14 +167,14 @@ describe('write-ahead log under disk faults', () => {
       world.open();
       const [place] = world.append([run('c', 1)]);
       world.disk.faults.fail({ operation: 'read', code: 'EIO' });
-      expect(world.read(place as LogPlace)).to.equal('EIO');
-      expect(world.read(place as LogPlace)).to.be.instanceOf(Buffer);
+      expect(world.read(place as LogLocation)).to.equal('EIO');
+      expect(world.read(place as LogLocation)).to.be.instanceOf(Buffer);
       expect(world.fatal).to.deep.equal([]);
     });
 
     it('detects any flipped bit in a record when reading it', () => {
       world.open();
-      const [place] = world.append([run('c', 1)]) as [LogPlace];
+      const [place] = world.append([run('c', 1)]) as [LogLocation];
       for (let bit = place.offset * 8; bit < (place.offset + place.length) * 8; bit++) {
         world.disk.flip(world.path(1), bit);
         expect(world.read(place)).to.equal('ROT');
@@ -183,7 +184,7 @@ describe('write-ahead log under disk faults', () => {
 
     it('detects a valid record that is stored at the wrong offset or in the wrong segment', () => {
       world.open();
-      const [place] = world.append([run('c', 1)]) as [LogPlace];
+      const [place] = world.append([run('c', 1)]) as [LogLocation];
       const record = world.contents(1).subarray(place.offset, place.offset + place.length);
       world.put(1, 4096, record).put(2, place.offset, record);
       expect(world.read(place)).to.be.instanceOf(Buffer);

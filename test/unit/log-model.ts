@@ -1,11 +1,11 @@
 /** What a log has to hold of its groups, told in the plainest way: every entry by itself. For the property test of the log. */
-import type { CheckpointEntry, LogPlace, Start } from '../../node/storage/log.js';
+import type { CheckpointEntry, LogLocation, StartRecord } from '../../node/storage/log.js';
 import type { TestRun } from './log-world.js';
 
 export interface ModelEntry {
   readonly term: number;
   /** null for one that is on its way to the disk. */
-  readonly place: LogPlace | null;
+  readonly place: LogLocation | null;
 }
 
 export class GroupModel {
@@ -29,12 +29,12 @@ export class GroupModel {
   }
 
   /** A snapshot stands in for the log. */
-  start({ index, term }: Start | CheckpointEntry): void {
+  start({ index, term }: StartRecord | CheckpointEntry): void {
     const keeps = this.entries.get(index)?.term === term;
     for (const at of [...this.entries.keys()]) if (!keeps || at <= index) this.entries.delete(at);
   }
 
-  run({ first, count, term }: TestRun, place: LogPlace | null): void {
+  run({ first, count, term }: TestRun, place: LogLocation | null): void {
     for (const at of [...this.entries.keys()]) if (at >= first) this.entries.delete(at);
     for (let at = first; at < first + count; at++) this.entries.set(at, { term, place });
   }

@@ -1,7 +1,7 @@
 /** The log against a model, through any history of appends, checkpoints, snapshots, releases, deaths and power cuts. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { Start } from '../../node/storage/log.js';
+import type { StartRecord } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import { GroupModel } from './log-model.js';
 import { describeRun, LogWorld, run, type TestRun } from './log-world.js';
@@ -90,7 +90,7 @@ class Trial {
     const entry = this.#run(one.snapshot === null ? one.append : { ...one.append, group: one.snapshot.group, back: 0 });
     this.#apply(entry, null);
     let promised = false;
-    world.log.append({ states: [], starts, runs: [entry] }, () => {
+    world.log.append({ hardStates: [], starts, entryBatches: [entry] }, () => {
       promised = true;
     });
     for (let i = 0; i < one.steps; i++) world.time.step();
@@ -106,7 +106,7 @@ class Trial {
       expect(this.#terms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
         model.behindCheckpoint(),
       );
-      const runs = world.recovered.get(name)?.runs ?? [];
+      const runs = world.recovered.get(name)?.batches ?? [];
       if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, location } of runs)
         for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
@@ -125,7 +125,7 @@ class Trial {
     const [oldest = 0] = ids;
     expect(oldest).to.equal(Math.min(newest, ...needed));
     expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
-    expect(world.log.pinned() === null).to.equal(oldest === newest);
+    expect(world.log.findPin() === null).to.equal(oldest === newest);
   }
 
   /** Nothing that is not released is lost. */
@@ -143,7 +143,7 @@ class Trial {
   }
 
   /** A snapshot comes into the checkpoint. */
-  #take({ group, ahead, same }: Snapshot): Start {
+  #take({ group, ahead, same }: Snapshot): StartRecord {
     const model = this.#model(group);
     const index = model.checkpoint.index + ahead;
     const there = model.entries.get(index)?.term;
@@ -172,7 +172,7 @@ class Trial {
   }
 
   #terms(group: string): number[] {
-    const runs = this.world.recovered.get(group)?.runs ?? [];
+    const runs = this.world.recovered.get(group)?.batches ?? [];
     return runs.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
   }
 

@@ -12,7 +12,7 @@ function threeBatches(): { world: LogWorld; end: number[] } {
   const end = [SECTOR];
   const append = (...args: Parameters<LogWorld['append']>) => {
     world.append(...args);
-    end.push(SECTOR + world.log.bytes() - SECTOR);
+    end.push(SECTOR + world.log.usedBytes() - SECTOR);
   };
   append([run('c', 1, 2)], [{ group: 'c', term: 1, vote: 'n1' }]);
   append([run('c', 3, 1), run('s0', 1, 4)]);
@@ -56,7 +56,7 @@ describe('write-ahead log recovery', () => {
       expect(world.contents(1).subarray(0, from).equals(image.subarray(0, from)), 'earlier batches').to.equal(true);
       expect(isZero(world.contents(1).subarray(from)), 'cleared durably').to.equal(true);
       world.open();
-      expect(world.log.bytes()).to.equal(from);
+      expect(world.log.usedBytes()).to.equal(from);
       world.append([run('c', 4, 1), run('c', 5, 1)]);
       world.crash().open();
       expect(summary(world.recovered)).to.deep.equal({ ...BEFORE, c: 'term 1 for n1, 1-2 3-3 4-4 5-5' });
@@ -105,7 +105,7 @@ describe('write-ahead log recovery', () => {
       expect(outcome.error?.message).to.contain('EIO');
       expect(world.isOpen, 'the torn batch could not be erased').to.equal(false);
       world.kill().open();
-      expect(world.log.bytes()).to.equal(from);
+      expect(world.log.usedBytes()).to.equal(from);
       world.append([run('c', 4, 1)]);
       world.crash().open();
       expect(summary(world.recovered)).to.deep.equal({ ...BEFORE, c: 'term 1 for n1, 1-2 3-3 4-4' });
@@ -115,7 +115,7 @@ describe('write-ahead log recovery', () => {
     function newSegment(): { world: LogWorld; last: number } {
       const { world } = threeBatches();
       let last = 4;
-      while (world.log.bytes() <= SEGMENT) world.append([run('c', ++last, 1, { fill: 1500 })]);
+      while (world.log.usedBytes() <= SEGMENT) world.append([run('c', ++last, 1, { fill: 1500 })]);
       return { world, last };
     }
 
@@ -129,23 +129,23 @@ describe('write-ahead log recovery', () => {
     it('discards a torn first write batch of a new segment, and also a torn retry', () => {
       const { world, last: next } = newSegmentCut();
       for (const size of [1500, SEGMENT]) {
-        world.log.append({ states: [], starts: [], runs: [run('c', next, 1, { fill: size })] }, () => {});
+        world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', next, 1, { fill: size })] }, () => {});
         world.crash().open();
-        expect(world.recovered.get('c')?.runs.at(-1)).to.include({ first: next - 1 });
+        expect(world.recovered.get('c')?.batches.at(-1)).to.include({ first: next - 1 });
       }
       world.append([run('c', next)]);
       world.crash().open();
-      expect(world.recovered.get('c')?.runs.at(-1)).to.include({ first: next });
+      expect(world.recovered.get('c')?.batches.at(-1)).to.include({ first: next });
     });
 
     it('discards a torn first write batch of a new segment, and rewrites the hard states there', () => {
       const { world, last: next } = newSegmentCut();
-      expect(world.recovered.get('c')?.runs.at(-1)).to.include({ first: next - 1 });
+      expect(world.recovered.get('c')?.batches.at(-1)).to.include({ first: next - 1 });
       expect(isZero(world.contents(2).subarray(SECTOR))).to.equal(true);
       world.append([run('c', next, 1, { fill: 1500 })]);
       world.crash().open();
       expect(world.recovered.get('c')).to.deep.include({ term: 1, vote: 'n1' });
-      const last = world.recovered.get('c')?.runs.at(-1);
+      const last = world.recovered.get('c')?.batches.at(-1);
       expect([last?.first, last?.location.segment]).to.deep.equal([next, 2]);
       const states = Buffer.from('c\0\0\0\0\0\x01n1', 'latin1');
       expect(world.contents(2).includes(states), 'hard states at the start of the segment').to.equal(true);

@@ -1,6 +1,6 @@
 /** Log that is given back: what nobody needs goes from the front, what anybody needs stays, whatever happens meanwhile. */
 import { expect } from 'chai';
-import type { LogPlace } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import { LogWorld, run, summary, vote } from './log-world.js';
 
@@ -11,8 +11,8 @@ describe('write-ahead log compaction', () => {
   });
 
   /** Appends entries of `group` from `first` on, two a segment; their places. */
-  const appendMany = (group: string, first: number, count: number): LogPlace[] => {
-    const places: LogPlace[] = [];
+  const appendMany = (group: string, first: number, count: number): LogLocation[] => {
+    const places: LogLocation[] = [];
     for (let i = first; i < first + count; i++) places.push(...world.append([run(group, i, 1, { fill: 1300 })]));
     return places;
   };
@@ -35,25 +35,25 @@ describe('write-ahead log compaction', () => {
   });
 
   it('excludes deleted segments from the log size', () => {
-    const empty = world.log.bytes();
+    const empty = world.log.usedBytes();
     appendMany('c', 1, 2);
-    const two = world.log.bytes() - empty;
+    const two = world.log.usedBytes() - empty;
     appendMany('c', 3, 6);
-    const all = world.log.bytes();
+    const all = world.log.usedBytes();
     release('c', 4);
-    expect(all - world.log.bytes()).to.equal(2 * (two + 512));
-    const left = world.log.bytes();
+    expect(all - world.log.usedBytes()).to.equal(2 * (two + 512));
+    const left = world.log.usedBytes();
     checkpoint('c', 4);
     world.crash().open();
-    expect(world.log.bytes()).to.equal(left);
+    expect(world.log.usedBytes()).to.equal(left);
   });
 
   it('never deletes the active segment', () => {
     const places = appendMany('c', 1, 10);
     release('c', 10);
     expect(segments()).to.deep.equal([5, 6]);
-    expect(world.log.pinned()).to.equal(null);
-    expect(world.read(places[9] as LogPlace)).to.be.instanceOf(Buffer);
+    expect(world.log.findPin()).to.equal(null);
+    expect(world.read(places[9] as LogLocation)).to.be.instanceOf(Buffer);
     release('c', 11);
     appendMany('c', 11, 4);
     expect(segments()).to.deep.equal([6, 7, 8]);
@@ -63,16 +63,16 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 2);
     appendMany('s0', 1, 3);
     appendMany('c', 3, 6);
-    const all = world.log.bytes();
-    expect(world.log.pinned()).to.deep.equal({ group: 'c', index: 2, bytes: all });
+    const all = world.log.usedBytes();
+    expect(world.log.findPin()).to.deep.equal({ group: 'c', index: 2, bytes: all });
     world.log.release('c', 8);
-    const told = world.log.pinned();
+    const told = world.log.findPin();
     world.time.settle();
     expect(segments()[0]).to.equal(2);
-    expect(world.log.pinned()).to.deep.equal({ group: 's0', index: 2, bytes: world.log.bytes() });
-    expect(told, 'the same result before the segment was deleted').to.deep.equal(world.log.pinned());
+    expect(world.log.findPin()).to.deep.equal({ group: 's0', index: 2, bytes: world.log.usedBytes() });
+    expect(told, 'the same result before the segment was deleted').to.deep.equal(world.log.findPin());
     release('s0', 2);
-    expect(world.log.pinned()).to.deep.equal({ group: 's0', index: 3, bytes: world.log.bytes() });
+    expect(world.log.findPin()).to.deep.equal({ group: 's0', index: 3, bytes: world.log.usedBytes() });
   });
 
   it("deletes an idle Raft group's segment once that group releases its entries", () => {
@@ -90,7 +90,7 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 4);
     release('c', 4);
     release('idle', 2);
-    expect(world.log.pinned()).to.include({ group: 'idle', index: 3 });
+    expect(world.log.findPin()).to.include({ group: 'idle', index: 3 });
     release('idle', 3);
     expect(segments()).to.deep.equal([newest(), newest() + 1]);
   });
@@ -106,7 +106,7 @@ describe('write-ahead log compaction', () => {
   it('keeps a segment with overwritten entries until the overwrite is durable', () => {
     appendMany('c', 1, 6);
     world.disk.faults.slow({ operation: 'write', path: world.path(newest()), ms: 50 });
-    world.log.append({ states: [], starts: [], runs: [run('c', 3, 1, { term: 2 })] }, () => {});
+    world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 3, 1, { term: 2 })] }, () => {});
     release('c', 2);
     expect(segments()[0]).to.equal(2);
     world.time.pass(100);
@@ -124,7 +124,7 @@ describe('write-ahead log compaction', () => {
       appendMany('c', 1, 4);
       release('c', 4);
       release('idle', 4);
-      expect(world.log.pinned()?.index ?? null).to.equal(kept ? 6 : null);
+      expect(world.log.findPin()?.index ?? null).to.equal(kept ? 6 : null);
     }
   });
 
@@ -133,9 +133,9 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 8);
     world.append([run('s0', 2, 1, { term: 2 }), run('c', 9)]);
     const { log } = world;
-    const before = log.pinned();
+    const before = log.findPin();
     world.crash().open();
-    expect(world.log.pinned()).to.deep.equal(before);
+    expect(world.log.findPin()).to.deep.equal(before);
     release('s0', 1);
     release('c', 9);
     expect(segments()[0]).to.equal(newest());
@@ -168,7 +168,7 @@ describe('write-ahead log compaction', () => {
     world.append([], [vote('c', 7, 'n2'), vote('quiet', 3, 'n1')]);
     appendMany('c', 1, 2);
     world.disk.faults.slow({ operation: 'write', path: world.path(2), ms: 50 });
-    world.log.append({ states: [], starts: [], runs: [run('c', 3, 1, { fill: 1300 })] }, () => {});
+    world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 3, 1, { fill: 1300 })] }, () => {});
     release('c', 2);
     expect(segments()[0], 'while the write is in flight').to.equal(1);
     checkpoint('c', 2);
@@ -191,7 +191,7 @@ describe('write-ahead log compaction', () => {
         world.log.release('c', 9);
         // An append and the next segment come in between.
         world.log.append(
-          { states: [vote('c', 2, 'n1')], starts: [], runs: [run('c', 13, 1, { fill: 3000 })] },
+          { hardStates: [vote('c', 2, 'n1')], starts: [], entryBatches: [run('c', 13, 1, { fill: 3000 })] },
           () => {},
         );
         for (let i = 0; i < steps; i++) world.time.step();
@@ -199,9 +199,9 @@ describe('write-ahead log compaction', () => {
         const [oldest = 0] = segments();
         expect(oldest).to.be.at.most(at);
         given_back = Math.max(given_back, oldest - 1);
-        const { runs = [] } = world.recovered.get('c') ?? {};
-        expect(runs.slice(0, 2).map(({ first }) => first)).to.deep.equal([11, 12]);
-        for (const { first, location } of runs.slice(0, 2))
+        const { batches = [] } = world.recovered.get('c') ?? {};
+        expect(batches.slice(0, 2).map(({ first }) => first)).to.deep.equal([11, 12]);
+        for (const { first, location } of batches.slice(0, 2))
           expect(world.read(location)).to.deep.equal(run('c', first, 1, { fill: 1300 }).bytes);
         release('s0', 1);
         release('c', 10);
@@ -237,7 +237,7 @@ describe('write-ahead log compaction', () => {
     const places = appendMany('c', 1, 8);
     const said: string[] = [];
     const read = (i: number) =>
-      world.log.read(places[i] as LogPlace, (error, bytes) => {
+      world.log.read(places[i] as LogLocation, (error, bytes) => {
         said.push(error?.code ?? (bytes.equals(run('c', i + 1, 1, { fill: 1300 }).bytes) ? 'right' : 'wrong'));
       });
     world.disk.faults.slow({ operation: 'read', ms: 50 });
@@ -262,14 +262,14 @@ describe('write-ahead log compaction', () => {
 
   it('deletes a segment even if a read failed to open it', () => {
     const world = new LogWorld(4096).open();
-    const places: LogPlace[] = [];
+    const places: LogLocation[] = [];
     for (let i = 1; i <= 8; i++) places.push(...world.append([run('c', i, 1, { fill: 1300 })]));
     const { checkpoints } = world;
     checkpoints.set('c', { index: 2, term: 1 });
     world.kill().open();
     world.disk.faults.fail({ operation: 'open', path: '0000000001', code: 'EMFILE' });
     let said = '';
-    world.log.read(places[0] as LogPlace, (error) => {
+    world.log.read(places[0] as LogLocation, (error) => {
       said = error?.code ?? 'read';
     });
     world.log.release('c', 2);
@@ -285,7 +285,7 @@ describe('write-ahead log compaction', () => {
       release('c', 6);
       world.time.pass(5000);
       expect(world.fatal.map(({ code }) => code)).to.deep.equal(['EIO']);
-      world.log.append({ states: [], starts: [], runs: [run('c', 9)] }, () => assertNever());
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 9)] }, () => assertNever());
       release('c', 8);
       expect(segments()[0]).to.equal(operation === 'remove' ? 2 : 3);
       checkpoint('c', 6);
@@ -299,17 +299,17 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 8);
     world.disk.faults.leave(1000);
     appendMany('c', 9, 1);
-    expect(world.log.space()).to.not.equal('ok');
+    expect(world.log.spaceStatus()).to.not.equal('ok');
     let durable = false;
-    world.log.append({ states: [], starts: [], runs: [run('c', 10, 1, { fill: 3000 })] }, () => {
-      world.log.append({ states: [], starts: [], runs: [run('c', 11, 1, { fill: 3000 })] }, () => {
+    world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 10, 1, { fill: 3000 })] }, () => {
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 11, 1, { fill: 3000 })] }, () => {
         durable = true;
       });
     });
     world.time.settle();
-    expect([durable, world.log.space()]).to.deep.equal([false, 'full']);
+    expect([durable, world.log.spaceStatus()]).to.deep.equal([false, 'full']);
     release('c', 8);
-    expect([durable, world.log.space()]).to.deep.equal([true, 'ok']);
+    expect([durable, world.log.spaceStatus()]).to.deep.equal([true, 'ok']);
   });
 
   it('waits only for the current deletion when the log is closed', () => {

@@ -1,6 +1,6 @@
 /** The log in more than one file: each is there before it is needed, says all that it has to, and few are kept open. */
 import { expect } from 'chai';
-import type { LogPlace } from '../../node/storage/log.js';
+import type { LogLocation } from '../../node/storage/log.js';
 import { LogWorld, run, summary, vote } from './log-world.js';
 
 describe('write-ahead log segments', () => {
@@ -10,7 +10,7 @@ describe('write-ahead log segments', () => {
   });
 
   const appendMany = (count: number) => {
-    const places: LogPlace[] = [];
+    const places: LogLocation[] = [];
     for (let i = 1; i <= count; i++) places.push(...world.append([run('c', i, 1, { fill: 900 })]));
     return places;
   };
@@ -20,7 +20,7 @@ describe('write-ahead log segments', () => {
     const places = appendMany(40);
     expect(new Set(places.map((place) => place.segment)).size).to.be.greaterThan(4);
     world.crash().open();
-    expect(world.recovered.get('c')?.runs).to.have.length(40);
+    expect(world.recovered.get('c')?.batches).to.have.length(40);
     const runs = places.map((_, i) => run('c', i + 1, 1, { fill: 900 }).bytes);
     expect(places.map((place) => world.read(place))).to.deep.equal(runs);
     expect(world.append([run('c', 41)])).to.have.length(1);

@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { StorageError } from '../../node/storage/errors.js';
 import {
   type CheckpointEntry,
-  type HardState,
-  type Log,
-  type LogPlace,
+  type EntryBatchHeader,
+  type GroupHardState,
+  type LogLocation,
   openLog,
-  type Recovered,
-  type RunHead,
-  type Start,
+  type RecoveredGroups,
+  type StartRecord,
+  type WriteAheadLog,
 } from '../../node/storage/log.js';
 import type { File, FileError, Files } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
@@ -33,22 +33,22 @@ export function run(group: string, first: number, count = 1, options: { term?: n
 export type TestRun = ReturnType<typeof run>;
 
 /** A hard state of the tests. */
-export function vote(group: string, term: number, to: string): HardState {
+export function vote(group: string, term: number, to: string): GroupHardState {
   return { group, term, vote: to };
 }
 
-export function describeRun(bytes: Buffer): RunHead {
+export function describeRun(bytes: Buffer): EntryBatchHeader {
   const group = bytes.toString('latin1', 16, 16 + bytes.readUInt32BE(12));
   return { group, first: bytes.readUInt32BE(0), count: bytes.readUInt32BE(4), term: bytes.readUInt32BE(8) };
 }
 
 /** What was recovered, short: `{ c: 'term 3 for n1, 1-4 5-5' }`. */
-export function summary(recovered: Recovered<RunHead>): Record<string, string> {
+export function summary(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
   const groups = [...recovered].sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(
-    groups.map(([group, { term, vote, runs }]) => [
+    groups.map(([group, { term, vote, batches }]) => [
       group,
-      [`term ${term} for ${vote},`, ...runs.map((one) => `${one.first}-${one.first + one.count - 1}`)].join(' '),
+      [`term ${term} for ${vote},`, ...batches.map((one) => `${one.first}-${one.first + one.count - 1}`)].join(' '),
     ]),
   );
 }
@@ -59,16 +59,16 @@ export class LogWorld {
   files: Files = this.disk.mount();
   readonly fatal: FileError[] = [];
   readonly segment_bytes: number;
-  recovered: Recovered<RunHead> = new Map();
+  recovered: RecoveredGroups<EntryBatchHeader> = new Map();
   /** What checkpoints stand in for when the log is opened. */
   readonly checkpoints = new Map<string, CheckpointEntry>();
-  #opened: Log | null = null;
+  #opened: WriteAheadLog | null = null;
 
   constructor(segment_bytes = 8192) {
     this.segment_bytes = segment_bytes;
   }
 
-  get log(): Log {
+  get log(): WriteAheadLog {
     if (this.#opened === null) throw new Error('no log is open');
     return this.#opened;
   }
@@ -84,7 +84,7 @@ export class LogWorld {
     this.#opened = null;
     const fatal = (error: FileError) => this.fatal.push(error);
     openLog(
-      { files, scheduler: time, folder: FOLDER, segment_bytes, checkpoints, describe: describeRun, fatal },
+      { files, scheduler: time, directory: FOLDER, segment_bytes, checkpoints, decodeHeader: describeRun, fatal },
       (error, opened) => {
         outcome.error = error;
         if (opened !== null) ({ log: this.#opened, recoveredLog: this.recovered } = opened);
@@ -113,9 +113,9 @@ export class LogWorld {
   }
 
   /** Appends runs and lets them become durable. */
-  append(runs: TestRun[], states: HardState[] = [], starts: Start[] = []): LogPlace[] {
-    let result: LogPlace[] | null = null;
-    this.log.append({ states, starts, runs }, (places) => {
+  append(entryBatches: TestRun[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
+    let result: LogLocation[] | null = null;
+    this.log.append({ hardStates, starts, entryBatches }, (places) => {
       result = places;
     });
     this.time.settle();
@@ -124,7 +124,7 @@ export class LogWorld {
   }
 
   /** The bytes at a place, or the code of the error. */
-  read(place: LogPlace): Buffer | string | undefined {
+  read(place: LogLocation): Buffer | string | undefined {
     let result: Buffer | string | undefined;
     this.log.read(place, (error, bytes) => {
       result = error ? error.code : bytes;

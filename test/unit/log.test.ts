@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { type LogPlace, type OpenedLog, openLog, type RunHead } from '../../node/storage/log.js';
+import { type EntryBatchHeader, type LogLocation, type OpenedLog, openLog } from '../../node/storage/log.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { call } from './files-compliance.js';
@@ -19,11 +19,11 @@ describe('write-ahead log', () => {
   it('creates its directory and starts empty', () => {
     world.open();
     expect(summary(world.recovered)).to.deep.equal({});
-    expect(world.log.space()).to.equal('ok');
+    expect(world.log.spaceStatus()).to.equal('ok');
   });
 
   it('creates a segment before any append, so that an empty log is distinguishable from a lost log', () => {
-    const segments = () => world.names().filter((name) => parseSegmentName(name)?.finished === true);
+    const segments = () => world.names().filter((name) => parseSegmentName(name)?.isComplete === true);
     expect(segments()).to.deep.equal([]);
     world.open().crash();
     expect(segments()).to.not.deep.equal([]);
@@ -36,7 +36,7 @@ describe('write-ahead log', () => {
     const places = [...world.append(runs.slice(0, 2), [vote('c', 2, 'n1')]), ...world.append(runs.slice(2))];
     world.crash().open();
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 2 for n1, 1-3 4-5', s0: 'term 0 for , 1-1' });
-    const found = [...world.recovered.values()].flatMap((group) => group.runs.map((one) => one.location));
+    const found = [...world.recovered.values()].flatMap((group) => group.batches.map((one) => one.location));
     expect(found).to.have.deep.members(places);
     expect(places.map((place) => world.read(place))).to.deep.equal(runs.map((one) => one.bytes));
   });
@@ -45,7 +45,7 @@ describe('write-ahead log', () => {
     world.open();
     const [location] = world.append([run('c', 1, 3, { term: 7 })]);
     world.crash().open();
-    expect(world.recovered.get('c')?.runs).to.deep.equal([{ group: 'c', first: 1, count: 3, term: 7, location }]);
+    expect(world.recovered.get('c')?.batches).to.deep.equal([{ group: 'c', first: 1, count: 3, term: 7, location }]);
   });
 
   it('recovers the latest term and vote of each Raft group', () => {
@@ -60,7 +60,7 @@ describe('write-ahead log', () => {
     for (let steps = 0; steps < 6; steps++) {
       world = new LogWorld().open();
       let durable = false;
-      world.log.append({ states: [], starts: [], runs: [run('c', 1)] }, () => {
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 1)] }, () => {
         durable = true;
       });
       for (let i = 0; i < steps; i++) world.time.step();
@@ -75,11 +75,13 @@ describe('write-ahead log', () => {
   it("accepts the next append in the previous append's callback, but not earlier", () => {
     world.open();
     const answers: string[] = [];
-    world.log.append({ states: [], starts: [], runs: [run('c', 1)] }, () => {
+    world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 1)] }, () => {
       answers.push('first');
-      world.log.append({ states: [], starts: [], runs: [run('c', 2)] }, () => answers.push('second'));
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 2)] }, () => answers.push('second'));
     });
-    expect(() => world.log.append({ states: [], starts: [], runs: [run('c', 9)] }, () => {})).to.throw('in progress');
+    expect(() => world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 9)] }, () => {})).to.throw(
+      'in progress',
+    );
     world.time.settle();
     expect(answers).to.deep.equal(['first', 'second']);
   });
@@ -152,7 +154,7 @@ describe('write-ahead log', () => {
       const [location] = world.append([run('c', 1, 5)]);
       world.append([run('c', 3, 1)]);
       world.crash().open();
-      expect(world.recovered.get('c')?.runs[0]).to.deep.include({ first: 1, count: 2, location });
+      expect(world.recovered.get('c')?.batches[0]).to.deep.include({ first: 1, count: 2, location });
     });
 
     it('truncates an entry batch that is overwritten in the same write batch', () => {
@@ -172,12 +174,12 @@ describe('write-ahead log', () => {
 
   it('reports the bytes in use, also after a restart', () => {
     world.open();
-    const before = world.log.bytes();
+    const before = world.log.usedBytes();
     for (let i = 1; i <= 30; i++) world.append([run('c', i, 1, { fill: 900 })]);
-    expect(world.log.bytes() - before).to.be.within(30 * 1024, 40 * 1024);
-    const bytes = world.log.bytes();
+    expect(world.log.usedBytes() - before).to.be.within(30 * 1024, 40 * 1024);
+    const bytes = world.log.usedBytes();
     world.crash().open();
-    expect(world.log.bytes()).to.equal(bytes);
+    expect(world.log.usedBytes()).to.equal(bytes);
   });
 
   it('finishes the in-flight append on close, then closes all files', () => {
@@ -185,9 +187,9 @@ describe('write-ahead log', () => {
     for (let i = 1; i <= 30; i++) world.append([run('c', i, 1, { fill: 900 })]);
     const order: string[] = [];
     world.disk.faults.slow({ operation: 'sync', ms: 50 });
-    world.log.append({ states: [], starts: [], runs: [run('c', 31)] }, () => {
+    world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 31)] }, () => {
       order.push('durable');
-      world.log.append({ states: [], starts: [], runs: [run('c', 32)] }, () => assertNever());
+      world.log.append({ hardStates: [], starts: [], entryBatches: [run('c', 32)] }, () => assertNever());
     });
     world.log.close(() => order.push('closed'));
     world.time.pass(1000);
@@ -195,7 +197,7 @@ describe('write-ahead log', () => {
     expect(world.disk.openFiles).to.equal(0);
     world.disk.faults.heal();
     world.open();
-    expect(world.recovered.get('c')?.runs).to.have.length(31);
+    expect(world.recovered.get('c')?.batches).to.have.length(31);
   });
 
   it('closes its files only after the in-flight reads of all segments finish', () => {
@@ -217,31 +219,33 @@ describe('write-ahead log', () => {
     const options = {
       files,
       scheduler,
-      folder: `${root}/log`,
+      directory: `${root}/log`,
       segment_bytes: 65_536,
       checkpoints: new Map(),
-      describe: describeRun,
+      decodeHeader: describeRun,
     };
     const fatal = (error: Error) => {
       throw error;
     };
-    const open = () => call<OpenedLog<RunHead> | null>((done) => openLog({ ...options, fatal }, done));
+    const open = () => call<OpenedLog<EntryBatchHeader> | null>((done) => openLog({ ...options, fatal }, done));
     const runs = Array.from({ length: 300 }, (_, i) => run('c', i + 1, 1, { fill: 1000 }));
     const first = await open();
-    const places: LogPlace[] = [];
+    const places: LogLocation[] = [];
     for (const one of runs)
       places.push(
-        ...(await new Promise<LogPlace[]>((done) => first?.log.append({ states: [], starts: [], runs: [one] }, done))),
+        ...(await new Promise<LogLocation[]>((done) =>
+          first?.log.append({ hardStates: [], starts: [], entryBatches: [one] }, done),
+        )),
       );
     await new Promise<void>((done) => first?.log.close(done));
     const second = await open();
-    expect(second?.recoveredLog.get('c')?.runs.map((one) => one.location)).to.deep.equal(places);
-    const read = (place: LogPlace) => call<Buffer>((done) => second?.log.read(place, done));
+    expect(second?.recoveredLog.get('c')?.batches.map((one) => one.location)).to.deep.equal(places);
+    const read = (place: LogLocation) => call<Buffer>((done) => second?.log.read(place, done));
     const bytes = await Promise.all(places.map(read));
     expect(bytes.every((one, i) => runs[i]?.bytes.equals(one))).to.equal(true);
     second?.log.release('c', 299);
     // The one that is written to, and the next.
-    while (readdirSync(options.folder).length > 2) await new Promise((done) => setTimeout(done, 5));
+    while (readdirSync(options.directory).length > 2) await new Promise((done) => setTimeout(done, 5));
     await new Promise<void>((done) => second?.log.close(done));
     rmSync(root, { recursive: true });
   });
@@ -279,14 +283,18 @@ describe('write-ahead log', () => {
           } else {
             under = ++term;
             world.log.append(
-              { states: [vote('c', term, 'n1')], starts: [], runs: [run('c', last + 1, 1, { term, fill: 700 })] },
+              {
+                hardStates: [vote('c', term, 'n1')],
+                starts: [],
+                entryBatches: [run('c', last + 1, 1, { term, fill: 700 })],
+              },
               () => {},
             );
             for (let i = 0; i < one.steps; i++) world.time.step();
             if (one.kind === 'kill') world.kill();
             else world.crash({ seed: one.seed });
             world.open();
-            const found = world.recovered.get('c')?.runs.map((found) => found.term) ?? [];
+            const found = world.recovered.get('c')?.batches.map((found) => found.term) ?? [];
             if (found.length > last) promised.push(under);
             expect(found).to.deep.equal(promised);
           }

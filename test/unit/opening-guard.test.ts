@@ -1,7 +1,7 @@
 /** A state store that kills the process at every start is noticed, and one that does not is left in peace. */
 import { expect } from 'chai';
-import { makeDurableFolder } from '../../node/storage/folder.js';
-import { ATTEMPTS_MAX, guardOpening, type Opening } from '../../node/storage/opening-guard.js';
+import { makeDurableDirectory } from '../../node/storage/folder.js';
+import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/opening-guard.js';
 import type { Done, File } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { seeded, VirtualTime } from './virtual-time.js';
@@ -20,25 +20,25 @@ describe('crash-loop guard for opening the state store', () => {
     return outcome.value as T;
   }
   /** A process starts and is about to open the state store. */
-  function start(): Opening {
-    const opening = now<Opening | null>((done) => guardOpening(disk.mount(), '/data/base', done));
+  function start(): StoreOpenAttempt {
+    const opening = now<StoreOpenAttempt | null>((done) => beginOpenAttempt(disk.mount(), '/data/base', done));
     if (opening === null) throw new Error('no opening');
     return opening;
   }
   /** As many attempts as there may be, each ended by `end`. */
   function attempts(end: () => void): void {
-    for (let i = 0; i < ATTEMPTS_MAX; i++) {
-      expect(start().suspect, `attempt ${i + 1}`).to.equal(false);
+    for (let i = 0; i < OPEN_ATTEMPTS_MAX; i++) {
+      expect(start().needsInspection, `attempt ${i + 1}`).to.equal(false);
       end();
     }
   }
-  const end = (opening: Opening) => now<void>((done) => opening.ended(done));
+  const end = (opening: StoreOpenAttempt) => now<void>((done) => opening.finish(done));
 
   /** A disk that has a state store. */
   function makeStore(): void {
     disk = new SimulatedDisk(time);
     const files = disk.mount();
-    now<void>((done) => makeDurableFolder(files, '/data/base', done));
+    now<void>((done) => makeDurableDirectory(files, '/data/base', done));
     const file = now<File>((done) => files.open(DATA, { create: true }, done));
     now<void>((done) => file.close(done));
     now<void>((done) => files.syncFolder('/data/base', done));
@@ -50,20 +50,20 @@ describe('crash-loop guard for opening the state store', () => {
     it(`does not fail if ${operation} fails because the disk is full`, () => {
       disk.faults.fail({ operation, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
       const opening = start();
-      expect(opening.suspect).to.equal(false);
+      expect(opening.needsInspection).to.equal(false);
       end(opening);
     });
 
   it('records no attempts if there is no state store yet', () => {
     disk = new SimulatedDisk(time);
     attempts(() => disk.kill());
-    expect([start().suspect, disk.paths()]).to.deep.equal([false, []]);
+    expect([start().needsInspection, disk.paths()]).to.deep.equal([false, []]);
   });
 
   it('does not flag a state store that always loads successfully', () => {
     for (let i = 0; i < 5; i++) {
       const opening = start();
-      expect(opening.suspect).to.equal(false);
+      expect(opening.needsInspection).to.equal(false);
       end(opening);
       disk.kill();
     }
@@ -73,7 +73,7 @@ describe('crash-loop guard for opening the state store', () => {
   it('flags a state store as suspect after the maximum number of failed attempts', () => {
     attempts(() => disk.kill());
     for (let i = 0; i < 3; i++) {
-      expect(start().suspect).to.equal(true);
+      expect(start().needsInspection).to.equal(true);
       disk.kill();
     }
   });
@@ -88,30 +88,30 @@ describe('crash-loop guard for opening the state store', () => {
 
   it('counts attempts that ended in a power failure, even if unsynced writes are lost', () => {
     attempts(() => disk.crash({ random: seeded(1), fate: 'lost' }));
-    expect(start().suspect).to.equal(true);
+    expect(start().needsInspection).to.equal(true);
   });
 
   it('does not flag the state store after a crash while the attempt markers are being removed', () => {
     for (let steps = 1; steps < 14; steps++) {
       makeStore();
-      for (let i = 1; i < ATTEMPTS_MAX; i++) {
+      for (let i = 1; i < OPEN_ATTEMPTS_MAX; i++) {
         start();
         disk.kill();
       }
-      start().ended(() => {});
+      start().finish(() => {});
       for (let i = 0; i < steps; i++) time.step();
       disk.crash({ random: seeded(steps), fate: 'kept' });
-      expect(start().suspect, `${steps} steps`).to.equal(false);
+      expect(start().needsInspection, `${steps} steps`).to.equal(false);
     }
   });
 
   it('allows a new state store after the corrupt one is quarantined', () => {
     attempts(() => disk.kill());
     const opening = start();
-    expect(opening.suspect).to.equal(true);
+    expect(opening.needsInspection).to.equal(true);
     now<void>((done) => disk.mount().rename('/data/base', '/data/base-damaged', done));
     end(opening);
-    expect(start().suspect).to.equal(false);
+    expect(start().needsInspection).to.equal(false);
   });
 
   it('propagates an I/O error from writing the attempt markers', () => {

@@ -53,7 +53,7 @@ describe('log replay after a restart', () => {
             { id: 's0', runs: found },
             { id: 's1', runs: found.slice(0, FEW) },
             { id: 'c', runs: found },
-          ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', runs: runs as never }]),
+          ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs as never }]),
         ),
         checkpointMetadata: new Map(),
         repairing: [],

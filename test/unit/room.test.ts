@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { hasRoom } from '../../node/storage/lmdb.js';
+import { hasFreeSpace } from '../../node/storage/lmdb.js';
 
 describe('free space check of a directory', () => {
   const { writeFileSync } = fs;
@@ -19,7 +19,7 @@ describe('free space check of a directory', () => {
   });
 
   it('returns true if a file can be written, and removes its probe file', () => {
-    expect(hasRoom(folder)).to.equal(true);
+    expect(hasFreeSpace(folder)).to.equal(true);
     expect(fs.readdirSync(folder)).to.deep.equal([]);
   });
 
@@ -30,7 +30,7 @@ describe('free space check of a directory', () => {
         throw Object.assign(new Error('quota exceeded'), { code: 'EDQUOT' });
       },
     });
-    expect(hasRoom(folder)).to.equal(false);
+    expect(hasFreeSpace(folder)).to.equal(false);
     expect(fs.readdirSync(folder)).to.deep.equal([]);
   });
 });

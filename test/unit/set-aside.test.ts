@@ -1,6 +1,6 @@
 /** Setting a damaged folder aside: it is kept whole under a name of its own, and a new one can begin, whenever the power goes. */
 import { expect } from 'chai';
-import { setAside } from '../../node/storage/folder.js';
+import { quarantineDirectory } from '../../node/storage/folder.js';
 import type { FileError } from '../../node/world/world.js';
 import { FOLDER, LogWorld, run, summary } from './log-world.js';
 
@@ -16,7 +16,7 @@ describe('quarantine of a corrupt log directory', () => {
   /** What setting aside came to. */
   const aside = (): { error: FileError | null; path: string | null } => {
     const outcome: { error: FileError | null; path: string | null } = { error: null, path: null };
-    setAside(world.files, FOLDER, (error, path) => Object.assign(outcome, { error, path }));
+    quarantineDirectory(world.files, FOLDER, (error, path) => Object.assign(outcome, { error, path }));
     world.time.settle();
     return outcome;
   };
@@ -44,7 +44,7 @@ describe('quarantine of a corrupt log directory', () => {
     for (let steps = 0; steps < 5; steps++)
       for (const fate of ['lost', 'kept'] as const) {
         const before = paths().length;
-        setAside(world.files, FOLDER, () => {});
+        quarantineDirectory(world.files, FOLDER, () => {});
         for (let i = 0; i < steps; i++) world.time.step();
         world.crash({ fate });
         expect(paths()).to.have.length(before);

@@ -1,7 +1,7 @@
 /** The memory of one checkpoint serves the next, and is not kept beyond that. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { SpareMemory } from '../../node/storage/spare-memory.js';
+import { RowBufferPool } from '../../node/storage/spare-memory.js';
 
 const pieces = (count: number, bytes = 1 << 20) => Array.from({ length: count }, () => new ArrayBuffer(bytes));
 /** Memory that was freed has no length any more. */
@@ -9,9 +9,9 @@ const alive = (some: readonly ArrayBuffer[]) => some.filter(({ byteLength }) => 
 
 describe('pool of reusable checkpoint buffers', () => {
   it('returns each buffer only once', () => {
-    const spare = new SpareMemory();
+    const spare = new RowBufferPool();
     const kept = pieces(2);
-    spare.keep(kept);
+    spare.recycle(kept);
     expect([spare.take()?.buffer, spare.take()?.buffer]).to.have.members(kept);
     expect(spare.take()).to.equal(undefined);
     spare.close();
@@ -19,10 +19,10 @@ describe('pool of reusable checkpoint buffers', () => {
   });
 
   it("keeps only the last checkpoint's buffers, up to 32 MiB", () => {
-    const spare = new SpareMemory();
+    const spare = new RowBufferPool();
     const [older, newer] = [pieces(2), pieces(40)];
-    spare.keep(older);
-    spare.keep(newer);
+    spare.recycle(older);
+    spare.recycle(newer);
     expect([alive(older), alive(newer)]).to.deep.equal([0, 32]);
     spare.close();
     expect(alive(newer)).to.equal(0);
@@ -30,7 +30,7 @@ describe('pool of reusable checkpoint buffers', () => {
 
   it('frees its buffers if no checkpoint follows', async () => {
     const kept = pieces(2);
-    new SpareMemory(1).keep(kept);
+    new RowBufferPool(1).recycle(kept);
     expect(alive(kept)).to.equal(2);
     // Timers ring in the order of their times.
     await sleep(5);

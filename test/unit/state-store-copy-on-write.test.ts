@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { lmdbStores } from '../../node/storage/lmdb-store.js';
+import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { realFiles } from '../../node/world/real-files.js';
 import type { StateStore } from '../../node/world/state-store.js';
 import { until } from '../integration/until.js';
@@ -45,7 +45,9 @@ if (process.platform === 'linux')
     let store: StateStore;
 
     const open = async () =>
-      (await call<StateStore | null>((done) => lmdbStores(realFiles, () => true).open(folder, done))) as StateStore;
+      (await call<StateStore | null>((done) =>
+        createLmdbStores(realFiles, () => true).open(folder, done),
+      )) as StateStore;
     const close = () => new Promise<void>((resolve) => store.close(resolve));
     const read = () => store.get(SPACE, KEY)?.toString();
     const commit = (value: string) => {

@@ -8,8 +8,8 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { openLmdb } from '../../node/storage/lmdb.js';
-import { lmdbStores } from '../../node/storage/lmdb-store.js';
-import { FORMAT_KEY, headKey, rowKey, seal } from '../../node/storage/store-rows.js';
+import { createLmdbStores } from '../../node/storage/lmdb-store.js';
+import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../node/storage/store-rows.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
 import { realFiles } from '../../node/world/real-files.js';
 import type { StateStore, StateStores } from '../../node/world/state-store.js';
@@ -29,7 +29,7 @@ function newFolder(): string {
   return join(folder, 'some', 'base');
 }
 
-const real = lmdbStores(realFiles);
+const real = createLmdbStores(realFiles);
 
 /** Memory of this process that is no file's, bytes. */
 function anonymousBytes(): number {
@@ -63,7 +63,7 @@ function methodsOf(file: File): File {
 }
 
 storeCompliance('real', () => storesUnderTest(real));
-storeCompliance('real, on a copy-on-write file system', () => storesUnderTest(lmdbStores(realFiles, () => true)));
+storeCompliance('real, on a copy-on-write file system', () => storesUnderTest(createLmdbStores(realFiles, () => true)));
 
 function storesUnderTest(stores: StateStores): StoresUnderTest {
   const folder = newFolder();
@@ -98,7 +98,7 @@ describe('a state store on a real disk', () => {
   });
 
   it('rejects an unknown format version, and reports the found and the supported version', async () => {
-    await tamper(folder, (_, put) => put(FORMAT_KEY, seal(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
+    await tamper(folder, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
     const error = await open().then(close, (failed) => failed);
     expect(error).to.include({ code: 'FORMAT', path: `${folder}/data.mdb` });
     expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
@@ -106,8 +106,8 @@ describe('a state store on a real disk', () => {
 
   it('rejects corrupt checkpoint metadata', async () => {
     await tamper(folder, (get, put) => {
-      const sealed = get(headKey('g'));
-      put(headKey('g'), Buffer.concat([sealed, Buffer.from('!')]));
+      const sealed = get(metadataKey('g'));
+      put(metadataKey('g'), Buffer.concat([sealed, Buffer.from('!')]));
     });
     expect(await codeOf(open())).to.equal('ROT');
   });
@@ -156,14 +156,16 @@ describe('a state store on a real disk', () => {
         }),
     };
     folder = newFolder();
-    expect(await codeOf(call<StateStore | null>((done) => lmdbStores(full).open(folder, done)))).to.equal('ENOSPC');
+    expect(await codeOf(call<StateStore | null>((done) => createLmdbStores(full).open(folder, done)))).to.equal(
+      'ENOSPC',
+    );
     await close(await open());
   });
 
   it('can be opened again after a failed attempt', async () => {
     await tamper(folder, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
     expect(await codeOf(open())).to.equal('ROT');
-    await tamper(folder, (_, put) => put(FORMAT_KEY, seal(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
+    await tamper(folder, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
     const store = await open();
     expect(store?.get(1, Buffer.from('a'))?.toString()).to.equal('1');
     await close(store);

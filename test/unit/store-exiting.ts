@@ -1,6 +1,6 @@
 /** A process that ends, in the way that its second argument says, while the state store in its first one is in the middle of a long transaction. */
 
-import { lmdbStores } from '../../node/storage/lmdb-store.js';
+import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
 import { realFiles } from '../../node/world/real-files.js';
 
@@ -11,7 +11,7 @@ const BEGUN_MS = 50;
 
 const [, , folder = '', way] = process.argv;
 
-lmdbStores(realFiles).open(folder, (error, store) => {
+createLmdbStores(realFiles).open(folder, (error, store) => {
   if (store === null) throw error;
   const write = store.begin();
   const rows = new RowPacker(ROWS * 80);
