@@ -20,7 +20,7 @@ import { type RequestHandlers, serveRequest } from './requests/requests.js';
 import { OlderCopyError, StorageError } from './storage/errors.js';
 import { Subsystems } from './subsystems.js';
 import type { MainLoopHandlers } from './turn.js';
-import type { World } from './world/world.js';
+import type { Environment } from './world/world.js';
 
 /** How long a stopping node tries to hand its leaderships over, ms. */
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
@@ -50,7 +50,7 @@ export class Node {
   /** When a client last sent a cache write, monotonic ms. */
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
-  constructor(env: World, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
+  constructor(env: Environment, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
     const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
       endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),

@@ -43,8 +43,8 @@ import { RULES_V4 } from './services/rules.js';
 import { CompactedError } from './storage/errors.js';
 import type { LogLocation, WriteAheadLog } from './storage/log.js';
 import { MainLoop, type MainLoopHandlers } from './turn.js';
-import { rowsBehind, type StateStore } from './world/state-store.js';
-import type { World } from './world/world.js';
+import { rowsAfter, type StateStore } from './world/state-store.js';
+import type { Environment } from './world/world.js';
 
 /** Members that understand entries of this version also understand the messages by which a node stops. */
 const CACHE_SHUTDOWN_VERSION = 3;
@@ -70,7 +70,7 @@ export type NetworkInput = Pick<
  * is created later only through a function, and must not call that function from its constructor.
  */
 export class Subsystems {
-  readonly env: World;
+  readonly env: Environment;
   readonly options: NodeOptions;
   readonly handlers: NodeHandlers;
   readonly log: WriteAheadLog;
@@ -101,7 +101,7 @@ export class Subsystems {
   isHalted = false;
 
   constructor(
-    env: World,
+    env: Environment,
     options: NodeOptions,
     recovered: RecoveredStorage,
     handlers: NodeHandlers,
@@ -156,7 +156,7 @@ export class Subsystems {
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>
     this.integrity.reportException(source, error);
-  readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.full;
+  readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.isDiskFull;
 
   /** Most heartbeat responses and completed disk writes commit nothing, and need no loop iteration. */
   readonly wakeIfBusy = (): void => {
@@ -204,7 +204,7 @@ export class Subsystems {
       readBatch: (location, done) => this.#readEntryBatch(location, done),
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),
-      rowsAfter: (group, key) => rowsBehind(store, spaceOf(group), key),
+      rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
       onUsersChanged: (users) => recheckConnections(this, users),
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {

@@ -3,18 +3,20 @@
 import type { Network } from '../protocol/env.js';
 import { realEnv } from '../protocol/tcp.js';
 import { createLmdbStores } from './storage/lmdb-store.js';
-import { realProcess } from './world/process.js';
-import { realFiles } from './world/real-files.js';
-import type { OwnCertificate, World } from './world/world.js';
+import { createProcessProbe } from './world/process.js';
+import { realFileSystem } from './world/real-files.js';
+import type { Environment, NodeCertificate } from './world/world.js';
 
 /** What a node in a process of its own is handed. `certified`: where it has a certificate to show. */
-export function createRealEnvironment(tls: { network: Network; certificate: OwnCertificate } | null = null): World {
+export function createRealEnvironment(
+  tls: { network: Network; certificate: NodeCertificate } | null = null,
+): Environment {
   return {
     ...realEnv(),
     ...tls,
     wall: () => Date.now(),
-    files: realFiles,
-    stores: createLmdbStores(realFiles),
-    process: realProcess(),
+    files: realFileSystem,
+    stores: createLmdbStores(realFileSystem),
+    process: createProcessProbe(),
   };
 }

@@ -3,11 +3,11 @@ import { promisify } from 'node:util';
 import { keyPrefixOf } from '../node/services/cut.js';
 import { readCheckpointMetadata } from '../node/storage/checkpoint-head.js';
 import { RowPacker } from '../node/world/packed-rows.js';
-import { rowsBehind, type StateStores } from '../node/world/state-store.js';
+import { rowsAfter, type StateStoreProvider } from '../node/world/state-store.js';
 
 /** Replaces the value of the first row of a table in the checkpoint of a group. `data`: the node's data directory. */
 export async function alterRow(
-  stores: StateStores,
+  stores: StateStoreProvider,
   data: string,
   { group, table }: { readonly group: string; readonly table: string },
   alter: (value: Buffer) => Buffer,
@@ -16,7 +16,7 @@ export async function alterRow(
   const space = store && readCheckpointMetadata(store).get(group)?.space;
   if (store == null || space == null) throw new Error(`${data} has no checkpoint of ${group}`);
   const prefix = keyPrefixOf(table);
-  const [row] = rowsBehind(store, space, prefix);
+  const [row] = rowsAfter(store, space, prefix);
   if (!row?.key.subarray(0, prefix.length).equals(prefix)) throw new Error(`${group} has no row in ${table}`);
   const packer = new RowPacker(1);
   packer.put(row.key, alter(Buffer.from(row.value)));

@@ -10,7 +10,7 @@ import type { CheckpointView } from '../services/cut.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { SegmentPin } from '../storage/inventory.js';
 import type { WriteAheadLog } from '../storage/log.js';
-import type { StateStore, StoreWrite } from '../world/state-store.js';
+import type { StateStore, StoreTransaction } from '../world/state-store.js';
 
 /** Limits for the memory and the disk space of a node. */
 export interface StorageBudgets {
@@ -71,7 +71,7 @@ interface RunningCheckpoint {
   /** When the checkpoint began, monotonic ms. */
   readonly startedAt: number;
   readonly view: CheckpointView;
-  readonly transaction: StoreWrite;
+  readonly transaction: StoreTransaction;
   /** Bytes of the rows that were added to the transaction. */
   bytes: number;
   /** True once all rows were added. */
@@ -217,7 +217,7 @@ export class Checkpoints {
 
   /** Gives up the running checkpoint, unless it is being committed. */
   close(): void {
-    for (const { isCommitting, transaction } of this.#running.values()) if (!isCommitting) transaction.abandon();
+    for (const { isCommitting, transaction } of this.#running.values()) if (!isCommitting) transaction.abort();
   }
 
   #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
@@ -354,10 +354,10 @@ export class Checkpoints {
   #encodeNextRows(checkpoint: RunningCheckpoint): Buffer | null | undefined {
     const { view, transaction, replica } = checkpoint;
     try {
-      return view.next(SLICE_BYTES, transaction.spare?.());
+      return view.next(SLICE_BYTES, transaction.takeRecycledBuffer?.());
     } catch (error) {
       replica.fail('state', error);
-      transaction.abandon();
+      transaction.abort();
       this.#finish(checkpoint, null);
       return undefined;
     }

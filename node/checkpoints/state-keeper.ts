@@ -13,7 +13,7 @@ import { SnapshotReceiver } from '../snapshots/receiver.js';
 import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { BackupExporter } from './backups.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
 import { StateLoader } from './loading.js';
@@ -75,7 +75,7 @@ export class StateStorage {
   readonly snapshotSender: SnapshotSender;
   readonly snapshotReceiver: SnapshotReceiver;
   readonly backupExporter: BackupExporter;
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #groups: Groups;
   readonly #host: StateStorageHost;
   /** By group, the snapshot that was installed last. */
@@ -94,7 +94,7 @@ export class StateStorage {
   #isClosed = false;
 
   constructor(
-    env: World,
+    env: Environment,
     { store, checkpointMetadata, log, groups, budgets, needsRepair, corruptions }: StateStorageOptions,
     host: StateStorageHost,
   ) {

@@ -1,48 +1,48 @@
 /** Wraps the file system of a node, so that tests and drills can fill its disk or slow its syncs. */
 import type { Scheduler } from '../../protocol/env.js';
-import { atOnce, fileError } from '../world/done.js';
-import type { Done, File, Files, OpenOptions } from '../world/world.js';
+import { fileError, runInParallel } from '../world/done.js';
+import type { Callback, File, FileSystem, OpenOptions } from '../world/world.js';
 
 /** A file system that can be made to fail. */
-export class FaultyFiles implements Files {
-  readonly #files: Files;
+export class FaultyFiles implements FileSystem {
+  readonly #files: FileSystem;
   readonly #scheduler: Scheduler;
   /** The disk is full: no file can grow, but room that was allocated before can still be written. */
   isFull = false;
   /** Shortest duration of a sync, ms. */
   sync_ms = 0;
 
-  constructor(files: Files, scheduler: Scheduler) {
+  constructor(files: FileSystem, scheduler: Scheduler) {
     this.#files = files;
     this.#scheduler = scheduler;
   }
 
-  makeFolder(path: string, done: Done): void {
+  makeFolder(path: string, done: Callback): void {
     this.#files.makeFolder(path, done);
   }
 
-  list(path: string, done: Done<string[]>): void {
+  list(path: string, done: Callback<string[]>): void {
     this.#files.list(path, done);
   }
 
-  open(path: string, options: OpenOptions, done: Done<File>): void {
+  open(path: string, options: OpenOptions, done: Callback<File>): void {
     const durable = options.durable === true;
     this.#files.open(path, options, (error, file) => done(error, error ? file : this.#wrap(file, durable)));
   }
 
-  rename(from: string, to: string, done: Done): void {
+  rename(from: string, to: string, done: Callback): void {
     this.#files.rename(from, to, done);
   }
 
-  remove(path: string, done: Done): void {
+  remove(path: string, done: Callback): void {
     this.#files.remove(path, done);
   }
 
-  room(directory: string, done: Done<number>): void {
+  room(directory: string, done: Callback<number>): void {
     this.#files.room(directory, (error, bytes) => done(error, this.isFull ? 0 : bytes));
   }
 
-  syncFolder(path: string, done: Done): void {
+  syncFolder(path: string, done: Callback): void {
     this.#delaySync((onSynced) => this.#files.syncFolder(path, onSynced), done);
   }
 
@@ -59,7 +59,7 @@ export class FaultyFiles implements Files {
     };
   }
 
-  #write(file: File, offset: number, data: Buffer, done: Done): void {
+  #write(file: File, offset: number, data: Buffer, done: Callback): void {
     if (!this.isFull) {
       file.write(offset, data, done);
       return;
@@ -72,13 +72,13 @@ export class FaultyFiles implements Files {
   }
 
   /** Syncs, and waits until at least `sync_ms` have passed. */
-  #delaySync(sync: (onSynced: Done) => void, done: Done): void {
-    const delay = (onSynced: Done) => this.#scheduler.after(this.sync_ms, () => onSynced(null));
+  #delaySync(sync: (onSynced: Callback) => void, done: Callback): void {
+    const delay = (onSynced: Callback) => this.#scheduler.after(this.sync_ms, () => onSynced(null));
     if (this.sync_ms === 0) sync(done);
-    else atOnce([delay, sync], done);
+    else runInParallel([delay, sync], done);
   }
 
-  #failWithNoSpace(done: Done): void {
+  #failWithNoSpace(done: Callback): void {
     const error = fileError('ENOSPC', 'ENOSPC: no space left on device (injected fault)');
     this.#scheduler.defer(() => done(error));
   }
@@ -91,7 +91,13 @@ export interface FlippedByte {
 }
 
 /** Simulates bit rot by durably flipping `bit` (0, the lowest, to 7) of the byte at `offset`, which must exist. */
-export function flipBit(files: Files, path: string, offset: number, bit: number, done: Done<FlippedByte>): void {
+export function flipBit(
+  files: FileSystem,
+  path: string,
+  offset: number,
+  bit: number,
+  done: Callback<FlippedByte>,
+): void {
   files.open(path, {}, (openError, file) => {
     if (openError) return done(openError, NOT_FLIPPED);
     flipBitInFile(file, offset, bit, (error, flipped) =>
@@ -102,7 +108,7 @@ export function flipBit(files: Files, path: string, offset: number, bit: number,
 
 const NOT_FLIPPED: FlippedByte = { before: 0, after: 0 };
 
-function flipBitInFile(file: File, offset: number, bit: number, done: Done<FlippedByte>): void {
+function flipBitInFile(file: File, offset: number, bit: number, done: Callback<FlippedByte>): void {
   file.read(offset, 1, (readError, bytes) => {
     const [before] = readError ? [] : bytes;
     if (before === undefined)

@@ -1,9 +1,9 @@
 /** A file whose writes stay in memory until they are synced. Reads see them, but they are lost when the process is killed. */
 import fs from 'node:fs';
 import { join } from 'node:path';
-import { fileError, someAtATime } from '../world/done.js';
-import { realFile } from '../world/real-files.js';
-import type { Done, File, FileError } from '../world/world.js';
+import { fileError, forEachLimited } from '../world/done.js';
+import { fileFromDescriptor } from '../world/real-files.js';
+import type { Callback, File, FileError } from '../world/world.js';
 
 /** Most unsynced bytes of a file. Further writes fail, which does not matter: a log never writes as much without a sync. */
 export const UNSYNCED_BYTES_MAX = 256 << 20;
@@ -31,7 +31,7 @@ export class VolatileFile {
   /** Being written to the disk. Reads still need them until they are there. */
   #flushing: BufferedWrite[] = [];
   #isSyncing = false;
-  #syncWaiters: Done[] = [];
+  #syncWaiters: Callback[] = [];
 
   constructor(location: DiskLocation, length: number) {
     this.location = location;
@@ -48,7 +48,7 @@ export class VolatileFile {
 
   /** Returns another handle of the file. @throws the operating system's error */
   open(durable: boolean): File {
-    this.#diskFile ??= realFile(fs.openSync(this.realPath, 'r+'));
+    this.#diskFile ??= fileFromDescriptor(fs.openSync(this.realPath, 'r+'));
     this.#handleCount++;
     return new VolatileFileHandle(this, durable);
   }
@@ -62,7 +62,7 @@ export class VolatileFile {
     this.#length = Math.max(this.#length, offset + data.length);
   }
 
-  read(offset: number, length: number, done: Done<Buffer>): void {
+  read(offset: number, length: number, done: Callback<Buffer>): void {
     const bytes = Buffer.alloc(Math.max(0, Math.min(length, this.#length - offset)));
     const writes = [...this.#flushing, ...this.#unsynced];
     this.#requireDiskFile().read(offset, bytes.length, (error, diskBytes) => {
@@ -74,12 +74,12 @@ export class VolatileFile {
   }
 
   /** Writes what is in memory to the disk, in order, then syncs. Calls that arrive meanwhile share the next sync. */
-  sync(done: Done): void {
+  sync(done: Callback): void {
     this.#syncWaiters.push(done);
     if (!this.#isSyncing) this.#flush();
   }
 
-  close(done: Done): void {
+  close(done: Callback): void {
     const diskFile = this.#requireDiskFile();
     this.#handleCount--;
     if (this.#handleCount > 0) {
@@ -98,14 +98,16 @@ export class VolatileFile {
     this.#unsynced = [];
     this.#unsynced_bytes = 0;
     this.#isSyncing = true;
-    const finish: Done = (error) => {
+    const finish: Callback = (error) => {
       this.#flushing = [];
       this.#isSyncing = false;
       for (const done of waiters) done(error);
       if (this.#syncWaiters.length > 0 && !this.#isSyncing) this.#flush();
     };
-    const write = ({ offset, data }: BufferedWrite, next: Done) => diskFile.write(offset, data, next);
-    someAtATime(this.#flushing, 1, write, (error: FileError | null) => (error ? finish(error) : diskFile.sync(finish)));
+    const write = ({ offset, data }: BufferedWrite, next: Callback) => diskFile.write(offset, data, next);
+    forEachLimited(this.#flushing, 1, write, (error: FileError | null) =>
+      error ? finish(error) : diskFile.sync(finish),
+    );
   }
 
   // Called only for open handles.
@@ -125,34 +127,34 @@ class VolatileFileHandle implements File {
     this.#isDurable = durable;
   }
 
-  size(done: Done<number>): void {
+  size(done: Callback<number>): void {
     const file = this.#fileOrFail(done);
     if (file === null) return;
     setImmediate(() => done(null, file.length));
   }
 
-  read(offset: number, length: number, done: Done<Buffer>): void {
+  read(offset: number, length: number, done: Callback<Buffer>): void {
     this.#fileOrFail(done)?.read(offset, length, done);
   }
 
-  write(offset: number, data: Buffer, done: Done): void {
+  write(offset: number, data: Buffer, done: Callback): void {
     const file = this.#fileOrFail(done);
     if (file === null) return;
-    const onWritten: Done = (error) => (error ? done(error) : file.sync(done));
+    const onWritten: Callback = (error) => (error ? done(error) : file.sync(done));
     runWithAsyncCallback(this.#isDurable ? onWritten : done, () => file.write(offset, data));
   }
 
-  sync(done: Done): void {
+  sync(done: Callback): void {
     this.#fileOrFail(done)?.sync(done);
   }
 
-  close(done: Done): void {
+  close(done: Callback): void {
     const file = this.#fileOrFail(done);
     this.#file = null;
     file?.close(done);
   }
 
-  #fileOrFail<T>(done: Done<T>): VolatileFile | null {
+  #fileOrFail<T>(done: Callback<T>): VolatileFile | null {
     if (this.#file === null)
       runWithAsyncCallback(done, () => {
         throw fileError('EBADF', 'the file is closed');
@@ -162,7 +164,7 @@ class VolatileFileHandle implements File {
 }
 
 /** Does `work` at once, but calls `done` later, as every call of Files does. */
-export function runWithAsyncCallback<T>(done: Done<T>, work: () => T): void {
+export function runWithAsyncCallback<T>(done: Callback<T>, work: () => T): void {
   let callDone: () => void;
   try {
     const value = work();

@@ -6,15 +6,15 @@
 import fs from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { fileError } from '../world/done.js';
-import { realFiles } from '../world/real-files.js';
-import type { Done, File, Files, OpenOptions } from '../world/world.js';
+import { realFileSystem } from '../world/real-files.js';
+import type { Callback, File, FileSystem, OpenOptions } from '../world/world.js';
 import { type DiskLocation, runWithAsyncCallback, VolatileFile } from './held-file.js';
 
 /** Most unsynced changes of names in a folder. */
 const PENDING_CHANGES_MAX = 10_000;
 
 /** Makes such a file system. `aside` is the folder apart, on the same disk. Nobody else may use it: it is emptied. */
-export function createVolatileFiles(staging: string): Files {
+export function createVolatileFiles(staging: string): FileSystem {
   fs.rmSync(staging, { recursive: true, force: true });
   fs.mkdirSync(staging, { recursive: true });
   return new VolatileFiles(staging);
@@ -37,7 +37,7 @@ class VolatileDirectory {
   }
 }
 
-class VolatileFiles implements Files {
+class VolatileFiles implements FileSystem {
   readonly #staging: VolatileDirectory;
   readonly #root = new VolatileDirectory(null);
   #stagedCount = 0;
@@ -46,15 +46,15 @@ class VolatileFiles implements Files {
     this.#staging = this.#directoryAt(staging);
   }
 
-  room(directory: string, done: Done<number>): void {
-    realFiles.room(this.#directoryAt(directory).realPath, done);
+  room(directory: string, done: Callback<number>): void {
+    realFileSystem.room(this.#directoryAt(directory).realPath, done);
   }
 
-  makeFolder(path: string, done: Done): void {
+  makeFolder(path: string, done: Callback): void {
     runWithAsyncCallback(done, () => void this.#ensureDirectory(path));
   }
 
-  list(path: string, done: Done<string[]>): void {
+  list(path: string, done: Callback<string[]>): void {
     runWithAsyncCallback(done, () => {
       const directory = this.#directoryAt(path);
       const names = new Set(fs.readdirSync(directory.realPath));
@@ -65,7 +65,7 @@ class VolatileFiles implements Files {
     });
   }
 
-  open(path: string, options: OpenOptions, done: Done<File>): void {
+  open(path: string, options: OpenOptions, done: Callback<File>): void {
     runWithAsyncCallback(done, () => {
       const directory = this.#directoryAt(dirname(path));
       const name = basename(path);
@@ -77,7 +77,7 @@ class VolatileFiles implements Files {
     });
   }
 
-  rename(from: string, to: string, done: Done): void {
+  rename(from: string, to: string, done: Callback): void {
     runWithAsyncCallback(done, () => {
       const [source, directory] = [this.#directoryAt(dirname(from)), this.#directoryAt(dirname(to))];
       const entry = this.#find(source, basename(from));
@@ -91,7 +91,7 @@ class VolatileFiles implements Files {
     });
   }
 
-  remove(path: string, done: Done): void {
+  remove(path: string, done: Callback): void {
     runWithAsyncCallback(done, () => {
       const directory = this.#directoryAt(dirname(path));
       const name = basename(path);
@@ -103,14 +103,14 @@ class VolatileFiles implements Files {
     });
   }
 
-  syncFolder(path: string, done: Done): void {
+  syncFolder(path: string, done: Callback): void {
     try {
       const directory = this.#directoryAt(path);
       for (let change = directory.pendingChanges[0]; change !== undefined; change = directory.pendingChanges[0]) {
         change();
         directory.pendingChanges.shift();
       }
-      realFiles.syncFolder(directory.realPath, done);
+      realFileSystem.syncFolder(directory.realPath, done);
     } catch (error) {
       runWithAsyncCallback(done, () => {
         throw error;

@@ -9,7 +9,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { LinkFaultInjector } from '../network/faulty-links.js';
-import type { Files, World } from '../world/world.js';
+import type { Environment, FileSystem } from '../world/world.js';
 import { FaultyFiles, flipBit } from './disk.js';
 import { createVolatileFiles } from './held-files.js';
 
@@ -30,7 +30,7 @@ export interface FaultTargets {
   readonly links: LinkFaultInjector;
   readonly disk: FaultyFiles;
   /** The real disk, without the injected faults: bits are flipped there. */
-  readonly files: Files;
+  readonly files: FileSystem;
   /** The node's data folder. */
   readonly data: string;
 }
@@ -54,7 +54,10 @@ export interface FaultOptions {
 }
 
 /** Returns the wrapped world, and the faults that can be injected into it. */
-export function createFaultyEnvironment(env: World, options: FaultOptions): { env: World; faults: FaultInjection } {
+export function createFaultyEnvironment(
+  env: Environment,
+  options: FaultOptions,
+): { env: Environment; faults: FaultInjection } {
   const files = options.holdWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
   const disk = new FaultyFiles(files, env.scheduler);
   const peers = [...options.members.keys()].filter((id) => id !== options.id);
@@ -66,7 +69,7 @@ export function createFaultyEnvironment(env: World, options: FaultOptions): { en
 export class FaultInjection {
   readonly peerHandlers: LinkFaultInjector;
   readonly #disk: FaultyFiles;
-  readonly #files: Files;
+  readonly #files: FileSystem;
   readonly #data: string;
   /** The operation that throws, if any. */
   #throwingOperation: DeclaredOperation | undefined;

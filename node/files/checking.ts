@@ -2,7 +2,7 @@
 import { CallbackTimer, type TimerHeap } from '../../protocol/alarms.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
-import { someAtATime } from '../world/done.js';
+import { forEachLimited } from '../world/done.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';
 import type { LocalChunks } from './own-chunks.js';
@@ -96,11 +96,11 @@ export class Scrubber {
         else
           this.#local.read(root, (index) => {
             const chunks = (index && parseChunkIndex(index, size)) ?? [];
-            someAtATime(chunks, CONCURRENT_CHECKS_MAX, checkOnce, finish);
+            forEachLimited(chunks, CONCURRENT_CHECKS_MAX, checkOnce, finish);
           });
       });
     };
-    someAtATime(versions, 1, checkVersion, done);
+    forEachLimited(versions, 1, checkVersion, done);
   }
 
   #checkChunk(

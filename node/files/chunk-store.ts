@@ -3,8 +3,8 @@
  * bytes and the name of the pack are durable. The list of chunks is in memory.
  */
 import type { Scheduler } from '../../protocol/env.js';
-import { fileError, someAtATime } from '../world/done.js';
-import type { Done, FileError, Files } from '../world/world.js';
+import { fileError, forEachLimited } from '../world/done.js';
+import type { Callback, FileError, FileSystem } from '../world/world.js';
 import { CHUNK_BYTES, type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
 import { loadPacks } from './load-packs.js';
 import { type ChunkData, type ChunkPrefix, isEntryIntact, PACK_BYTES_MAX, type PackEntry } from './pack.js';
@@ -27,7 +27,7 @@ const CONCURRENT_READS_MAX = 8;
 interface ChunkWrite extends ChunkData {
   /** True when the chunk is only being moved out of a pack that is to be removed. */
   readonly isMoved: boolean;
-  readonly callbacks: Done[];
+  readonly callbacks: Callback[];
 }
 
 export class ChunkStore {
@@ -41,7 +41,7 @@ export class ChunkStore {
   readonly #pendingWrites = new Map<ChunkHash, ChunkWrite>();
   #writeQueue: ChunkWrite[] = [];
   /** Chunks that are to grow out of others but are not being written yet, with the callbacks that wait for them. */
-  readonly #pendingAppends = new Map<ChunkHash, Done[]>();
+  readonly #pendingAppends = new Map<ChunkHash, Callback[]>();
   /** Numbers of the packs that are being written, in the order in which their writing began. */
   readonly #packsInFlight = new Set<number>();
   #isFlushScheduled = false;
@@ -54,7 +54,7 @@ export class ChunkStore {
   /** Chunks that were read and turned out to be damaged. */
   corruptCount = 0;
 
-  constructor(files: Files, directory: string, scheduler: Pick<Scheduler, 'after' | 'defer'>) {
+  constructor(files: FileSystem, directory: string, scheduler: Pick<Scheduler, 'after' | 'defer'>) {
     this.#files = new PackFiles(files, directory);
     this.#scheduler = scheduler;
     this.#load();
@@ -99,19 +99,19 @@ export class ChunkStore {
   }
 
   /** Stores a chunk whose bytes have been checked, replacing a copy that may be there. Calls `done` when the chunk is durable. */
-  write(chunk: ChunkHash, data: Buffer, done: Done): void {
+  write(chunk: ChunkHash, data: Buffer, done: Callback): void {
     this.#enqueueWrite({ chunk, data, prefix: null }, false, done);
   }
 
   /** Stores a chunk that begins with bytes of another chunk and goes on with `data`. Fails with ENOENT when that other chunk is not here. */
-  writeAppended(chunk: ChunkHash, prefix: ChunkPrefix, data: Buffer, done: Done): void {
+  writeAppended(chunk: ChunkHash, prefix: ChunkPrefix, data: Buffer, done: Callback): void {
     const waiting = this.#pendingAppends.get(chunk);
     if (waiting !== undefined) {
       waiting.push(done);
       return;
     }
     this.#pendingAppends.set(chunk, [done]);
-    const finish: Done = (error) => {
+    const finish: Callback = (error) => {
       const callbacks = this.#pendingAppends.get(chunk) ?? [];
       this.#pendingAppends.delete(chunk);
       for (const callback of callbacks) callback(error);
@@ -163,7 +163,7 @@ export class ChunkStore {
       });
   }
 
-  #enqueueWrite(bytes: ChunkData, isMoved: boolean, done: Done): void {
+  #enqueueWrite(bytes: ChunkData, isMoved: boolean, done: Callback): void {
     this.#whenOpen(() => {
       if (this.#isClosed) {
         this.#scheduler.defer(() => done(closedError()));
@@ -193,7 +193,7 @@ export class ChunkStore {
   }
 
   /** The bytes of a chunk, null when it is not here. Fails with the error ROT when the chunk is damaged. */
-  read(chunk: ChunkHash, done: Done<Buffer | null>): void {
+  read(chunk: ChunkHash, done: Callback<Buffer | null>): void {
     this.#whenOpen(() => {
       if (this.#isClosed) {
         this.#scheduler.defer(() => done(closedError(), null));
@@ -203,12 +203,12 @@ export class ChunkStore {
       const [lastPiece] = pieces;
       if (lastPiece === undefined) return done(null, null);
       const buffers: Buffer[] = [];
-      const read = (piece: ChunkPiece, next: Done) =>
+      const read = (piece: ChunkPiece, next: Callback) =>
         this.#files.read(piece.location.pack.number, piece.location.offset, piece.length, (error, data) => {
           buffers[pieces.length - 1 - pieces.indexOf(piece)] = data;
           next(error);
         });
-      someAtATime(pieces, CONCURRENT_READS_MAX, read, (error: FileError | null) => {
+      forEachLimited(pieces, CONCURRENT_READS_MAX, read, (error: FileError | null) => {
         const data = error === null && buffers.length > 1 ? Buffer.concat(buffers) : buffers[0];
         if (error === null && data !== undefined && matchesChunkHash(chunk, data)) done(null, data);
         // A piece may have been moved to another pack meanwhile.
@@ -240,7 +240,7 @@ export class ChunkStore {
     );
   }
 
-  readonly #readPack = (pack: number, offset: number, length: number, done: Done<Buffer>): void => {
+  readonly #readPack = (pack: number, offset: number, length: number, done: Callback<Buffer>): void => {
     if (this.#isClosed) this.#scheduler.defer(() => done(closedError(), Buffer.alloc(0)));
     else this.#files.read(pack, offset, length, done);
   };
@@ -361,14 +361,14 @@ export class ChunkStore {
     const moveFrom = (from: number) => {
       const batch = takePackful(locations, from);
       const loaded: ChunkData[] = [];
-      const loadRange = (range: ChunkRange, next: Done) =>
+      const loadRange = (range: ChunkRange, next: Callback) =>
         readChunkRange(range, this.#readPack, (bytes) => loaded.push(bytes), next);
-      someAtATime(groupIntoRanges(batch), CONCURRENT_READS_MAX, loadRange, () => {
+      forEachLimited(groupIntoRanges(batch), CONCURRENT_READS_MAX, loadRange, () => {
         const live = loaded.filter(({ chunk }) => this.#index.get(chunk) !== undefined);
-        someAtATime(
+        forEachLimited(
           live,
           live.length,
-          (bytes, next: Done) => this.#enqueueWrite(bytes, true, next),
+          (bytes, next: Callback) => this.#enqueueWrite(bytes, true, next),
           (error) => {
             if (error !== null || from + batch.length === locations.length) done();
             else moveFrom(from + batch.length);

@@ -5,7 +5,7 @@
  */
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
-import { someAtATime } from '../world/done.js';
+import { forEachLimited } from '../world/done.js';
 import { hasIndex, parseChunkIndex } from './chunks.js';
 import { BloomFilter } from './hash-filter.js';
 import type { LocalChunks } from './own-chunks.js';
@@ -74,7 +74,7 @@ export class GarbageCollector {
         last = version.number;
         if (++count === MARK_BATCH_MAX) break;
       }
-      someAtATime(
+      forEachLimited(
         multiChunk,
         1,
         (version, next: (error: 'no index' | null) => void) => this.#markIndexedChunks(version, marked, next),

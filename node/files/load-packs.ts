@@ -2,8 +2,8 @@
  * Loads the list of chunks at a start, from the heads of the packs. After a crash the last packs may be incomplete: those are read whole, and only their
  * undamaged chunks are kept.
  */
-import { someAtATime } from '../world/done.js';
-import type { Done, FileError } from '../world/world.js';
+import { forEachLimited } from '../world/done.js';
+import type { Callback, FileError } from '../world/world.js';
 import {
   type ChunkData,
   decodePackHeader,
@@ -38,7 +38,7 @@ export function loadPacks(
         if (entries !== null) entriesByPack.set(number, entries);
         next(null);
       });
-    someAtATime(numbers, CONCURRENT_LOADS_MAX, load, () =>
+    forEachLimited(numbers, CONCURRENT_LOADS_MAX, load, () =>
       // If the last process was killed, files that it made or removed may not be durable yet, although they are seen here as it left them.
       files.syncDirectory(() => done(null, new Map([...entriesByPack].sort(([a], [b]) => a - b)), numbers.at(-1) ?? 0)),
     );
@@ -85,11 +85,11 @@ function readIntactChunks(
   done: (intact: readonly ChunkData[] | null) => void,
 ): void {
   const intact = new Map<PackEntry, ChunkData>();
-  const read = (entry: PackEntry, next: Done) =>
+  const read = (entry: PackEntry, next: Callback) =>
     files.read(number, entry.offset, entry.length, (error, data) => {
       if (error === null && isEntryIntact(entry, data)) intact.set(entry, { ...entry, data });
       next(error);
     });
   const inOrder = () => entries.flatMap((entry) => intact.get(entry) ?? []);
-  someAtATime(entries, CONCURRENT_READS_MAX, read, (error: FileError | null) => done(error ? null : inOrder()));
+  forEachLimited(entries, CONCURRENT_READS_MAX, read, (error: FileError | null) => done(error ? null : inOrder()));
 }

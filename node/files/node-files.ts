@@ -9,7 +9,7 @@ import { findOperation } from '../../protocol/operations.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { type Client, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
-import type { Files as Disk } from '../world/world.js';
+import type { FileSystem as Disk } from '../world/world.js';
 import { Appender } from './appending.js';
 import { Scrubber } from './checking.js';
 import { ChunkStore } from './chunk-store.js';

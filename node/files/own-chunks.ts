@@ -3,7 +3,7 @@
  * put.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import { type FileError, isFull } from '../world/world.js';
+import { type FileError, isOutOfSpace } from '../world/world.js';
 import type { ChunkStore } from './chunk-store.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkData } from './pack.js';
@@ -82,7 +82,7 @@ export class LocalChunks {
 
   #toWriteError(error: FileError): ConcordError {
     const { self } = this.#host;
-    return isFull(error)
+    return isOutOfSpace(error)
       ? new ConcordError('NO_SPACE', `the disk of ${self} is full`)
       : new ConcordError('TOO_FEW_COPIES', `${self} cannot write to its disk: ${error.message}`);
   }

@@ -1,8 +1,8 @@
 /** Packs as numbered files in one folder: written once, read, and removed. */
 import { makeDurableDirectory } from '../storage/folder.js';
 import { SegmentFiles } from '../storage/segment-files.js';
-import { atOnce, fileError, someAtATime } from '../world/done.js';
-import type { Done, FileError, Files, OpenOptions } from '../world/world.js';
+import { fileError, forEachLimited, runInParallel } from '../world/done.js';
+import type { Callback, FileError, FileSystem, OpenOptions } from '../world/world.js';
 import { type ChunkData, decodePackHeader, encodePackHeader, type PackEntry } from './pack.js';
 
 /** Writes to one pack that run at the same time. */
@@ -16,21 +16,21 @@ const REPLACEMENT_SUFFIX = '.new';
 const CORRUPT_SUFFIX = '.damaged';
 
 export class PackFiles {
-  readonly #files: Files;
+  readonly #files: FileSystem;
   readonly #directory: string;
   /** Files that are open for reading. */
   readonly #readers: SegmentFiles;
   /** True once the folder is known to be durable. */
   #isDirectoryDurable = false;
 
-  constructor(files: Files, directory: string) {
+  constructor(files: FileSystem, directory: string) {
     this.#files = files;
     this.#directory = directory;
     this.#readers = new SegmentFiles(files, directory, (_, number) => this.#pathOf(number));
   }
 
   /** The numbers of all packs, ascending. Removes replacements that were left unfinished. */
-  list(done: Done<readonly number[]>): void {
+  list(done: Callback<readonly number[]>): void {
     this.#files.list(this.#directory, (error, names) => {
       if (error) return done(error.code === 'ENOENT' ? null : error, []);
       for (const name of names)
@@ -43,7 +43,7 @@ export class PackFiles {
     });
   }
 
-  read(number: number, offset: number, length: number, done: Done<Buffer>): void {
+  read(number: number, offset: number, length: number, done: Callback<Buffer>): void {
     this.#readers.read(number, offset, length, done);
   }
 
@@ -51,7 +51,12 @@ export class PackFiles {
    * Writes a pack of these chunks. `useReserve`: may use the space that is left to the log. Calls `done` when the pack is durable, or when nothing of it is
    * left.
    */
-  create(number: number, chunks: readonly ChunkData[], useReserve: boolean, done: Done<readonly PackEntry[]>): void {
+  create(
+    number: number,
+    chunks: readonly ChunkData[],
+    useReserve: boolean,
+    done: Callback<readonly PackEntry[]>,
+  ): void {
     const path = this.#pathOf(number);
     const fail = (error: FileError) => {
       // Somebody may have removed the folder.
@@ -90,7 +95,7 @@ export class PackFiles {
   }
 
   /** Makes the bytes of a pack durable that another process has written. */
-  sync(number: number, done: Done): void {
+  sync(number: number, done: Callback): void {
     this.#files.open(this.#pathOf(number), {}, (openError, file) => {
       if (openError) done(openError);
       else file.sync((error) => file.close(() => done(error)));
@@ -98,7 +103,7 @@ export class PackFiles {
   }
 
   /** Makes the names of the packs durable. */
-  syncDirectory(done: Done): void {
+  syncDirectory(done: Callback): void {
     this.#files.syncFolder(this.#directory, done);
   }
 
@@ -107,7 +112,7 @@ export class PackFiles {
   }
 
   /** Sees to it that there is a folder with room in it. */
-  #prepare(useReserve: boolean, done: Done): void {
+  #prepare(useReserve: boolean, done: Callback): void {
     const checkSpace = () =>
       this.#files.room(this.#directory, (error, freeBytes) => {
         const isFull = error === null && freeBytes < RESERVE_BYTES && !useReserve;
@@ -127,24 +132,24 @@ export class PackFiles {
     path: string,
     options: OpenOptions,
     chunks: readonly ChunkData[],
-    done: Done<readonly PackEntry[]>,
+    done: Callback<readonly PackEntry[]>,
   ): void {
     const header = encodePackHeader(chunks);
     this.#files.open(path, options, (openError, file) => {
       if (openError) return done(openError, []);
       let nextOffset = 0;
-      const write = (data: Buffer, next: Done) => {
+      const write = (data: Buffer, next: Callback) => {
         const offset = nextOffset;
         nextOffset += data.length;
         file.write(offset, data, next);
       };
       const buffers = coalesce([header, ...chunks.map(({ data }) => data)]);
-      const writeAndSync = (next: Done) =>
-        someAtATime(buffers, CONCURRENT_WRITES_MAX, write, (error: FileError | null) => {
+      const writeAndSync = (next: Callback) =>
+        forEachLimited(buffers, CONCURRENT_WRITES_MAX, write, (error: FileError | null) => {
           if (error) next(error);
           else file.sync(next);
         });
-      atOnce([writeAndSync, (next) => this.syncDirectory(next)], (error) =>
+      runInParallel([writeAndSync, (next) => this.syncDirectory(next)], (error) =>
         file.close(() => done(error, error ? [] : (decodePackHeader(header) ?? []))),
       );
     });

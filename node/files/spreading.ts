@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../protocol/services/files.js';
 import type { CopyQuorum } from '../services/files/files.js';
 import { hashToBuffer } from '../services/files/rows.js';
-import { someAtATime } from '../world/done.js';
+import { forEachLimited } from '../world/done.js';
 import type { ChunkHash } from './chunks.js';
 import type { ChunkHolders } from './copies.js';
 import type { ChunkFetcher } from './fetching.js';
@@ -155,7 +155,7 @@ export class ChunkReplicator {
         for (const [i, chunk] of batch.entries()) if (error !== null || present[i] === true) missing.delete(chunk);
         next(null);
       });
-    someAtATime(queries, nodes.length, query, () => done(missing.size === 0));
+    forEachLimited(queries, nodes.length, query, () => done(missing.size === 0));
   }
 
   get #membersUnknownMessage(): string {
@@ -222,7 +222,7 @@ export class ChunkReplicator {
           else this.#writeTo(node, { chunk, data, prefix: null }, next);
         });
     };
-    someAtATime(chunks, CONCURRENT_SENDS_MAX, sendChunk, done);
+    forEachLimited(chunks, CONCURRENT_SENDS_MAX, sendChunk, done);
   }
 
   /** Gives a new chunk to a node: the whole chunk when the node does not have the one that it has grown out of. */

@@ -1,6 +1,6 @@
 /** Reads chunks that are to be moved. Those that stand one behind the other in a pack are read at once: a read for each small one keeps a node busy. */
-import { someAtATime } from '../world/done.js';
-import type { Done } from '../world/world.js';
+import { forEachLimited } from '../world/done.js';
+import type { Callback } from '../world/world.js';
 import { type ChunkData, isEntryIntact } from './pack.js';
 import type { ChunkLocation } from './places.js';
 
@@ -15,7 +15,7 @@ export interface ChunkRange {
   readonly locations: ChunkLocation[];
 }
 
-type ReadPack = (pack: number, offset: number, length: number, done: Done<Buffer>) => void;
+type ReadPack = (pack: number, offset: number, length: number, done: Callback<Buffer>) => void;
 
 /** The same places in the same order, neighbours together. */
 export function groupIntoRanges(locations: readonly ChunkLocation[]): ChunkRange[] {
@@ -36,16 +36,16 @@ export function readChunkRange(
   range: ChunkRange,
   read: ReadPack,
   onChunk: (bytes: ChunkData) => void,
-  done: Done,
+  done: Callback,
 ): void {
   const { pack, offset, length, locations } = range;
   read(pack, offset, length, (error, bytes) => {
     // One bad sector fails the whole read, and must not keep the other chunks in that pack.
     if (error !== null && locations.length > 1)
-      return someAtATime(
+      return forEachLimited(
         locations,
         1,
-        (location, next: Done) => readChunkRange(singleChunkRange(location), read, onChunk, next),
+        (location, next: Callback) => readChunkRange(singleChunkRange(location), read, onChunk, next),
         done,
       );
     for (const location of error === null ? locations : []) {

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { decode, encode } from '../../protocol/codec.js';
 import { bytes, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
-import type { Files } from '../world/world.js';
+import type { FileSystem } from '../world/world.js';
 import type { SavedGraceBucket } from './touched.js';
 
 const FILE_NAME = 'touched';
@@ -24,7 +24,7 @@ export interface SavedGracePeriods {
 
 /** Saves the touches. `start`: the name of the start of this process. `done` is called even after an error: nothing is lost but time. */
 export function saveGracePeriods(
-  files: Files,
+  files: FileSystem,
   directory: string,
   bootId: string,
   saved: SavedGracePeriods,
@@ -46,7 +46,7 @@ export function saveGracePeriods(
 
 /** The touches that the process with that start has saved; null when there are none or they cannot be read. */
 export function loadGracePeriods(
-  files: Files,
+  files: FileSystem,
   directory: string,
   bootId: string,
   done: (saved: SavedGracePeriods | null) => void,

@@ -7,7 +7,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { FileService } from '../services/files/files.js';
 import type { VersionRow } from '../services/files/rows.js';
-import { someAtATime } from '../world/done.js';
+import { forEachLimited } from '../world/done.js';
 import type { ChunkStore } from './chunk-store.js';
 import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { ChunkFetcher } from './fetching.js';
@@ -174,7 +174,7 @@ export class VersionSync {
         if (isPresent) next(null);
         else this.#fetcher.fetchIncrementally(chunk, next);
       });
-    someAtATime(chunks, CONCURRENT_CHUNKS_MAX, fetchIfMissing, done);
+    forEachLimited(chunks, CONCURRENT_CHUNKS_MAX, fetchIfMissing, done);
   }
 
   #scheduleReport(within_ms: number): void {

@@ -5,32 +5,32 @@
  */
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
-import { inOrder, type Step } from '../world/done.js';
+import { type AsyncStep, runInSeries } from '../world/done.js';
 import type { StateStore } from '../world/state-store.js';
-import type { Done, File, Files } from '../world/world.js';
+import type { Callback, File, FileSystem } from '../world/world.js';
 
 /** `done` gets the path of the copy. */
-export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Done<string>) => void;
+export type StateCopier = (group: string, metadata: CheckpointMetadata, done: Callback<string>) => void;
 
-export function createStateCopier(files: Files, store: StateStore, dataDirectory: string): StateCopier {
+export function createStateCopier(files: FileSystem, store: StateStore, dataDirectory: string): StateCopier {
   const directory = `${dataDirectory}/replaced`;
   return (group, metadata, done) => {
     const chunks = new SnapshotChunker(store.read(metadata.space, null));
     const tempPath = `${directory}/${group}.tmp`;
     let name = `${group}.first.rows`;
-    const chooseName: Step = (next) =>
+    const chooseName: AsyncStep = (next) =>
       files.list(directory, (error, names) => {
         if (error === null && names.includes(name)) name = `${group}.last.rows`;
         next(error);
       });
-    const write: Step = (next) =>
+    const write: AsyncStep = (next) =>
       files.open(tempPath, { exclusive: true }, (openError, file) => {
         if (openError !== null) return next(openError);
         writeAll(file, 0, encodeHeader(metadata), chunks, (error) =>
           file.close((closeError) => next(error ?? closeError)),
         );
       });
-    const steps: Step[] = [
+    const steps: AsyncStep[] = [
       (next) => files.makeFolder(directory, next),
       chooseName,
       (next) => files.remove(tempPath, () => next(null)),
@@ -39,7 +39,7 @@ export function createStateCopier(files: Files, store: StateStore, dataDirectory
       (next) => files.syncFolder(directory, next),
       (next) => files.syncFolder(dataDirectory, next),
     ];
-    inOrder(steps, (error) => {
+    runInSeries(steps, (error) => {
       chunks.close();
       if (error === null) done(null, `${directory}/${name}`);
       else files.remove(tempPath, () => done(error, ''));
@@ -55,7 +55,7 @@ function encodeHeader(metadata: CheckpointMetadata): Buffer {
 }
 
 /** Writes `bytes` and then all remaining chunks, and syncs the file. */
-function writeAll(file: File, offset: number, bytes: Buffer, chunks: SnapshotChunker, done: Done): void {
+function writeAll(file: File, offset: number, bytes: Buffer, chunks: SnapshotChunker, done: Callback): void {
   file.write(offset, bytes, (error) => {
     if (error !== null) return done(error);
     let next: Buffer | null;

@@ -11,7 +11,7 @@ import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { createReplicaStop, isContainable } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
-import { isFull } from '../world/done.js';
+import { isOutOfSpace } from '../world/done.js';
 import { type IntegrityHost, otherMembers } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
 import type { StateCopier } from './state-copy.js';
@@ -255,7 +255,8 @@ export class ReplicaRecovery {
       recovery.copyStatus = error === null ? 'done' : 'due';
       recovery.nextRebuildAt = error === null ? 0 : this.#host.now() + STATE_COPY_RETRY_MS;
       if (error === null) this.#host.logEvent('state copied', { group, index: metadata.index, path });
-      else if (isFull(error) || isContainable(error)) this.#host.logEvent('state not copied', { group, err: error });
+      else if (isOutOfSpace(error) || isContainable(error))
+        this.#host.logEvent('state not copied', { group, err: error });
       else this.#host.fatal(error);
     });
   }

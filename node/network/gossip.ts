@@ -1,6 +1,6 @@
 /** Exchanges status with the connected members: free disk space, catch-up after a start, clocks and addresses. */
 import type { Message } from '../../protocol/messages.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import type { MemberClocks } from './clocks.js';
 import type { MemberFeatures } from './features.js';
 import type { PeerLinks } from './peers.js';
@@ -16,7 +16,7 @@ export const ELECTION_MS_MIN = 1000;
 const LEGACY_IDLE_MS = 5000;
 
 export class Gossip {
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #peers: PeerLinks;
   readonly #clocks: MemberClocks;
   readonly #features: MemberFeatures;
@@ -27,7 +27,7 @@ export class Gossip {
   #isBehind = true;
 
   constructor(
-    env: World,
+    env: Environment,
     links: { peers: PeerLinks; clocks: MemberClocks; features: MemberFeatures },
     election_ms: number,
   ) {

@@ -10,7 +10,7 @@ import type { JoiningNode } from '../services/entry.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 import { isOlderCopy } from '../storage/starts.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { Bootstrap, isComplete, type MemberInfo, type PeerIntroduction } from './bootstrap.js';
 import { MemberClocks } from './clocks.js';
 import type { LinkFaultInjector } from './faulty-links.js';
@@ -72,7 +72,7 @@ export class Membership {
   #hasReportedBootstrap = false;
 
   /** `address` returns where this node is reached. */
-  constructor(env: World, options: MembershipOptions, address: () => string, handlers: MembershipHandlers) {
+  constructor(env: Environment, options: MembershipOptions, address: () => string, handlers: MembershipHandlers) {
     this.#options = options;
     this.#address = address;
     this.#handlers = handlers;

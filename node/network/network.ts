@@ -7,7 +7,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { ownValue } from '../../protocol/records.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
 import { type ClientConnection, ClientRegistry } from './clients.js';
@@ -76,7 +76,7 @@ export class Network {
   /** Links to the other members. */
   readonly peers: PeerLinks;
   readonly proxy: ClientProxy;
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #limits: ReturnType<typeof connectionLimits>;
   readonly #options: NetworkOptions;
   readonly #handlers: NetworkHandlers;
@@ -90,10 +90,10 @@ export class Network {
   rejectedConnections = 0;
   #isClosing = false;
 
-  constructor(env: World, options: NetworkOptions, handlers: NetworkHandlers) {
+  constructor(env: Environment, options: NetworkOptions, handlers: NetworkHandlers) {
     this.#env = env;
     this.#instanceId = `life:${Math.round(1000 * env.scheduler.now()).toString(36)}`;
-    this.#limits = connectionLimits(env.process?.descriptors, options.connections);
+    this.#limits = connectionLimits(env.process?.descriptors_max, options.connections);
     this.#options = options;
     this.#handlers = handlers;
     this.clients = new ClientRegistry(env.scheduler);

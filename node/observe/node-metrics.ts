@@ -46,7 +46,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   const { process, certificate } = sources.env;
   if (process !== undefined) addProcessMetrics(metrics, process, sources.options.data);
   if (certificate !== undefined)
-    metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.ends_at / 1000));
+    metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.expires_at / 1000));
   metrics.addHistogram('turn_seconds', {}, sources.loop.durations);
   addRequestMetrics(metrics, sources);
   for (const replica of sources.groups.replicas()) {
@@ -72,7 +72,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
 
 /** What a process tells of itself. */
 export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProbe, dataDirectory = '.'): void {
-  metrics.add('start_time_seconds', {}, () => process.started);
+  metrics.add('start_time_seconds', {}, () => process.startTime);
   metrics.add('cpu_seconds_total', { mode: 'user' }, () => process.cpu().user);
   metrics.add('cpu_seconds_total', { mode: 'system' }, () => process.cpu().system);
   metrics.add('resident_memory_bytes', {}, () => process.memory().resident);
@@ -252,7 +252,7 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
   const memory = () => groups.messageStores().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
   metrics.addWithLimit('message_memory_bytes', {}, budgets.memory_budget * BODY_MEMORY_FRACTION, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
-  metrics.add('base_full', {}, () => Number(store.full));
+  metrics.add('base_full', {}, () => Number(store.isDiskFull));
   metrics.addWithLimit('snapshots_sending', {}, CONCURRENT_SNAPSHOTS_MAX, () => snapshotSender.activeCount);
   metrics.addWithLimit(
     'snapshot_chunks',

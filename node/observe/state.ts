@@ -24,7 +24,7 @@ import type { GroupMachine } from '../services/group-machine.js';
 import { QueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions.js';
 import type { WriteAheadLog } from '../storage/log.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 
 /** Queues that a node tells of, and workers of each that it names. */
 const LISTED_QUEUES_MAX = 8;
@@ -35,7 +35,7 @@ const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
 
 /** The subsystems from which the state of a node is read. */
 export interface StatusSources {
-  readonly env: World;
+  readonly env: Environment;
   readonly options: NodeOptions;
   readonly groups: Groups;
   readonly network: Network;
@@ -75,7 +75,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   const { env, options, groups, network, log, stateStorage, cache } = sources;
   const members = sources.redirects.members();
   const now = sources.now();
-  const expiresAt = env.certificate?.ends_at ?? Number.POSITIVE_INFINITY;
+  const expiresAt = env.certificate?.expires_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
   const ledMachines: GroupMachine[] = [];
   let leads = 0;

@@ -12,8 +12,8 @@ import { ReadBudget } from '../services/read-cache.js';
 import { Tables } from '../services/tables.js';
 import { fromCallback } from '../startup/join.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
-import { rowsBehind, type StateStore } from '../world/state-store.js';
-import type { World } from '../world/world.js';
+import { rowsAfter, type StateStore } from '../world/state-store.js';
+import type { Environment } from '../world/world.js';
 
 /** The limit for each of the caches: rows of paged tables, message bodies, and values of keys. */
 const CACHE_BYTES = 8 << 20;
@@ -36,7 +36,7 @@ export class OfflineMachine {
     }
     const reads: GroupRowSource = {
       readRow: (_, key) => store.get(space, key),
-      rowsAfter: (_, key) => rowsBehind(store, space, key),
+      rowsAfter: (_, key) => rowsAfter(store, space, key),
     };
     const budget = new ReadBudget(CACHE_BYTES);
     const rowsOf = (table: string) => new GroupRows(reads, group, keyPrefixOf(table), budget);
@@ -50,7 +50,7 @@ export class OfflineMachine {
 
   /** Loads a checkpoint as a starting node does. Index 0 stands for a group without one. @throws BadRow, StorageError */
   static async load(
-    env: World,
+    env: Environment,
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
@@ -64,7 +64,7 @@ export class OfflineMachine {
 
   /** Decodes the stored rows of all tables. Loading skips those of paged tables. @throws if a row does not decode */
   decodeRows(): void {
-    for (const { key, value } of rowsBehind(this.#store, this.#space, Buffer.alloc(0))) {
+    for (const { key, value } of rowsAfter(this.#store, this.#space, Buffer.alloc(0))) {
       const nameEnd = key.indexOf(0);
       const { codec } = this.#tables.lookUp(key.toString('utf8', 0, nameEnd));
       // The empty key holds the table's row count.

@@ -3,21 +3,21 @@
  * on this file system it reaches the same result without modifying the data directory.
  */
 import fs from 'node:fs';
-import { realFile, realFiles } from '../world/real-files.js';
-import type { Done, File, Files } from '../world/world.js';
+import { fileFromDescriptor, realFileSystem } from '../world/real-files.js';
+import type { Callback, File, FileSystem } from '../world/world.js';
 
-const discardChange = (done: Done): void => void setImmediate(() => done(null));
+const discardChange = (done: Callback): void => void setImmediate(() => done(null));
 
-export const readOnlyFiles: Files = {
-  list: realFiles.list,
-  room: realFiles.room,
+export const readOnlyFiles: FileSystem = {
+  list: realFileSystem.list,
+  room: realFileSystem.room,
   makeFolder: (_path, done) => discardChange(done),
   rename: (_from, _to, done) => discardChange(done),
   remove: (_path, done) => discardChange(done),
   syncFolder: (_path, done) => discardChange(done),
   open(path, _options, done) {
     fs.open(path, 'r', (error, fd) =>
-      done(error, error === null ? toReadOnlyFile(realFile(fd)) : (undefined as never)),
+      done(error, error === null ? toReadOnlyFile(fileFromDescriptor(fd)) : (undefined as never)),
     );
   },
 };

@@ -14,7 +14,7 @@ import { hashToString } from '../services/files/rows.js';
 import type { LogPosition } from '../services/machine.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { identifyDirectories, requireStopped } from './directories.js';
 import { type ReplayResult, replayReplica } from './replay.js';
@@ -43,12 +43,12 @@ export class ClusterRecovery {
   readonly missingShards: string[] = [];
   /** Chunks of files that no survivor has intact. Known once the archive is written. */
   missingChunks = 0;
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
   readonly #survivors: Survivor[] = [];
   readonly #chunkReaders: ChunkReader[] = [];
 
-  constructor(env: World, options: ClusterRecoveryOptions) {
+  constructor(env: Environment, options: ClusterRecoveryOptions) {
     this.#env = env;
     this.#options = options;
   }

@@ -5,7 +5,7 @@ import { operationNameOf } from '../services/explain.js';
 import type { GroupMachine } from '../services/group-machine.js';
 import type { LogPosition } from '../services/machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-head.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { OfflineMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
 
@@ -36,7 +36,7 @@ export interface ReplayResult {
  * @throws if the checkpoint does not load, the log cannot be read, or too many entries throw
  */
 export async function replayReplica(
-  env: World,
+  env: Environment,
   replica: SurvivingReplica,
   isSkipped: (position: LogPosition) => boolean,
 ): Promise<ReplayResult> {

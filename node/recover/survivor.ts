@@ -20,7 +20,7 @@ import type { RecoveredBatch, RecoveredGroups } from '../storage/replay.js';
 import { parseSegmentName, segmentPath } from '../storage/segment.js';
 import { SegmentFiles } from '../storage/segment-files.js';
 import type { StateStore } from '../world/state-store.js';
-import type { FileError, World } from '../world/world.js';
+import type { Environment, FileError } from '../world/world.js';
 import { readOnlyFiles } from './read-only-files.js';
 
 /** No checkpoint uses this space, so inspecting it only opens the state store. */
@@ -47,13 +47,13 @@ export class Survivor {
   readonly replicas = new Map<string, SurvivingReplica>();
   /** What cannot be used, and why. */
   readonly problems: string[] = [];
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #scratch: string;
   readonly #segments: SegmentFiles;
   #store: StateStore | null = null;
 
   /** `scratch`: a directory that does not exist yet. */
-  constructor(env: World, directory: string, identity: Identity, scratch: string) {
+  constructor(env: Environment, directory: string, identity: Identity, scratch: string) {
     this.directory = directory;
     this.identity = identity;
     this.#env = env;

@@ -10,12 +10,12 @@ import { fromCallbackNonNull } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-head.js';
 import type { StateStore } from '../world/state-store.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { ChunkReader } from './chunk-reader.js';
 import { OfflineMachine } from './offline-machine.js';
 
 /** `data`: an empty directory, which the caller removes. @throws ConcordError LOCAL_FILE */
-export async function trialRestore(env: World, from: string, data: string): Promise<BackupContents> {
+export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
   const restored = await restoreBackup(env, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
@@ -51,7 +51,7 @@ export async function trialRestore(env: World, from: string, data: string): Prom
   }
 }
 
-async function loadGroup(env: World, store: StateStore, group: string, metadata: CheckpointMetadata) {
+async function loadGroup(env: Environment, store: StateStore, group: string, metadata: CheckpointMetadata) {
   try {
     const offline = await OfflineMachine.load(env, store, group, metadata);
     offline.decodeRows();

@@ -1,7 +1,7 @@
 /** The admin word `certificate`: an operator reads the three files of this node, its key among them, and replaces them. Whoever may operate could invite himself, and be given the same. */
 import { ConcordError } from '../../protocol/errors.js';
 import { text } from '../../protocol/fields.js';
-import type { OwnCertificate } from '../world/world.js';
+import type { NodeCertificate } from '../world/world.js';
 import type { Respond } from './admin.js';
 
 /** Length of one file. A chain of ten certificates has a tenth of it. */
@@ -13,7 +13,7 @@ const pemField = text(PEM_LENGTH_MAX);
  * it has refused its files. @throws FieldError, ConcordError
  */
 export function handleCertificateRequest(
-  certificate: OwnCertificate | undefined,
+  certificate: NodeCertificate | undefined,
   argument: Readonly<Record<string, unknown>>,
   done: Respond,
 ): void {
@@ -23,7 +23,7 @@ export function handleCertificateRequest(
     return;
   }
   if (argument['status'] === true) {
-    done(null, { ...certificate.authorities, refusal: certificate.refusal });
+    done(null, { ...certificate.authorities, refusal: certificate.rejectionReason });
     return;
   }
   const { cert, key, ca } = argument;

@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import type { Respond } from './admin.js';
 import type { Redirects } from './redirects.js';
 
@@ -24,7 +24,7 @@ export interface JoinGrant {
 }
 
 interface InvitationHost {
-  readonly env: World;
+  readonly env: Environment;
   readonly options: { readonly id: string; readonly identity: { readonly cluster: string } };
   readonly groups: Groups;
   readonly redirects: Redirects;
@@ -56,7 +56,7 @@ export class InvitationHandler {
     else this.#checkReachable(reach, done);
   }
 
-  #createGrant({ files, name }: NonNullable<World['certificate']>): JoinGrant {
+  #createGrant({ files, name }: NonNullable<Environment['certificate']>): JoinGrant {
     const cluster = clusterName(this.#host.options.identity.cluster);
     const nodes = this.#host.redirects.members().map(([, address]) => address);
     const numbers = this.#host.groups.clusterMap.allIds().map((id) => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));

@@ -188,12 +188,12 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   write(out: RowSink): boolean {
     if (!this.#isCountWritten) {
-      if (out.full) return false;
+      if (out.isFull) return false;
       out.put(COUNT_KEY, encode(this.#checkpointSize));
       this.#storedCount = this.#checkpointSize;
       this.#isCountWritten = true;
     }
-    while (!out.full) {
+    while (!out.isFull) {
       const next = this.#unwrittenRows?.next();
       if (next === undefined || next.done === true) return true;
       const [key, { value }] = next.value;

@@ -41,11 +41,11 @@ export interface RowStore {
 /** Receives the rows of a cut. Keys come without the name of the part. Keys and values have to be copied within the call. */
 export interface RowSink {
   /** True when no more rows should come in this slice. One row too many does no harm. */
-  readonly full: boolean;
+  readonly isFull: boolean;
   /** Stores a row. */
   put(key: Buffer, value: Buffer): void;
   /** Stores a row whose value is still to be written: into the returned memory, before anything else is told. */
-  room(key: Buffer, bytes: number): Buffer;
+  reserve(key: Buffer, bytes: number): Buffer;
   /** Deletes a row that the state store has. */
   delete(key: Buffer): void;
 }

@@ -153,7 +153,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   write(out: RowSink): boolean {
     const checkpointMark = this.#checkpointMark;
     let [blockIndex, row] = this.#writtenUpTo === undefined ? [0, 0] : this.#blocks.positionAfter(this.#writtenUpTo);
-    for (let scanned = 0; scanned < SCANNED_ROWS_MAX && !out.full; scanned++) {
+    for (let scanned = 0; scanned < SCANNED_ROWS_MAX && !out.isFull; scanned++) {
       const block = this.#blocks.list[blockIndex];
       if (block === undefined) return this.#writePreserved(out);
       if (row === 0 && block.mark_max < checkpointMark) row = block.keys.length;
@@ -210,7 +210,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     for (let first = this.#preserved.first(); first !== undefined; first = this.#preserved.first()) {
       const [key, value] = first;
       if (to !== undefined && this.#keyCodec.compare(key, to) >= 0) return true;
-      if (out.full) return false;
+      if (out.isFull) return false;
       if (value === null) out.delete(this.#keyCodec.encode(key));
       else out.put(this.#keyCodec.encode(key), value);
       this.#preserved.delete(key);

@@ -6,7 +6,7 @@ import { fromCallback } from '../startup/join.js';
 import { usageError } from '../startup/own-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
-import { realFiles } from '../world/real-files.js';
+import { realFileSystem } from '../world/real-files.js';
 import type { FileOwner } from './files.js';
 
 /** Directories with a node's state, including those that it has quarantined. */
@@ -17,7 +17,7 @@ const OTHER_NODE_FILES =
 const LOST_AND_FOUND = 'lost+found';
 
 export function readStoredIdentity(data: string): Promise<Identity | null> {
-  return fromCallback<Identity | null>((done) => readIdentity(realFiles, data, done));
+  return fromCallback<Identity | null>((done) => readIdentity(realFileSystem, data, done));
 }
 
 /** @throws ConcordError USAGE if a node is using the directory */

@@ -1,6 +1,6 @@
 /** Packs rows of a state store into messages that fit frames. A row may be larger than a frame, so the packed bytes are cut wherever a message is full. */
 
-import { firstRow, RowPacker, wholeRows } from '../world/packed-rows.js';
+import { completeRowsLength, RowPacker, rowLengthAt } from '../world/packed-rows.js';
 import type { RowReader } from '../world/state-store.js';
 
 /** Bytes of rows in one message. */
@@ -51,11 +51,11 @@ export class RowAssembler {
     this.#bufferedBytes += chunk.length;
     if (this.#bufferedBytes < this.#nextRowBytes) return EMPTY;
     const bytes = Buffer.concat(this.#fragments);
-    const completeBytes = wholeRows(bytes);
+    const completeBytes = completeRowsLength(bytes);
     const rest = Buffer.from(bytes.subarray(completeBytes));
     this.#fragments = [rest];
     this.#bufferedBytes = rest.length;
-    this.#nextRowBytes = firstRow(rest);
+    this.#nextRowBytes = rowLengthAt(rest);
     const rows = Buffer.allocUnsafeSlow(completeBytes);
     bytes.copy(rows, 0, 0, completeBytes);
     return rows;

@@ -10,8 +10,8 @@ import {
   decodeCheckpointMetadata,
   encodeCheckpointMetadata,
 } from '../storage/checkpoint-head.js';
-import type { StateStore, StoreWrite } from '../world/state-store.js';
-import type { Done } from '../world/world.js';
+import type { StateStore, StoreTransaction } from '../world/state-store.js';
+import type { Callback } from '../world/world.js';
 import { RowAssembler } from './chunks.js';
 import { REBUILD_TERM } from './sender.js';
 
@@ -61,7 +61,7 @@ interface IncomingSnapshot {
   /** Bytes of rows that have arrived. */
   receivedBytes: number;
   readonly assembler: RowAssembler;
-  transaction: StoreWrite;
+  transaction: StoreTransaction;
   /** Bytes in `write`. */
   transactionBytes: number;
   /** Running transactions. */
@@ -174,7 +174,7 @@ export class SnapshotReceiver {
   close(): void {
     for (const incoming of this.#incoming.values()) {
       incoming.isAborted = true;
-      incoming.transaction.abandon();
+      incoming.transaction.abort();
     }
     this.#incoming.clear();
   }
@@ -184,7 +184,7 @@ export class SnapshotReceiver {
     incoming.transaction = this.#store.begin();
     incoming.transactionBytes = 0;
     incoming.pendingCommits++;
-    const done: Done = (error) => {
+    const done: Callback = (error) => {
       if (error !== null) this.#host.fatal(error);
       incoming.pendingCommits--;
       if (incoming.isAborted || !incoming.isAckDeferred) return;
@@ -228,7 +228,7 @@ export class SnapshotReceiver {
     incoming.isAborted = true;
     this.abortedCount++;
     this.#incoming.delete(incoming.group);
-    incoming.transaction.abandon();
+    incoming.transaction.abort();
     this.#store.drop(incoming.space, (error) => {
       if (error !== null) this.#host.fatal(error);
     });

@@ -10,7 +10,7 @@ import { OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
 import type { StoreOpenAttempt } from '../storage/opening-guard.js';
 import { bootIdsAfterRollback } from '../storage/starts.js';
-import type { Done, FileError, World } from '../world/world.js';
+import type { Callback, Environment, FileError } from '../world/world.js';
 import { IdentityWriter } from './identity-keeper.js';
 import { openData } from './open-data.js';
 import { type LoadedIdentity, loadIdentity, startError } from './own-identity.js';
@@ -38,7 +38,12 @@ export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
 }
 
 /** Opens the data folder and makes the node, which still has to be started. Fails when the folder cannot be used. */
-export function bootNode(env: World, options: BootOptions, handlers: BootHandlers, done: Done<Node | null>): void {
+export function bootNode(
+  env: Environment,
+  options: BootOptions,
+  handlers: BootHandlers,
+  done: Callback<Node | null>,
+): void {
   loadIdentity(env, options, (identityError, loadedIdentity) => {
     if (identityError !== null || loadedIdentity === null) return done(identityError, null);
     const mismatch = checkInitialMembers(loadedIdentity.stored ?? loadedIdentity.identity, options);
@@ -48,11 +53,11 @@ export function bootNode(env: World, options: BootOptions, handlers: BootHandler
 }
 
 function openNode(
-  env: World,
+  env: Environment,
   options: BootOptions,
   loadedIdentity: LoadedIdentity,
   handlers: BootHandlers,
-  done: Done<Node | null>,
+  done: Callback<Node | null>,
 ): void {
   const { data, segment_bytes } = options;
   const { event } = handlers;
@@ -110,7 +115,7 @@ export function isCorruption(error: Error): boolean {
 
 /** Prepares a repair. Damaged rows of the state store are found only when they are read, so the store is set aside: the next start must not read them again. */
 function prepareRepair(
-  env: World,
+  env: Environment,
   data: string,
   error: Error,
   event: NodeHandlers['event'],
@@ -134,7 +139,7 @@ function prepareRepair(
         done(null);
         return;
       }
-      env.stores.setAside(`${data}/base`, (_, aside) => {
+      env.stores.quarantine(`${data}/base`, (_, aside) => {
         if (aside === null) return done(null);
         event('damaged', { part: 'base', error: error.message, aside });
         done({ part: 'base', aside: basename(aside) });

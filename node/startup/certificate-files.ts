@@ -19,7 +19,7 @@ import {
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
 import { isInvitation, type User } from '../services/users/users.js';
-import type { OwnCertificate } from '../world/world.js';
+import type { NodeCertificate } from '../world/world.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
 const CLOCK_MARGIN_MS = 100;
@@ -61,7 +61,7 @@ function nextValidityChange({ cert, ca }: PemFiles, now: number): number {
 }
 
 /** The certificate of a running node: what its network shows, and the files that say so. */
-export class CertificateReloader implements OwnCertificate {
+export class CertificateReloader implements NodeCertificate {
   readonly #paths: CertificatePaths;
   readonly #network: TlsNetwork;
   readonly #handlers: CertificateHandlers;
@@ -86,7 +86,7 @@ export class CertificateReloader implements OwnCertificate {
     return this.#network.name;
   }
 
-  get ends_at(): number {
+  get expires_at(): number {
     return this.#network.expires_at;
   }
 
@@ -98,7 +98,7 @@ export class CertificateReloader implements OwnCertificate {
     return describeAuthorities(this.#network.credentials, Date.now(), [...this.#previousRoots]);
   }
 
-  get refusal(): string | null {
+  get rejectionReason(): string | null {
     return this.#reloadError;
   }
 

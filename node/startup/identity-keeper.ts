@@ -2,7 +2,7 @@
 import type { Timer } from '../../protocol/env.js';
 import type { NodeHandlers } from '../node-options.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
-import { isFull, type World } from '../world/world.js';
+import { type Environment, isOutOfSpace } from '../world/world.js';
 
 /** Delay before another attempt while the disk is full, ms. */
 const DISK_FULL_RETRY_MS = 1000;
@@ -10,7 +10,7 @@ const DISK_FULL_RETRY_MS = 1000;
 type IdentityWriterHandlers = Pick<NodeHandlers, 'event' | 'fatal'>;
 
 export class IdentityWriter {
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #directory: string;
   readonly #handlers: IdentityWriterHandlers;
   /** Identities that wait to be saved. Only the newest one has to be written. */
@@ -19,7 +19,7 @@ export class IdentityWriter {
   #retryTimer: Timer | null = null;
   #onClosed: (() => void) | null = null;
 
-  constructor(env: World, directory: string, handlers: IdentityWriterHandlers) {
+  constructor(env: Environment, directory: string, handlers: IdentityWriterHandlers) {
     this.#env = env;
     this.#directory = directory;
     this.#handlers = handlers;
@@ -47,7 +47,7 @@ export class IdentityWriter {
     const coveredCount = this.#pending.length;
     writeIdentity(this.#env.files, this.#directory, newest.identity, (error) => {
       if (this.#state === 'closed') this.#onClosed?.();
-      else if (isFull(error)) this.#scheduleRetry();
+      else if (isOutOfSpace(error)) this.#scheduleRetry();
       else if (error === null) {
         this.#retryTimer = null;
         const persisted = this.#pending.splice(0, coveredCount);

@@ -10,7 +10,7 @@ import { FieldError } from '../../protocol/fields.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './own-identity.js';
 
 /** Longest wait for the answer, ms: the cluster may be busy with an election, or with another member. */
@@ -31,7 +31,7 @@ export interface JoinOptions extends IdentityOptions {
  * Makes the node a member. Does nothing if it is one already. Afterwards it can be booted without a list of members.
  * @throws ConcordError START_FAILED, or the reason why the cluster refuses it
  */
-export async function join(env: World, options: JoinOptions): Promise<void> {
+export async function join(env: Environment, options: JoinOptions): Promise<void> {
   const loaded = await fromCallbackNonNull<LoadedIdentity>((done) => loadIdentity(env, options, done));
   // Save the identity before others learn of it.
   const identity = loaded.stored ?? loaded.identity;
@@ -41,7 +41,7 @@ export async function join(env: World, options: JoinOptions): Promise<void> {
   if (!isComplete(identity)) await requestAdmission(env, options, identity);
 }
 
-async function requestAdmission(env: World, options: JoinOptions, identity: Identity): Promise<void> {
+async function requestAdmission(env: Environment, options: JoinOptions, identity: Identity): Promise<void> {
   await using cluster = await connect({
     nodes: options.join,
     cluster: identity.cluster,

@@ -14,7 +14,7 @@ import { type OpenedLog, openLog } from '../storage/log.js';
 import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/opening-guard.js';
 import { parseSegmentName } from '../storage/segment.js';
 import type { StateStore } from '../world/state-store.js';
-import type { Done, FileError, World } from '../world/world.js';
+import type { Callback, Environment, FileError } from '../world/world.js';
 import { type LoadedIdentity, persistIdentity } from './own-identity.js';
 import { undoQuarantine } from './reinstate.js';
 
@@ -36,10 +36,10 @@ export interface OpenedData extends RecoveredStorage {
 
 /** Saves the identity, and opens the state store and the log. Fails when they are damaged and there are no others to refill from, or for any other reason. */
 export function openData(
-  env: World,
+  env: Environment,
   loaded: LoadedIdentity,
   options: OpenDataOptions,
-  done: Done<OpenedData | null>,
+  done: Callback<OpenedData | null>,
 ): void {
   undoQuarantine(env, options.data, loaded, (error, isReinstated) => {
     if (error !== null) return done(error, null);
@@ -55,9 +55,9 @@ export function openData(
 const QUARANTINES_MAX = 2;
 
 class DataOpener {
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #options: OpenDataOptions;
-  readonly #done: Done<OpenedData | null>;
+  readonly #done: Callback<OpenedData | null>;
   readonly #quarantined: Damage[] = [];
   #identity: Identity;
   /** The result of saving the identity and making a new log, which runs while the state store is opened; undefined until then. */
@@ -66,12 +66,12 @@ class DataOpener {
   /** The log of a new folder. */
   #newLog: OpenedLog<RecoveredEntryBatch> | null = null;
 
-  constructor(env: World, loaded: LoadedIdentity, options: OpenDataOptions, done: Done<OpenedData | null>) {
+  constructor(env: Environment, loaded: LoadedIdentity, options: OpenDataOptions, done: Callback<OpenedData | null>) {
     this.#env = env;
     this.#identity = loaded.identity;
     this.#options = options;
     this.#done = done;
-    const onPersisted: Done = (error) => {
+    const onPersisted: Callback = (error) => {
       this.#persistError = error;
       this.#onPersisted?.();
     };
@@ -101,7 +101,7 @@ class DataOpener {
       if (guardError !== null || openAttempt === null) return this.#fail(guardError);
       if (!openAttempt.needsInspection) return this.#openStore(directory, openAttempt);
       // The last attempts may have been ended from outside: power cuts and kills say nothing about the state store.
-      stores.inspect(directory, (error, isIntact) => {
+      stores.verify(directory, (error, isIntact) => {
         if (error !== null) return openAttempt.finish(() => this.#fail(error));
         if (isIntact) return this.#openStore(directory, openAttempt);
         const problem = 'the state store cannot be read to its end';
@@ -122,7 +122,10 @@ class DataOpener {
     });
   }
 
-  #openLogWith(checkpoints: OpenedData['checkpointMetadata'], done: Done<OpenedLog<RecoveredEntryBatch> | null>): void {
+  #openLogWith(
+    checkpoints: OpenedData['checkpointMetadata'],
+    done: Callback<OpenedLog<RecoveredEntryBatch> | null>,
+  ): void {
     const { files, scheduler } = this.#env;
     const { data, segment_bytes, event, fatal } = this.#options;
     const directory = `${data}/log`;
@@ -165,7 +168,7 @@ class DataOpener {
       } catch (error) {
         return abort(error as FileError);
       }
-      const onOpened: Done<OpenedLog<RecoveredEntryBatch> | null> = (error, openedLog) => {
+      const onOpened: Callback<OpenedLog<RecoveredEntryBatch> | null> = (error, openedLog) => {
         if (error !== null || openedLog === null) return abort(error);
         this.#done(null, {
           store,
@@ -199,14 +202,14 @@ class DataOpener {
     this.#identity = { ...this.#identity, repairing: allGroupNames(this.#identity.shards) };
     writeIdentity(this.#env.files, data, this.#identity, (writeError) => {
       if (writeError !== null) return this.#fail(writeError);
-      const aside: Done<string | null> = (quarantineError, path) => {
+      const aside: Callback<string | null> = (quarantineError, path) => {
         if (quarantineError !== null) return this.#fail(quarantineError);
         this.#quarantined.push({ part, aside: path === null ? '' : basename(path) });
         event('damaged', { part, error: error.message, aside: path });
         openAttempt.finish((endError) => (endError === null ? this.start() : this.#fail(endError)));
       };
       const directory = `${data}/${part}`;
-      if (part === 'base') this.#env.stores.setAside(directory, aside);
+      if (part === 'base') this.#env.stores.quarantine(directory, aside);
       else quarantineDirectory(this.#env.files, directory, aside);
     });
   }

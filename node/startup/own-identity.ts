@@ -4,8 +4,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import { clusterName } from '../network/bootstrap.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { withNewBootId } from '../storage/starts.js';
-import { atOnce, type Step } from '../world/done.js';
-import { type Done, type Files, isFull, type World } from '../world/world.js';
+import { type AsyncStep, runInParallel } from '../world/done.js';
+import { type Callback, type Environment, type FileSystem, isOutOfSpace } from '../world/world.js';
 
 const MISSING_IDENTITY_ADVICE = 'restore that file, or add the node again as a new member';
 
@@ -26,7 +26,7 @@ export interface LoadedIdentity {
 }
 
 /** Reads the identity in a node's data folder, or draws a new one. Fails with ConcordError BAD_CONFIG when the folder belongs to another node. */
-export function loadIdentity(env: World, options: IdentityOptions, done: Done<LoadedIdentity | null>): void {
+export function loadIdentity(env: Environment, options: IdentityOptions, done: Callback<LoadedIdentity | null>): void {
   const { files, random } = env;
   const { id, cluster, data } = options;
   const withBootId = (stored: Identity | null, identity: Identity): LoadedIdentity => ({
@@ -52,30 +52,30 @@ export function loadIdentity(env: World, options: IdentityOptions, done: Done<Lo
 }
 
 /** A number that no other data folder has. */
-export function generateIncarnation(random: World['random']): string {
+export function generateIncarnation(random: Environment['random']): string {
   const randomHex32 = () => random.uint32().toString(16).padStart(8, '0');
   return randomHex32() + randomHex32();
 }
 
 /** Saves the identity, before others learn of it. */
 export function persistIdentity(
-  files: Files,
+  files: FileSystem,
   data: string,
   { identity, stored }: LoadedIdentity,
-  done: Done<Identity | null>,
+  done: Callback<Identity | null>,
 ): void {
-  const onPersisted: Done = (error) => {
+  const onPersisted: Callback = (error) => {
     // A full disk must not keep a node from working: it goes on under the name of its last start.
-    if (isFull(error) && stored !== null) done(null, stored);
+    if (isOutOfSpace(error) && stored !== null) done(null, stored);
     else done(error, error === null ? identity : null);
   };
-  const write: Step = (next) => writeIdentity(files, data, identity, next);
+  const write: AsyncStep = (next) => writeIdentity(files, data, identity, next);
   if (stored !== null) {
     write(onPersisted);
     return;
   }
   // Another process may have made the data folder and died before its name was durable.
-  atOnce([write, (next) => files.syncFolder(dirname(data), next)], onPersisted);
+  runInParallel([write, (next) => files.syncFolder(dirname(data), next)], onPersisted);
 }
 
 /** The error when a node cannot start. */

@@ -17,7 +17,7 @@ import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/chec
 import { type LogRecovery, recoverLog } from '../storage/recover.js';
 import { versionOfBootId } from '../storage/starts.js';
 import type { StateStore } from '../world/state-store.js';
-import type { Done, FileError, World } from '../world/world.js';
+import type { Callback, Environment, FileError } from '../world/world.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
 import type { LoadedIdentity } from './own-identity.js';
 
@@ -28,7 +28,12 @@ const QUARANTINED_LOG = 'log.damaged-1';
 type CheckpointsByGroup = ReadonlyMap<string, CheckpointMetadata>;
 
 /** Moves quarantined data back if that is safe. `done` gets true if it did; the caller must then clear `repairing`. */
-export function undoQuarantine(env: World, data: string, { stored }: LoadedIdentity, done: Done<boolean>): void {
+export function undoQuarantine(
+  env: Environment,
+  data: string,
+  { stored }: LoadedIdentity,
+  done: Callback<boolean>,
+): void {
   const lastBootId = stored?.starts.at(-1) ?? '';
   if (stored === null || stored.repairing.length === 0 || versionOfBootId(lastBootId) > QUARANTINING_VERSION) {
     done(null, false);
@@ -41,12 +46,12 @@ export function undoQuarantine(env: World, data: string, { stored }: LoadedIdent
 }
 
 class QuarantineUndo {
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #data: string;
   /** Ends the names of the folders that are replaced. It names the last start, so it is never used again. */
   readonly #suffix: string;
 
-  constructor(env: World, data: string, lastBootId: string) {
+  constructor(env: Environment, data: string, lastBootId: string) {
     this.#env = env;
     this.#data = data;
     this.#suffix = `.unused-${lastBootId}`;
@@ -97,7 +102,7 @@ class QuarantineUndo {
   /** Returns null if the store is corrupt. A missing store is created empty. */
   async #readCheckpoints(name: string): Promise<CheckpointsByGroup | null> {
     const { stores } = this.#env;
-    if (!(await fromCallback<boolean>((done) => stores.inspect(this.#path(name), done)))) return null;
+    if (!(await fromCallback<boolean>((done) => stores.verify(this.#path(name), done)))) return null;
     const store = await fromCallbackNonNull<StateStore>((done) => stores.open(this.#path(name), done));
     try {
       return readCheckpointMetadata(store);

@@ -10,7 +10,7 @@ import type { ResultOf } from '../../protocol/operations.js';
 import type { NodeConfig } from '../config.js';
 import { isComplete } from '../network/bootstrap.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { lostDataError } from './founding.js';
 import { fromCallback } from './join.js';
 
@@ -23,7 +23,7 @@ const ID_LENGTH_MAX = 32;
 type MemberRows = ResultOf<'member.list'>;
 
 /** Returns the configuration with the id that the node must use. @throws ConcordError BAD_CONFIG */
-export async function resolveRejoin(env: World, config: NodeConfig): Promise<NodeConfig> {
+export async function resolveRejoin(env: Environment, config: NodeConfig): Promise<NodeConfig> {
   const stored = await fromCallback<Identity | null>((done) => readIdentity(env.files, config.data, done));
   if (stored !== null && generationOf(stored.node, config.id) === 0) return config;
   const peerAddresses = [...config.peers.values(), ...config.join].filter(
@@ -89,7 +89,7 @@ function generationOf(id: string, configured: string): number {
 
 /** Returns null if no cluster answers. The handshake between nodes then still rejects a member that lost its data. */
 async function queryMembers(
-  env: World,
+  env: Environment,
   nodes: string[],
   { id, cluster: name }: NodeConfig,
   timeout_ms: number,

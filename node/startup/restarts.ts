@@ -5,7 +5,7 @@
 import type { Damage } from '../../protocol/node-state.js';
 import type { Node } from '../node.js';
 import type { NodeHandlers } from '../node-options.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruption } from './boot.js';
 
 /** Most starts of a node in one process. If a node needs more, no repair helps. */
@@ -23,14 +23,14 @@ export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
 
 /** A node that is booted again when that repairs it. */
 export class NodeRunner {
-  readonly #env: World;
+  readonly #env: Environment;
   readonly #options: BootOptions;
   readonly #handlers: NodeRunnerHandlers;
   #bootCount = 0;
   #node: Node | null = null;
   #isStopping = false;
 
-  constructor(env: World, options: BootOptions, handlers: NodeRunnerHandlers) {
+  constructor(env: Environment, options: BootOptions, handlers: NodeRunnerHandlers) {
     this.#env = env;
     this.#options = options;
     this.#handlers = handlers;

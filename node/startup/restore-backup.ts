@@ -28,9 +28,9 @@ import {
 } from '../storage/checkpoint-head.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { type OpenedLog, openLog } from '../storage/log.js';
-import { eachPackedRow, RowPacker } from '../world/packed-rows.js';
+import { forEachPackedRow, RowPacker } from '../world/packed-rows.js';
 import type { StateStore } from '../world/state-store.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { BackupSource } from './backup-source.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
 import {
@@ -90,7 +90,7 @@ export function describeRestore({ users, missingShards }: RestoreResult): string
  * Fills the data folder. Returns null, and does nothing, when a node has it already: so a node can be started again as it was started first.
  * @throws ConcordError START_FAILED, or LOCAL_FILE when the backup is not whole: then the folder is still empty
  */
-export async function restoreBackup(env: World, options: RestoreOptions): Promise<RestoreResult | null> {
+export async function restoreBackup(env: Environment, options: RestoreOptions): Promise<RestoreResult | null> {
   const { files } = env;
   const { data } = options;
   if ((await fromCallback<Identity | null>((done) => readIdentity(files, data, done))) !== null) return null;
@@ -152,7 +152,7 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
 }
 
 /** The identity of a node that has just begun a cluster by itself. */
-function bootstrapIdentity({ random }: World, { cluster, id }: RestoreOptions, shards: number): Identity {
+function bootstrapIdentity({ random }: Environment, { cluster, id }: RestoreOptions, shards: number): Identity {
   const bootstrap = new Bootstrap(newIdentity(cluster, id, generateIncarnation(random)), [id], shards);
   bootstrap.start();
   return bootstrap.identity;
@@ -160,7 +160,7 @@ function bootstrapIdentity({ random }: World, { cluster, id }: RestoreOptions, s
 
 /** Writes rows and chunks. Returns the head of each group, and adds the names of users to `users`. */
 async function writeContents(
-  env: World,
+  env: Environment,
   data: string,
   source: BackupSource,
   { coordination, missingShards }: BackupSummary,
@@ -240,13 +240,13 @@ class RestoredGroupWriter {
   }
 
   async add(packed: Buffer): Promise<void> {
-    eachPackedRow(this.#joiner.add(packed), (key, value) => {
+    forEachPackedRow(this.#joiner.add(packed), (key, value) => {
       const row = value && this.#transform(key, value);
       if (row !== null) this.#packer.put(...row);
       if (key.subarray(0, USERS_PREFIX.length).equals(USERS_PREFIX))
         this.#users.push(stringKey.decode(key.subarray(USERS_PREFIX.length)));
     });
-    if (this.#packer.full) await this.#commit(null);
+    if (this.#packer.isFull) await this.#commit(null);
   }
 
   async end(): Promise<void> {
@@ -263,7 +263,7 @@ class RestoredGroupWriter {
 
 /** A log that goes on behind the checkpoints, as after a snapshot. */
 async function createLog(
-  { files, scheduler }: World,
+  { files, scheduler }: Environment,
   data: string,
   checkpoints: ReadonlyMap<string, CheckpointMetadata>,
 ): Promise<void> {

@@ -3,7 +3,7 @@
  * start on a log without an identity: so an interrupted restore is never used, and the next restore can discard it.
  */
 import { makeDurableDirectory } from '../storage/folder.js';
-import type { File, Files } from '../world/world.js';
+import type { File, FileSystem } from '../world/world.js';
 import { fromCallback } from './join.js';
 import { startError } from './own-identity.js';
 
@@ -15,7 +15,7 @@ export function restoreMarkerPath(data: string): string {
 }
 
 /** @throws ConcordError START_FAILED if the directory has data that is not from an interrupted restore */
-export async function requireRestorable(files: Files, data: string): Promise<void> {
+export async function requireRestorable(files: FileSystem, data: string): Promise<void> {
   if ((await listOrEmpty(files, `${data}/log`)).includes(RESTORE_MARKER)) return;
   for (const subdirectory of DATA_SUBDIRECTORIES)
     if ((await listOrEmpty(files, `${data}/${subdirectory}`)).length > 0)
@@ -25,7 +25,7 @@ export async function requireRestorable(files: Files, data: string): Promise<voi
 }
 
 /** Discards an interrupted restore, and creates the marker. */
-export async function markRestoring(files: Files, data: string): Promise<void> {
+export async function markRestoring(files: FileSystem, data: string): Promise<void> {
   await discardRestore(files, data);
   await fromCallback<void>((done) => makeDurableDirectory(files, `${data}/log`, done));
   const marker = await fromCallback<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
@@ -34,13 +34,13 @@ export async function markRestoring(files: Files, data: string): Promise<void> {
 }
 
 /** Call it once the log has a segment, which then keeps a node from starting until the identity is written. */
-export async function unmarkRestoring(files: Files, data: string): Promise<void> {
+export async function unmarkRestoring(files: FileSystem, data: string): Promise<void> {
   await fromCallback<void>((done) => files.remove(restoreMarkerPath(data), done));
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
 /** Removes all that a restore has written, the marker last. */
-export async function discardRestore(files: Files, data: string): Promise<void> {
+export async function discardRestore(files: FileSystem, data: string): Promise<void> {
   for (const subdirectory of DATA_SUBDIRECTORIES) {
     const names = await listOrEmpty(files, `${data}/${subdirectory}`);
     for (const name of names.toSorted((a, b) => Number(a === RESTORE_MARKER) - Number(b === RESTORE_MARKER)))
@@ -48,6 +48,6 @@ export async function discardRestore(files: Files, data: string): Promise<void> 
   }
 }
 
-function listOrEmpty(files: Files, directory: string): Promise<string[]> {
+function listOrEmpty(files: FileSystem, directory: string): Promise<string[]> {
   return fromCallback<string[]>((done) => files.list(directory, done)).catch(() => []);
 }

@@ -12,7 +12,7 @@ import type { MessageOf } from '../../protocol/messages.js';
 import type { NodeConfig } from '../config.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';
-import type { World } from '../world/world.js';
+import type { Environment } from '../world/world.js';
 import { lostDataError } from './founding.js';
 
 /** After this time the new cluster may hold data that matters, so the node only rejects the old members, ms. */
@@ -32,11 +32,11 @@ export function checkSecondCluster(location: NodeLocation): void {
 
 /** Returns a world that calls `stop` if a member of the node's former cluster connects soon after the start. */
 export function watchForFormerCluster(
-  env: World,
+  env: Environment,
   location: NodeLocation,
   getIdentity: () => BootstrappedIdentity | undefined,
   stop: (error: Error) => void,
-): World {
+): Environment {
   const { network, scheduler } = env;
   const deadline = scheduler.now() + DETECTION_WINDOW_MS;
   const inspect = (chunk: Buffer) => {

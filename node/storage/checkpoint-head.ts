@@ -58,5 +58,5 @@ export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
 
 /** All heads in a state store, by group. @throws StorageError FORMAT when one cannot be read */
 export function readCheckpointMetadata(store: StateStore): Map<string, CheckpointMetadata> {
-  return new Map([...store.heads()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
+  return new Map([...store.allMetadata()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
 }

@@ -1,24 +1,24 @@
 /** Creates and quarantines directories durably. A quarantined directory is kept so that operators can inspect it. */
 import { basename, dirname } from 'node:path';
-import type { Done, Files } from '../world/world.js';
+import type { Callback, FileSystem } from '../world/world.js';
 
 /**
  * Makes a folder and its missing parents, and makes their names durable. The name of a folder that is there counts as durable: a node that starts makes durable
  * what it finds in its data folder before anything else (identity.ts).
  */
-export function makeDurableDirectory(files: Files, path: string, done: Done): void {
+export function makeDurableDirectory(files: FileSystem, path: string, done: Callback): void {
   files.list(path, (error) => {
     if (error?.code !== 'ENOENT') return done(error);
     const parent = dirname(path);
-    const create: Done = (stepError) => (stepError ? done(stepError) : files.makeFolder(path, syncParent));
-    const syncParent: Done = (stepError) => (stepError ? done(stepError) : files.syncFolder(parent, done));
+    const create: Callback = (stepError) => (stepError ? done(stepError) : files.makeFolder(path, syncParent));
+    const syncParent: Callback = (stepError) => (stepError ? done(stepError) : files.syncFolder(parent, done));
     if (parent === path) done(error);
     else makeDurableDirectory(files, parent, create);
   });
 }
 
 /** Renames a folder, durably. `done` gets its new path, or null when there was no such folder. Nothing in it may be open. */
-export function quarantineDirectory(files: Files, directory: string, done: Done<string | null>): void {
+export function quarantineDirectory(files: FileSystem, directory: string, done: Callback<string | null>): void {
   const parent = dirname(directory);
   files.list(parent, (listError, names) => {
     if (listError) return done(listError.code === 'ENOENT' ? null : listError, null);

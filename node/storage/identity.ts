@@ -3,8 +3,8 @@ import { crc32 } from 'node:zlib';
 import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/messages.js';
-import { inOrder } from '../world/done.js';
-import type { Done, Files } from '../world/world.js';
+import { runInSeries } from '../world/done.js';
+import type { Callback, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { BOOT_IDS_MAX } from './starts.js';
 
@@ -75,7 +75,7 @@ export function identityPath(directory: string): string {
 }
 
 /** Reads the identity from a data folder; null when there is none yet. Fails with StorageError when the file is damaged or has an unknown format. */
-export function readIdentity(files: Files, directory: string, done: Done<Identity | null>): void {
+export function readIdentity(files: FileSystem, directory: string, done: Callback<Identity | null>): void {
   const path = identityPath(directory);
   files.open(path, {}, (openError, file) => {
     if (openError) return done(openError.code === 'ENOENT' ? null : openError, null);
@@ -92,14 +92,14 @@ export function readIdentity(files: Files, directory: string, done: Done<Identit
 }
 
 /** Replaces the identity in a data folder, and makes durable all other names in that folder. One call at a time. */
-export function writeIdentity(files: Files, directory: string, identity: Identity, done: Done): void {
+export function writeIdentity(files: FileSystem, directory: string, identity: Identity, done: Callback): void {
   const path = identityPath(directory);
   const temporary = `${path}.tmp`;
   const checksums = { crc: crcOf(identity), starts_crc: bootIdsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
   const { bootstrapped: born, firstMembers: founders, ...rest } = identity;
   const stored: StoredIdentity = { ...rest, born, founders };
   const bytes = Buffer.from(`${JSON.stringify({ version: FORMAT_VERSION, ...stored, ...checksums }, null, 2)}\n`);
-  inOrder(
+  runInSeries(
     [
       // An earlier attempt may have left a longer file.
       (next) => files.remove(temporary, () => next(null)),
@@ -112,11 +112,11 @@ export function writeIdentity(files: Files, directory: string, identity: Identit
 }
 
 /** Writes a new file, makes its bytes durable and closes it. */
-function writeNewFile(files: Files, path: string, bytes: Buffer, done: Done): void {
+function writeNewFile(files: FileSystem, path: string, bytes: Buffer, done: Callback): void {
   files.open(path, { exclusive: true }, (openError, file) => {
     if (openError) return done(openError);
-    const close: Done = (error) => file.close((closeError) => done(error ?? closeError));
-    inOrder([(next) => file.write(0, bytes, next), (next) => file.sync(next)], close);
+    const close: Callback = (error) => file.close((closeError) => done(error ?? closeError));
+    runInSeries([(next) => file.write(0, bytes, next), (next) => file.sync(next)], close);
   });
 }
 

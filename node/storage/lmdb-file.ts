@@ -2,8 +2,8 @@
  * Checks the files of a state store before LMDB opens them. When opening fails, lmdb 3.5.6 uses memory that it has freed, which ends the process. So the
  * foreseeable reasons are looked for first: no permission, no room, a file that is no LMDB database.
  */
-import { atOnce } from '../world/done.js';
-import type { Done, File, FileError, Files } from '../world/world.js';
+import { runInParallel } from '../world/done.js';
+import type { Callback, File, FileError, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { DATA_FILE } from './lmdb.js';
 
@@ -27,11 +27,14 @@ const LMDB_MAGIC = 0xbeefc0de;
 const LMDB_VERSION = 2;
 
 /** Checks the files of the state store in a folder, and makes their content durable. Fails with the reason that would keep LMDB from opening them. */
-export function prepareLmdbFiles(files: Files, directory: string, done: Done): void {
-  atOnce([(next) => prepareLockFile(files, directory, next), (next) => prepareDataFile(files, directory, next)], done);
+export function prepareLmdbFiles(files: FileSystem, directory: string, done: Callback): void {
+  runInParallel(
+    [(next) => prepareLockFile(files, directory, next), (next) => prepareDataFile(files, directory, next)],
+    done,
+  );
 }
 
-function prepareDataFile(files: Files, directory: string, done: Done): void {
+function prepareDataFile(files: FileSystem, directory: string, done: Callback): void {
   const path = `${directory}/${DATA_FILE}`;
   files.open(path, {}, (openError, file) => {
     if (openError) return openError.code === 'ENOENT' ? checkFreeSpace(files, directory, done) : done(openError);
@@ -70,7 +73,7 @@ function checkMetaPages(metaPages: Buffer, path: string): StorageError | null {
 }
 
 /** Makes the lock file, with all its room on the disk. */
-function prepareLockFile(files: Files, directory: string, done: Done): void {
+function prepareLockFile(files: FileSystem, directory: string, done: Callback): void {
   files.open(`${directory}/${LOCK_FILE}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
     file.size((sizeError, size) => {
@@ -80,7 +83,7 @@ function prepareLockFile(files: Files, directory: string, done: Done): void {
   });
 }
 
-function checkFreeSpace(files: Files, directory: string, done: Done): void {
+function checkFreeSpace(files: FileSystem, directory: string, done: Callback): void {
   const path = `${directory}/${SPACE_PROBE_FILE}`;
   files.open(path, { create: true }, (openError, file) => {
     if (openError) return done(openError);
@@ -89,7 +92,7 @@ function checkFreeSpace(files: Files, directory: string, done: Done): void {
 }
 
 /** Writes zeros to a file, makes them durable and closes it. */
-function fillWithZeros(file: File, bytes: number, done: Done): void {
+function fillWithZeros(file: File, bytes: number, done: Callback): void {
   const close = (error: FileError | null) => file.close((closeError) => done(error ?? closeError));
   file.write(0, Buffer.alloc(bytes), (error) => (error ? close(error) : file.sync(close)));
 }

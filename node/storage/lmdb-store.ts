@@ -2,8 +2,15 @@
 
 import { spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import type { Head, RowReader, StateStore, StateStores, StoredRow, StoreWrite } from '../world/state-store.js';
-import type { Done, FileError, Files } from '../world/world.js';
+import type {
+  RowReader,
+  StateStore,
+  StateStoreProvider,
+  StoredMetadata,
+  StoredRow,
+  StoreTransaction,
+} from '../world/state-store.js';
+import type { Callback, FileError, FileSystem } from '../world/world.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { makeDurableDirectory, quarantineDirectory } from './folder.js';
@@ -29,10 +36,10 @@ import { StoreWriter } from './store-writer.js';
  * State stores on the disk of this machine. `files` makes their folders, and makes names durable. `detectCopyOnWrite`
  * is for tests.
  */
-export function createLmdbStores(files: Files, detectCopyOnWrite = isCopyOnWrite): StateStores {
+export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOnWrite): StateStoreProvider {
   return {
-    inspect: inspectStore,
-    setAside: (directory, done) => quarantineDirectory(files, directory, done),
+    verify: inspectStore,
+    quarantine: (directory, done) => quarantineDirectory(files, directory, done),
     open(directory, done) {
       const fail = (error: FileError) => done(error, null);
       makeDurableDirectory(files, directory, (directoryError) => {
@@ -96,7 +103,7 @@ class LmdbStore implements StateStore {
   #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
   /** Callbacks of finished writes whose rows cannot be read until the database is reopened. */
-  readonly #deferredCallbacks: Done[] = [];
+  readonly #deferredCallbacks: Callback[] = [];
   readonly #metadata: Map<string, Buffer>;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<LmdbReader>();
@@ -121,7 +128,7 @@ class LmdbStore implements StateStore {
     }
   }
 
-  get full(): boolean {
+  get isDiskFull(): boolean {
     return this.#writer.isDiskFull;
   }
 
@@ -129,7 +136,7 @@ class LmdbStore implements StateStore {
     return `${this.#directory}/${DATA_FILE}`;
   }
 
-  heads(): ReadonlyMap<string, Buffer> {
+  allMetadata(): ReadonlyMap<string, Buffer> {
     return this.#metadata;
   }
 
@@ -160,10 +167,10 @@ class LmdbStore implements StateStore {
     return reader;
   }
 
-  begin(): StoreWrite {
+  begin(): StoreTransaction {
     let rows: SpaceRows[] = [];
     return {
-      spare: () => this.#writer.bufferPool.take(),
+      takeRecycledBuffer: () => this.#writer.bufferPool.take(),
       add: (space, packed) => {
         rows.push({ space, packed: toTransferable(packed) });
       },
@@ -171,13 +178,13 @@ class LmdbStore implements StateStore {
         this.#submit(done, (onComplete) => this.#writer.commit(rows, metadata, onComplete), metadata);
         rows = [];
       },
-      abandon: () => {
+      abort: () => {
         rows = [];
       },
     };
   }
 
-  drop(space: number, done: Done): void {
+  drop(space: number, done: Callback): void {
     this.#submit(done, (onComplete) => this.#writer.drop(space, onComplete), null);
   }
 
@@ -192,13 +199,13 @@ class LmdbStore implements StateStore {
     });
   }
 
-  #submit(done: Done, send: (onComplete: Done) => void, metadata: Head | null): void {
+  #submit(done: Callback, send: (onComplete: Callback) => void, metadata: StoredMetadata | null): void {
     if (this.#isClosed) {
       const error = toFileError({ code: 'EBADF', message: 'it is closed' }, this.#directory);
       setImmediate(() => done(error));
       return;
     }
-    const report: Done = (error) => {
+    const report: Callback = (error) => {
       if (error === null && metadata !== null) this.#metadata.set(metadata.group, metadata.bytes);
       done(error);
     };
@@ -352,11 +359,11 @@ const PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url))
  * Reads a closed state store to its end in a child process, because reading a corrupt one can crash the reader.
  * `done` receives false if a row is corrupt or the child dies. `space` limits the check to one space (default: all).
  */
-export function inspectStore(directory: string, done: Done<boolean>, space?: number): void {
+export function inspectStore(directory: string, done: Callback<boolean>, space?: number): void {
   const spaceArgs = space === undefined ? [] : [String(space)];
   const probe = spawn(process.execPath, [PROBE_SCRIPT, directory, ...spaceArgs], { stdio: 'ignore' });
   let isDone = false;
-  const finish: Done<boolean> = (error, isIntact) => {
+  const finish: Callback<boolean> = (error, isIntact) => {
     if (!isDone) done(error, isIntact);
     isDone = true;
   };

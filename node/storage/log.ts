@@ -17,7 +17,7 @@
  */
 import type { Scheduler, Timer } from '../../protocol/env.js';
 import { DurationHistogram } from '../../protocol/histogram.js';
-import { type Done, type FileError, isFull } from '../world/world.js';
+import { type Callback, type FileError, isOutOfSpace } from '../world/world.js';
 import { CompactedError, StorageError } from './errors.js';
 import type { SegmentInventory, SegmentPin } from './inventory.js';
 import {
@@ -81,7 +81,7 @@ export interface OpenedLog<Header extends EntryBatchHeader> {
 /** Opens the log in a folder, or begins one. Fails with StorageError when the log is damaged or has an unknown format. */
 export function openLog<Header extends EntryBatchHeader>(
   options: WriteAheadLogOptions<Header>,
-  done: Done<OpenedLog<Header> | null>,
+  done: Callback<OpenedLog<Header> | null>,
 ): void {
   recoverLog(options, (error, recovery) => {
     if (error || recovery === null) return done(error, null);
@@ -183,7 +183,7 @@ export class WriteAheadLog {
    * Reads the run at `place`. Fails with StorageError ROT when its bytes are damaged, and with ReleasedError when its segment was removed before the read
    * began.
    */
-  read(location: LogLocation, done: Done<Buffer>): void {
+  read(location: LogLocation, done: Callback<Buffer>): void {
     const { segment, offset, length } = location;
     this.readCount++;
     if (this.#deleter.isDeleted(segment)) {
@@ -191,7 +191,7 @@ export class WriteAheadLog {
       this.#scheduler.defer(() => done(compacted, Buffer.alloc(0)));
       return;
     }
-    const verify: Done<Buffer> = (error, bytes) => {
+    const verify: Callback<Buffer> = (error, bytes) => {
       if (error) return done(error, bytes);
       const record = decodeRecord(bytes, segment, offset);
       if (record !== null && record.kind === RECORD_KIND.entryBatch) done(null, record.body);
@@ -282,10 +282,10 @@ export class WriteAheadLog {
   }
 
   /** If the log is closed or fails while the write waits for space, `done` is not called. */
-  #writeWithRetry(position: number, bytes: Buffer, done: Done): void {
+  #writeWithRetry(position: number, bytes: Buffer, done: Callback): void {
     this.#appendState = 'writing';
     this.#segment.file.write(position, bytes, (error) => {
-      if (!isFull(error)) {
+      if (!isOutOfSpace(error)) {
         this.#writeFailures = 0;
         done(error);
         return;

@@ -4,7 +4,7 @@
  * A process that finds the marks of two attempts has to find out first what ended them: kills and power cuts, which say nothing about the state store and may
  * meet all nodes alike, or the state store itself.
  */
-import { type Done, type Files, isFull } from '../world/world.js';
+import { type Callback, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { makeDurableDirectory } from './folder.js';
 import { DATA_FILE } from './lmdb.js';
 
@@ -19,11 +19,11 @@ export interface StoreOpenAttempt {
   /** Too many earlier attempts left their marks: another process has to inspect the state store first. */
   readonly needsInspection: boolean;
   /** Removes the marks. Call it when everything is loaded, when loading failed with an error, or when the state store was set aside. */
-  finish(done: Done): void;
+  finish(done: Callback): void;
 }
 
 /** To be called before the state store in `folder` is opened. The folder is made when it is missing. */
-export function beginOpenAttempt(files: Files, directory: string, done: Done<StoreOpenAttempt | null>): void {
+export function beginOpenAttempt(files: FileSystem, directory: string, done: Callback<StoreOpenAttempt | null>): void {
   makeDurableDirectory(files, directory, (directoryError) => {
     if (directoryError) return done(directoryError, null);
     files.list(directory, (listError, names) => {
@@ -51,11 +51,11 @@ export function beginOpenAttempt(files: Files, directory: string, done: Done<Sto
  * A full disk must not stop a node. A missing mark only delays the detection of a corrupt state store, and a leftover
  * mark only causes an inspection.
  */
-function ignoreFullDisk(done: Done): Done {
-  return (error) => done(isFull(error) ? null : error);
+function ignoreFullDisk(done: Callback): Callback {
+  return (error) => done(isOutOfSpace(error) ? null : error);
 }
 
-function createMarker(files: Files, directory: string, name: string, done: Done): void {
+function createMarker(files: FileSystem, directory: string, name: string, done: Callback): void {
   files.open(`${directory}/${name}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
     file.close((closeError) => (closeError ? done(closeError) : files.syncFolder(directory, done)));
@@ -63,7 +63,7 @@ function createMarker(files: Files, directory: string, name: string, done: Done)
 }
 
 /** Removes the last mark first: if this is cut short, the rest must not look like more attempts. */
-function removeMarkers(files: Files, directory: string, done: Done): void {
+function removeMarkers(files: FileSystem, directory: string, done: Callback): void {
   const removeFrom = (index: number): void => {
     const name = MARKER_FILES[index];
     if (name === undefined) files.syncFolder(directory, (error) => done(error?.code === 'ENOENT' ? null : error));
@@ -72,6 +72,6 @@ function removeMarkers(files: Files, directory: string, done: Done): void {
   removeFrom(MARKER_FILES.length - 1);
 }
 
-function removeIfExists(files: Files, path: string, done: Done): void {
+function removeIfExists(files: FileSystem, path: string, done: Callback): void {
   files.remove(path, (error) => done(error?.code === 'ENOENT' ? null : error));
 }

@@ -1,7 +1,7 @@
 /** Reads the log when a node starts: all segments in order, checked to the last byte, and what they hold of each group. */
 import type { Scheduler } from '../../protocol/env.js';
-import { type Step, someAtATime } from '../world/done.js';
-import { type Done, type FileError, type Files, isFull } from '../world/world.js';
+import { type AsyncStep, forEachLimited } from '../world/done.js';
+import { type Callback, type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { StorageError } from './errors.js';
 import { makeDurableDirectory } from './folder.js';
 import type { SegmentInventory } from './inventory.js';
@@ -37,7 +37,7 @@ export interface LogRecovery<Header extends EntryBatchHeader> {
 }
 
 export interface LogRecoveryOptions<Header extends EntryBatchHeader> {
-  readonly files: Files;
+  readonly files: FileSystem;
   readonly scheduler: Scheduler;
   /** The absolute path of the log's directory, which is created if it is missing. */
   readonly directory: string;
@@ -55,7 +55,7 @@ export interface LogRecoveryOptions<Header extends EntryBatchHeader> {
 /** Reads the log in `folder`, which is made when it is missing. Fails with StorageError when the log is damaged or has an unknown format. */
 export function recoverLog<Header extends EntryBatchHeader>(
   options: LogRecoveryOptions<Header>,
-  done: Done<LogRecovery<Header> | null>,
+  done: Callback<LogRecovery<Header> | null>,
 ): void {
   new LogRecoverer(options, done).start();
 }
@@ -68,7 +68,7 @@ interface ScannedSegment {
 
 class LogRecoverer<Header extends EntryBatchHeader> {
   readonly #options: LogRecoveryOptions<Header>;
-  readonly #done: Done<LogRecovery<Header> | null>;
+  readonly #done: Callback<LogRecovery<Header> | null>;
   readonly #replay: LogReplay<Header>;
   /** The last segment that has a batch, or the first segment. */
   #current: ScannedSegment | null = null;
@@ -78,7 +78,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   #nextBatchNumber: number | null = 1;
   #hasWaited = false;
 
-  constructor(options: LogRecoveryOptions<Header>, done: Done<LogRecovery<Header> | null>) {
+  constructor(options: LogRecoveryOptions<Header>, done: Callback<LogRecovery<Header> | null>) {
     this.#options = options;
     this.#done = done;
     this.#replay = new LogReplay(options.checkpoints, options.decodeHeader);
@@ -95,7 +95,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
         .map(({ id }) => segmentPath(directory, id, 'tmp'));
       const ids = parsed.filter(({ isComplete }) => isComplete).map(({ id }) => id);
       const read = this.#orFail<void>(() => this.#readSegments(ids.sort((a, b) => a - b)));
-      someAtATime(temporaries, 1, (path, next: Done) => files.remove(path, next), read);
+      forEachLimited(temporaries, 1, (path, next: Callback) => files.remove(path, next), read);
     });
     makeDurableDirectory(files, directory, listSegments);
   }
@@ -235,11 +235,11 @@ class LogRecoverer<Header extends EntryBatchHeader> {
    * Repeats a step until the disk has space for it: on a copy-on-write file system, overwriting needs new blocks. The
    * node must not act on its log before the repair is durable, so it waits. The preallocated segment is deleted first.
    */
-  #withRetry(step: Step, done: () => void): void {
+  #withRetry(step: AsyncStep, done: () => void): void {
     const { files, scheduler, onWaitForSpace } = this.#options;
     const retry = () => void scheduler.after(DISK_FULL_RETRY_MS, () => this.#withRetry(step, done));
     step((error) => {
-      if (!isFull(error)) return error ? this.#fail(error) : done();
+      if (!isOutOfSpace(error)) return error ? this.#fail(error) : done();
       if (!this.#hasWaited) onWaitForSpace?.();
       this.#hasWaited = true;
       const preallocated = this.#emptySegments.pop()?.segment;
@@ -254,7 +254,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   /** A callback that calls `next`, or ends the recovery when there is an error. */
-  #orFail<T>(next: (value: T) => void): Done<T> {
+  #orFail<T>(next: (value: T) => void): Callback<T> {
     return (error, value) => (error ? this.#fail(error) : next(value));
   }
 

@@ -1,6 +1,6 @@
 /** Removes segments that nobody needs from the front of the log, one at a time. */
 import type { Scheduler, Timer } from '../../protocol/env.js';
-import { type Done, type Files, isFull } from '../world/world.js';
+import { type Callback, type FileSystem, isOutOfSpace } from '../world/world.js';
 import type { SegmentInventory } from './inventory.js';
 import { removeSegment } from './segment.js';
 import type { SegmentFiles } from './segment-files.js';
@@ -9,7 +9,7 @@ import type { SegmentFiles } from './segment-files.js';
 const DELETE_RETRY_MS = 1000;
 
 interface SegmentDeleterOptions {
-  readonly files: Files;
+  readonly files: FileSystem;
   readonly scheduler: Scheduler;
   readonly directory: string;
   readonly inventory: SegmentInventory;
@@ -40,17 +40,17 @@ export class SegmentDeleter {
    * copy-on-write file system even a removal can fail for lack of space: it is then repeated, and `done` is called
    * after each attempt, without an error.
    */
-  deleteOldest(done: Done): void {
+  deleteOldest(done: Callback): void {
     const { files, scheduler, directory, inventory, segmentFiles } = this.#options;
     if (this.isDeleting || this.#retryTimer !== null || !inventory.canDeleteOldest) return;
     const { oldestSegment } = inventory;
     this.isDeleting = true;
     this.#lastDeleted = oldestSegment;
-    const onDeleted: Done = (error) => {
+    const onDeleted: Callback = (error) => {
       this.isDeleting = false;
       if (!error) inventory.removeOldest();
-      if (isFull(error) && !this.#isClosed) this.#retryTimer = scheduler.after(DELETE_RETRY_MS, retry);
-      done(isFull(error) ? null : error);
+      if (isOutOfSpace(error) && !this.#isClosed) this.#retryTimer = scheduler.after(DELETE_RETRY_MS, retry);
+      done(isOutOfSpace(error) ? null : error);
     };
     const retry = () => {
       this.#retryTimer = null;

@@ -1,5 +1,5 @@
 /** Reads one segment from its start, batch by batch, and decides how it ends: cleanly, with a batch that was cut short, or with damage. */
-import type { Done, File } from '../world/world.js';
+import type { Callback, File } from '../world/world.js';
 import { StorageError } from './errors.js';
 import {
   countZeroSectors,
@@ -44,7 +44,7 @@ export function scanSegment(
   segment: Segment,
   context: ScanContext,
   visit: (records: LogRecord[]) => StorageError | null,
-  done: Done<SegmentScan>,
+  done: Callback<SegmentScan>,
 ): void {
   const { id, size, path } = segment;
   const window = new ReadWindow(segment.file);
@@ -181,9 +181,9 @@ class ReadWindow {
     return from < 0 || from + length > this.bytes.length ? null : this.bytes.subarray(from, from + length);
   }
 
-  load(offset: number, length: number, done: Done): void {
+  load(offset: number, length: number, done: Callback): void {
     if (this.#buffer.length < length) this.#buffer = Buffer.allocUnsafeSlow(length);
-    const onRead: Done<Buffer> = (error, bytes) => {
+    const onRead: Callback<Buffer> = (error, bytes) => {
       if (error) return done(error);
       this.#start = offset;
       this.bytes = bytes;

@@ -1,5 +1,5 @@
 /** Open files by number, such as the segments of the log: the one that is being written to, and a few that were read lately. */
-import type { Done, File, FileError, Files } from '../world/world.js';
+import type { Callback, File, FileError, FileSystem } from '../world/world.js';
 import { segmentPath } from './segment.js';
 
 /** Files that are kept open without being used. */
@@ -16,7 +16,7 @@ interface OpenFile {
 }
 
 export class SegmentFiles {
-  readonly #files: Files;
+  readonly #files: FileSystem;
   readonly #directory: string;
   readonly #pathOf: (directory: string, segment: number) => string;
   /** By segment, the one that was used last at the end. */
@@ -24,7 +24,7 @@ export class SegmentFiles {
   #activeReads = 0;
   #onClosed: (() => void) | null = null;
 
-  constructor(files: Files, directory: string, pathOf = segmentPath) {
+  constructor(files: FileSystem, directory: string, pathOf = segmentPath) {
     this.#files = files;
     this.#directory = directory;
     this.#pathOf = pathOf;
@@ -41,9 +41,9 @@ export class SegmentFiles {
   }
 
   /** Reads from a segment's file. */
-  read(segment: number, offset: number, length: number, done: Done<Buffer>): void {
+  read(segment: number, offset: number, length: number, done: Callback<Buffer>): void {
     this.#activeReads++;
-    const finish: Done<Buffer> = (error, bytes) => {
+    const finish: Callback<Buffer> = (error, bytes) => {
       this.#activeReads--;
       done(error, bytes);
       this.#closeIfIdle();

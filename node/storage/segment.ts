@@ -8,7 +8,7 @@
 import { crc32 } from 'node:zlib';
 import type { Scheduler } from '../../protocol/env.js';
 import { fileError } from '../world/done.js';
-import type { Done, File, Files } from '../world/world.js';
+import type { Callback, File, FileSystem } from '../world/world.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
 import { SECTOR_BYTES, zeros } from './record.js';
 
@@ -56,18 +56,18 @@ export function parseSegmentName(name: string): { id: number; isComplete: boolea
 /** Makes segment `id`, replacing a file of that number. After an error no file is left. */
 export function createSegment(
   options: ZeroFillPacing & {
-    readonly files: Files;
+    readonly files: FileSystem;
     readonly directory: string;
     readonly id: number;
     /** Length of the file, a multiple of SECTOR_BYTES. */
     readonly size: number;
   },
-  done: Done<Segment | null>,
+  done: Callback<Segment | null>,
 ): void {
   const { files, directory, id, size } = options;
   const path = segmentPath(directory, id);
   const temporary = segmentPath(directory, id, 'tmp');
-  const onOpened: Done<File> = (openError, file) => {
+  const onOpened: Callback<File> = (openError, file) => {
     if (openError) return done(openError, null);
     const discard = (error: Error) => file.close(() => files.remove(temporary, () => done(error, null)));
     initializeSegment(file, options, (fillError) => {
@@ -86,7 +86,7 @@ export function createSegment(
 }
 
 /** Opens segment `id` and checks its header. Fails with StorageError when it is damaged or has an unknown format. */
-export function openSegment(files: Files, directory: string, id: number, done: Done<Segment | null>): void {
+export function openSegment(files: FileSystem, directory: string, id: number, done: Callback<Segment | null>): void {
   const path = segmentPath(directory, id);
   files.open(path, { durable: true }, (openError, file) => {
     if (openError) return done(openError, null);
@@ -109,7 +109,7 @@ export function openSegment(files: Files, directory: string, id: number, done: D
  * Removes segment `id` durably. It must be the oldest one, and not open. Never remove two at once: after a power cut the older of them could still be there
  * without the newer, which would look like damage.
  */
-export function removeSegment(files: Files, directory: string, id: number, done: Done): void {
+export function removeSegment(files: FileSystem, directory: string, id: number, done: Callback): void {
   files.remove(segmentPath(directory, id), (error) => {
     // An earlier attempt may have removed the file, and failed to sync the folder.
     if (error && error.code !== 'ENOENT') done(error);
@@ -118,7 +118,7 @@ export function removeSegment(files: Files, directory: string, id: number, done:
 }
 
 /** Writes zeros from `from` to `to` of a segment's file, slice by slice. */
-export function writeZeros(file: File, from: number, to: number, pacing: ZeroFillPacing, done: Done): void {
+export function writeZeros(file: File, from: number, to: number, pacing: ZeroFillPacing, done: Callback): void {
   if (from >= to) {
     done(null);
     return;
@@ -129,7 +129,7 @@ export function writeZeros(file: File, from: number, to: number, pacing: ZeroFil
   }
   const slice = zeros(Math.min(ZERO_FILL_BYTES, to - from));
   const next = () => writeZeros(file, from + slice.length, to, pacing, done);
-  const onWritten: Done = (error) => {
+  const onWritten: Callback = (error) => {
     if (error) done(error);
     else if (from + slice.length < to && pacing.isUrgent?.() === false)
       pacing.scheduler.after(ZERO_FILL_PAUSE_MS, next);
@@ -142,7 +142,7 @@ export function writeZeros(file: File, from: number, to: number, pacing: ZeroFil
 function initializeSegment(
   file: File,
   segment: ZeroFillPacing & { readonly id: number; readonly size: number },
-  done: Done,
+  done: Callback,
 ): void {
   const { id, size } = segment;
   if (size <= ZERO_FILL_BYTES) {
@@ -151,7 +151,7 @@ function initializeSegment(
     file.write(0, contents, done);
     return;
   }
-  const writeHeader: Done = (error) => (error ? done(error) : file.write(0, encodeHeader(id, size), done));
+  const writeHeader: Callback = (error) => (error ? done(error) : file.write(0, encodeHeader(id, size), done));
   writeZeros(file, 0, size, segment, writeHeader);
 }
 

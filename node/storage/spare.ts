@@ -1,6 +1,6 @@
 /** The next segment: made in the background, so that an append need not wait for it. */
 import type { Scheduler } from '../../protocol/env.js';
-import { type FileError, type Files, isFull } from '../world/world.js';
+import { type FileError, type FileSystem, isOutOfSpace } from '../world/world.js';
 import { roundUpToSectors } from './record.js';
 import { createSegment, type Segment } from './segment.js';
 
@@ -10,7 +10,7 @@ const DISK_FULL_RETRY_MS = 1000;
 const HEADROOM_BYTES = 4 << 20;
 
 interface PreallocatorOptions {
-  readonly files: Files;
+  readonly files: FileSystem;
   readonly scheduler: Scheduler;
   readonly directory: string;
   /** Length of an ordinary segment. */
@@ -138,7 +138,7 @@ export class SegmentPreallocator {
     createSegment({ ...this.#options, id: this.#nextId, size, isCancelled, isUrgent }, (error, segment) => {
       this.#ready = segment;
       if (this.#state === 'closed') return this.#closeReadySegment(() => this.#onClosed?.());
-      this.#isDiskFull = isFull(error);
+      this.#isDiskFull = isOutOfSpace(error);
       if (this.#isDiskFull) this.#scheduleRetry();
       else if (error) this.#options.fatal(error);
       else {

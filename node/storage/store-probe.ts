@@ -1,5 +1,5 @@
 /** A process that reads a state store to its end on behalf of a node, because it may die of a damaged one. Exit code 0: the store is undamaged. */
-import { realFiles } from '../world/real-files.js';
+import { realFileSystem } from '../world/real-files.js';
 import { createLmdbStores } from './lmdb-store.js';
 
 /** Bytes of rows that are read at once. */
@@ -7,7 +7,7 @@ const READ_BATCH_BYTES = 1 << 20;
 
 const [, , directory = '', onlySpace] = process.argv;
 
-createLmdbStores(realFiles).open(directory, (error, store) => {
+createLmdbStores(realFileSystem).open(directory, (error, store) => {
   if (store === null) throw error;
   for (const space of onlySpace === undefined ? store.spaces() : [Number(onlySpace)]) {
     const reader = store.read(space, null);

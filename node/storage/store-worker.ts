@@ -1,8 +1,8 @@
 /** The only thread that writes a state store: it takes orders from the main thread (lmdb-store.ts), and runs one transaction after the other. */
 import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { eachPackedRow } from '../world/packed-rows.js';
-import { isFull } from '../world/world.js';
+import { forEachPackedRow } from '../world/packed-rows.js';
+import { isOutOfSpace } from '../world/world.js';
 import {
   DATA_FILE,
   databaseSize,
@@ -161,7 +161,7 @@ class StoreWorker {
   #commit({ rows, head }: Extract<WriteJob, { order: 'commit' }>): boolean {
     for (const { space, packed } of rows) {
       const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.byteLength);
-      eachPackedRow(bytes, (key, value) => {
+      forEachPackedRow(bytes, (key, value) => {
         this.#throwIfExiting();
         if (value === null) this.#db.removeSync(rowKey(space, key));
         else this.#put(rowKey(space, key), value);
@@ -219,7 +219,7 @@ class StoreWorker {
 
 /** LMDB reports a write that only found room for a part of its bytes as an error of the device. */
 function lacksRoom(failure: StoreFailure, directory: string): boolean {
-  return failure.code === 'EIO' ? !hasFreeSpace(directory) : isFull(failure);
+  return failure.code === 'EIO' ? !hasFreeSpace(directory) : isOutOfSpace(failure);
 }
 
 /**

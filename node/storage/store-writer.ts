@@ -3,8 +3,8 @@
  * nothing for long, and a thread takes a fifth of the time of a start.
  */
 import { Worker } from 'node:worker_threads';
-import type { Head } from '../world/state-store.js';
-import type { Done, FileError } from '../world/world.js';
+import type { StoredMetadata } from '../world/state-store.js';
+import type { Callback, FileError } from '../world/world.js';
 import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
 import { RowBufferPool } from './spare-memory.js';
 import {
@@ -28,7 +28,7 @@ export class StoreWriter {
   readonly #directory: string;
   readonly #isCopyOnWrite: boolean;
   readonly #onPanic: () => void;
-  readonly #pending = new Map<number, Done>();
+  readonly #pending = new Map<number, Callback>();
   #nextId = 0;
   #fatalError: FileError | null = null;
   #hasExited = false;
@@ -46,11 +46,11 @@ export class StoreWriter {
   }
 
   /** Writes rows and a head in one transaction. The buffers of the rows are transferred to the thread. */
-  commit(rows: readonly SpaceRows[], head: Head | null, done: Done): void {
+  commit(rows: readonly SpaceRows[], head: StoredMetadata | null, done: Callback): void {
     this.#submit({ order: 'commit', id: this.#nextId++, rows, head }, done, buffersOf(rows));
   }
 
-  drop(space: number, done: Done): void {
+  drop(space: number, done: Callback): void {
     this.#submit({ order: 'drop', id: this.#nextId++, space }, done, []);
   }
 
@@ -99,7 +99,7 @@ export class StoreWriter {
 
   #submit(
     request: Extract<WriterRequest, { readonly id: number }>,
-    done: Done,
+    done: Callback,
     transferList: readonly ArrayBuffer[],
   ): void {
     const fatalError = this.#fatalError;

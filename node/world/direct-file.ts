@@ -5,23 +5,23 @@
  * Linux does not promise that its cache stays right while a file is also written past it (open(2), mm/filemap.c). So the two ways are never under way together:
  * with the first read, or the first write that cannot go directly, the file goes through the cache for good.
  */
-import type { Done, File } from './world.js';
+import type { Callback, File } from './world.js';
 
 /** Most bytes of one direct write. Larger ones take the way through the cache. */
-const PIECE_BYTES = 4 << 20;
+const BUFFER_BYTES = 4 << 20;
 /** Direct writes under way at once, of all files: one appends to the log, one fills its next segment. */
-const PIECES = 2;
-const PAGE_BYTES = 64 << 10;
+const BUFFER_COUNT = 2;
+const WASM_PAGE_BYTES = 64 << 10;
 
 /** The pieces that no write uses; undefined before the first one is wanted. */
-let free: Buffer[] | undefined;
+let bufferPool: Buffer[] | undefined;
 
 export class DirectFile implements File {
   readonly #cached: File;
   readonly #direct: File;
   #isDirect = true;
   /** Reads that wait for the end of a direct write; null while none is under way. */
-  #waiting: (() => void)[] | null = null;
+  #blockedReads: (() => void)[] | null = null;
 
   /** The same file twice: opened as usual, and with O_DIRECT. Both sync what they write. */
   constructor(cached: File, direct: File) {
@@ -29,30 +29,30 @@ export class DirectFile implements File {
     this.#direct = direct;
   }
 
-  size(done: Done<number>): void {
+  size(done: Callback<number>): void {
     this.#cached.size(done);
   }
 
-  read(offset: number, length: number, done: Done<Buffer>, room?: Buffer): void {
+  read(offset: number, length: number, done: Callback<Buffer>, target?: Buffer): void {
     this.#isDirect = false;
-    const read = () => this.#cached.read(offset, length, done, room);
-    if (this.#waiting === null) read();
-    else this.#waiting.push(read);
+    const read = () => this.#cached.read(offset, length, done, target);
+    if (this.#blockedReads === null) read();
+    else this.#blockedReads.push(read);
   }
 
-  write(offset: number, data: Buffer, done: Done): void {
-    const piece = this.#isDirect && data.length <= PIECE_BYTES ? freePieces().pop() : undefined;
-    if (piece === undefined) {
+  write(offset: number, data: Buffer, done: Callback): void {
+    const aligned = this.#isDirect && data.length <= BUFFER_BYTES ? getBufferPool().pop() : undefined;
+    if (aligned === undefined) {
       this.#isDirect = false;
       this.#cached.write(offset, data, done);
       return;
     }
-    const waiting: (() => void)[] = [];
-    this.#waiting = waiting;
-    this.#direct.write(offset, piece.subarray(0, data.copy(piece)), (error) => {
-      freePieces().push(piece);
-      this.#waiting = null;
-      for (const read of waiting) read();
+    const blockedReads: (() => void)[] = [];
+    this.#blockedReads = blockedReads;
+    this.#direct.write(offset, aligned.subarray(0, data.copy(aligned)), (error) => {
+      getBufferPool().push(aligned);
+      this.#blockedReads = null;
+      for (const read of blockedReads) read();
       if (error?.code !== 'EINVAL') return done(error);
       // This disk has larger sectors, or its file system takes no direct writes after all.
       this.#isDirect = false;
@@ -60,27 +60,27 @@ export class DirectFile implements File {
     });
   }
 
-  sync(done: Done): void {
+  sync(done: Callback): void {
     this.#cached.sync(done);
   }
 
-  close(done: Done): void {
-    this.#direct.close((first) => this.#cached.close((second) => done(first ?? second)));
+  close(done: Callback): void {
+    this.#direct.close((directError) => this.#cached.close((cachedError) => done(directError ?? cachedError)));
   }
 }
 
 // A direct write needs memory that begins at a sector. Node promises that of no Buffer, but the memory of WebAssembly begins at a page. It takes room only
 // where it is touched.
-function freePieces(): Buffer[] {
-  if (free !== undefined) return free;
-  free = [];
+function getBufferPool(): Buffer[] {
+  if (bufferPool !== undefined) return bufferPool;
+  bufferPool = [];
   try {
-    const { buffer } = new WebAssembly.Memory({ initial: (PIECES * PIECE_BYTES) / PAGE_BYTES });
-    for (let i = 0; i < PIECES; i++) free.push(Buffer.from(buffer, i * PIECE_BYTES, PIECE_BYTES));
+    const { buffer } = new WebAssembly.Memory({ initial: (BUFFER_COUNT * BUFFER_BYTES) / WASM_PAGE_BYTES });
+    for (let i = 0; i < BUFFER_COUNT; i++) bufferPool.push(Buffer.from(buffer, i * BUFFER_BYTES, BUFFER_BYTES));
   } catch {
     // Node runs without WebAssembly, or may not reserve so many addresses.
   }
-  return free;
+  return bufferPool;
 }
 
 declare const WebAssembly: { readonly Memory: new (pages: { initial: number }) => { readonly buffer: ArrayBuffer } };

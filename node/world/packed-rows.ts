@@ -11,26 +11,26 @@ const HEADER_BYTES = 8;
 /** Additional room for the last row, which may exceed `bytes_full`: rows with many messages have 64 KB and a little more. */
 const SLACK_BYTES = 72 << 10;
 /** Most bytes that are allocated at first. */
-const ROOM_BYTES_MAX = 1 << 20;
+const INITIAL_BYTES_MAX = 1 << 20;
 const DELETED = 0xffffffff;
-const NOTHING = Buffer.alloc(0);
+const EMPTY = Buffer.alloc(0);
 
 /** Packs rows. It is full once it has `bytes_full` bytes, but still accepts further rows. */
 export class RowPacker {
   /** Stands before the keys of the rows that come next. */
-  prefix: Buffer = NOTHING;
-  readonly #bytes_full: number;
+  prefix: Buffer = EMPTY;
+  readonly #target_bytes: number;
   #packed: Buffer;
   #length = 0;
 
   /** `memory`: an ArrayBuffer of its own for the first rows, whatever it holds. */
-  constructor(bytes_full: number, memory: Buffer = NOTHING) {
+  constructor(target_bytes: number, memory: Buffer = EMPTY) {
     this.#packed = memory;
-    this.#bytes_full = bytes_full;
+    this.#target_bytes = target_bytes;
   }
 
-  get full(): boolean {
-    return this.#length >= this.#bytes_full;
+  get isFull(): boolean {
+    return this.#length >= this.#target_bytes;
   }
 
   get length(): number {
@@ -39,49 +39,49 @@ export class RowPacker {
 
   /** @throws RangeError when the key is too long */
   put(key: Buffer, value: Buffer): void {
-    value.copy(this.room(key, value.length));
+    value.copy(this.reserve(key, value.length));
   }
 
   /** Packs a row whose value is still to be written: into the returned memory, before the next call. @throws RangeError when the key is too long */
-  room(key: Buffer, bytes: number): Buffer {
-    const at = this.#begin(key, bytes, bytes);
-    return this.#packed.subarray(at, at + bytes);
+  reserve(key: Buffer, bytes: number): Buffer {
+    const offset = this.#writeHeader(key, bytes, bytes);
+    return this.#packed.subarray(offset, offset + bytes);
   }
 
   /** @throws RangeError when the key is too long */
   delete(key: Buffer): void {
-    this.#begin(key, DELETED, 0);
+    this.#writeHeader(key, DELETED, 0);
   }
 
   /** The packed rows, in an ArrayBuffer of their own. The packer begins anew. */
   take(): Buffer {
     const taken = this.#packed.subarray(0, this.#length);
-    this.#packed = NOTHING;
+    this.#packed = EMPTY;
     this.#length = 0;
     return taken;
   }
 
   /** Packs the lengths and the key, and returns the place of the value. */
-  #begin(key: Buffer, value_length: number, value_bytes: number): number {
+  #writeHeader(key: Buffer, value_length: number, value_bytes: number): number {
     const key_length = this.prefix.length + key.length;
     if (key_length > ROW_KEY_BYTES_MAX)
       throw new RangeError(`a row key of ${key_length} bytes is too long (maximum: ${ROW_KEY_BYTES_MAX})`);
     const start = this.#length;
-    const value_at = start + HEADER_BYTES + key_length;
-    this.#length = value_at + value_bytes;
+    const value_offset = start + HEADER_BYTES + key_length;
+    this.#length = value_offset + value_bytes;
     if (this.#length > this.#packed.length) this.#grow(start);
     this.#packed.writeUInt32BE(key_length, start);
     this.#packed.writeUInt32BE(value_length, start + 4);
     this.prefix.copy(this.#packed, start + HEADER_BYTES);
-    key.copy(this.#packed, value_at - key.length);
-    return value_at;
+    key.copy(this.#packed, value_offset - key.length);
+    return value_offset;
   }
 
   /** `used`: bytes of the rows that are there. */
-  #grow(used: number): void {
-    const room = Math.min(this.#bytes_full + SLACK_BYTES, ROOM_BYTES_MAX);
-    const grown = Buffer.allocUnsafeSlow(Math.max(this.#length, 2 * this.#packed.length, room));
-    this.#packed.copy(grown, 0, 0, used);
+  #grow(used_bytes: number): void {
+    const initial_bytes = Math.min(this.#target_bytes + SLACK_BYTES, INITIAL_BYTES_MAX);
+    const grown = Buffer.allocUnsafeSlow(Math.max(this.#length, 2 * this.#packed.length, initial_bytes));
+    this.#packed.copy(grown, 0, 0, used_bytes);
     this.#packed = grown;
   }
 }
@@ -90,31 +90,31 @@ export class RowPacker {
  * Calls `visit` with every row of a packed buffer, in order; null stands for a deletion. Keys and values are views of the buffer.
  * @throws RangeError when the buffer does not come from a packer
  */
-export function eachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buffer | null) => void): void {
-  let at = 0;
-  while (at < packed.length) {
-    if (at + HEADER_BYTES > packed.length) throw new RangeError('the packed rows are truncated');
-    const key_length = packed.readUInt32BE(at);
-    const value_length = packed.readUInt32BE(at + 4);
-    const key_end = at + HEADER_BYTES + key_length;
+export function forEachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buffer | null) => void): void {
+  let offset = 0;
+  while (offset < packed.length) {
+    if (offset + HEADER_BYTES > packed.length) throw new RangeError('the packed rows are truncated');
+    const key_length = packed.readUInt32BE(offset);
+    const value_length = packed.readUInt32BE(offset + 4);
+    const key_end = offset + HEADER_BYTES + key_length;
     const end = key_end + (value_length === DELETED ? 0 : value_length);
     if (key_length > ROW_KEY_BYTES_MAX || end > packed.length) throw new RangeError('the packed rows are truncated');
-    const key = packed.subarray(at + HEADER_BYTES, key_end);
+    const key = packed.subarray(offset + HEADER_BYTES, key_end);
     visit(key, value_length === DELETED ? null : packed.subarray(key_end, end));
-    at = end;
+    offset = end;
   }
 }
 
 /** Number of bytes at the beginning of `packed` that are complete rows. */
-export function wholeRows(packed: Buffer): number {
-  let at = 0;
-  for (let end = firstRow(packed); end <= packed.length; end = at + firstRow(packed, at)) at = end;
-  return at;
+export function completeRowsLength(packed: Buffer): number {
+  let offset = 0;
+  for (let end = rowLengthAt(packed); end <= packed.length; end = offset + rowLengthAt(packed, offset)) offset = end;
+  return offset;
 }
 
 /** Length of the row that begins at `at`, even if it is not complete. */
-export function firstRow(packed: Buffer, at = 0): number {
-  if (at + HEADER_BYTES > packed.length) return HEADER_BYTES;
-  const value_length = packed.readUInt32BE(at + 4);
-  return HEADER_BYTES + packed.readUInt32BE(at) + (value_length === DELETED ? 0 : value_length);
+export function rowLengthAt(packed: Buffer, offset = 0): number {
+  if (offset + HEADER_BYTES > packed.length) return HEADER_BYTES;
+  const value_length = packed.readUInt32BE(offset + 4);
+  return HEADER_BYTES + packed.readUInt32BE(offset) + (value_length === DELETED ? 0 : value_length);
 }

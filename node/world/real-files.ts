@@ -2,40 +2,44 @@
 import fs from 'node:fs';
 import { DirectFile } from './direct-file.js';
 import { fileError } from './done.js';
-import type { Done, File, FileError, Files, OpenOptions } from './world.js';
+import type { Callback, File, FileError, FileSystem, OpenOptions } from './world.js';
 
 /** Only the user of the node may read or write its files. */
 const FILE_MODE = 0o600;
 
 /** On Linux, a write to a file that was opened with this flag is synced like by fdatasync, including the disk's cache. Other systems promise less. */
-const WRITES_DURABLY = process.platform === 'linux' ? fs.constants.O_DSYNC : 0;
+const SYNC_WRITE_FLAG = process.platform === 'linux' ? fs.constants.O_DSYNC : 0;
 
 /** Delay before another attempt while no descriptor is free, ms. */
-const RETRY_MS = 100;
+const DESCRIPTOR_RETRY_MS = 100;
 
 /** Every call goes through the thread pool, so none blocks the event loop. */
-export const realFiles: Files = {
+export const realFileSystem: FileSystem = {
   makeFolder(path, done) {
     fs.mkdir(path, { recursive: true }, (error) => finish(done, error));
   },
 
   list(path, done) {
-    patiently(
-      (tried: Done<string[]>) => fs.readdir(path, tried),
+    retryOnFdLimit(
+      (onResult: Callback<string[]>) => fs.readdir(path, onResult),
       (error, names) => (error ? fail(done, error) : done(null, names.sort())),
     );
   },
 
   open(path, options, done) {
-    const opened = (error: FileError | null, fd: number) => {
+    const onOpened = (error: FileError | null, fd: number) => {
       if (error) return fail(done, error);
-      const file = new RealFile(fd, options.durable === true && WRITES_DURABLY === 0);
+      const file = new RealFile(fd, options.durable === true && SYNC_WRITE_FLAG === 0);
       if (options.direct && process.platform === 'linux') openDirect(path, file, done);
       else done(null, file);
     };
     // The caller can do without a new file for a while, so it gets the error.
-    if (options.exclusive) fs.open(path, flagsOf(options), FILE_MODE, opened);
-    else patiently((tried: Done<number>) => fs.open(path, flagsOf(options), FILE_MODE, tried), opened);
+    if (options.exclusive) fs.open(path, toOpenFlags(options), FILE_MODE, onOpened);
+    else
+      retryOnFdLimit(
+        (onResult: Callback<number>) => fs.open(path, toOpenFlags(options), FILE_MODE, onResult),
+        onOpened,
+      );
   },
 
   rename(from, to, done) {
@@ -46,13 +50,13 @@ export const realFiles: Files = {
     fs.unlink(path, (error) => finish(done, error));
   },
 
-  room(folder, done) {
-    fs.statfs(folder, (error, stats) => (error ? fail(done, error) : done(null, stats.bavail * stats.bsize)));
+  room(directory, done) {
+    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.bavail * stats.bsize)));
   },
 
   syncFolder(path, done) {
-    patiently(
-      (tried: Done<number>) => fs.open(path, fs.constants.O_RDONLY, tried),
+    retryOnFdLimit(
+      (onResult: Callback<number>) => fs.open(path, fs.constants.O_RDONLY, onResult),
       (openError, fd) => {
         if (openError) return fail(done, openError);
         fs.fsync(fd, (syncError) => fs.close(fd, (closeError) => finish(done, syncError ?? closeError)));
@@ -62,80 +66,81 @@ export const realFiles: Files = {
 };
 
 /** A file that is open already, by its descriptor. */
-export function realFile(fd: number): File {
+export function fileFromDescriptor(fd: number): File {
   return new RealFile(fd, false);
 }
 
 /** Opens a file once more, for direct writes. Not every file system has them, and the file works without. */
-function openDirect(path: string, cached: File, done: Done<File>): void {
+function openDirect(path: string, cached: File, done: Callback<File>): void {
   const { O_WRONLY, O_DIRECT } = fs.constants;
-  fs.open(path, O_WRONLY | O_DIRECT | WRITES_DURABLY, (error, fd) =>
+  fs.open(path, O_WRONLY | O_DIRECT | SYNC_WRITE_FLAG, (error, fd) =>
     done(null, error ? cached : new DirectFile(cached, new RealFile(fd, false))),
   );
 }
 
 /** Tries again as long as the process or the machine has no free descriptor: others are closed sooner or later. */
-function patiently<T>(attempt: (tried: Done<T>) => void, done: Done<T>): void {
+function retryOnFdLimit<T>(attempt: (onResult: Callback<T>) => void, done: Callback<T>): void {
   attempt((error, value) => {
-    if (error?.code === 'EMFILE' || error?.code === 'ENFILE') setTimeout(() => patiently(attempt, done), RETRY_MS);
+    if (error?.code === 'EMFILE' || error?.code === 'ENFILE')
+      setTimeout(() => retryOnFdLimit(attempt, done), DESCRIPTOR_RETRY_MS);
     else done(error, value);
   });
 }
 
-function flagsOf({ create, exclusive, durable }: OpenOptions): number {
+function toOpenFlags({ create, exclusive, durable }: OpenOptions): number {
   const { O_RDWR, O_CREAT, O_EXCL } = fs.constants;
-  return O_RDWR | (create || exclusive ? O_CREAT : 0) | (exclusive ? O_EXCL : 0) | (durable ? WRITES_DURABLY : 0);
+  return O_RDWR | (create || exclusive ? O_CREAT : 0) | (exclusive ? O_EXCL : 0) | (durable ? SYNC_WRITE_FLAG : 0);
 }
 
 class RealFile implements File {
   /** null once closed, because another file may have the number by then. */
   #fd: number | null;
   /** True when every write has to be followed by a sync. */
-  readonly #syncs: boolean;
+  readonly #syncsAfterWrite: boolean;
 
-  constructor(fd: number, syncs: boolean) {
+  constructor(fd: number, syncsAfterWrite: boolean) {
     this.#fd = fd;
-    this.#syncs = syncs;
+    this.#syncsAfterWrite = syncsAfterWrite;
   }
 
-  size(done: Done<number>): void {
-    const fd = this.#opened(done);
+  size(done: Callback<number>): void {
+    const fd = this.#fdOrFail(done);
     if (fd === null) return;
     fs.fstat(fd, (error, stats) => (error ? fail(done, error) : done(null, stats.size)));
   }
 
-  read(offset: number, length: number, done: Done<Buffer>, room = Buffer.allocUnsafe(length)): void {
-    const fd = this.#opened(done);
-    if (fd !== null) readAll(fd, room.subarray(0, length), 0, offset, done);
+  read(offset: number, length: number, done: Callback<Buffer>, target = Buffer.allocUnsafe(length)): void {
+    const fd = this.#fdOrFail(done);
+    if (fd !== null) readAll(fd, target.subarray(0, length), 0, offset, done);
   }
 
-  write(offset: number, data: Buffer, done: Done): void {
-    const fd = this.#opened(done);
+  write(offset: number, data: Buffer, done: Callback): void {
+    const fd = this.#fdOrFail(done);
     if (fd === null) return;
-    const written: Done = (error) => (error ? done(error) : this.sync(done));
-    writeAll(fd, data, 0, offset, this.#syncs ? written : done);
+    const syncThenDone: Callback = (error) => (error ? done(error) : this.sync(done));
+    writeAll(fd, data, 0, offset, this.#syncsAfterWrite ? syncThenDone : done);
   }
 
-  sync(done: Done): void {
-    const fd = this.#opened(done);
+  sync(done: Callback): void {
+    const fd = this.#fdOrFail(done);
     if (fd !== null) fs.fdatasync(fd, (error) => finish(done, error));
   }
 
-  close(done: Done): void {
-    const fd = this.#opened(done);
+  close(done: Callback): void {
+    const fd = this.#fdOrFail(done);
     if (fd === null) return;
     this.#fd = null;
     fs.close(fd, (error) => finish(done, error));
   }
 
-  #opened<T>(done: Done<T>): number | null {
+  #fdOrFail<T>(done: Callback<T>): number | null {
     if (this.#fd === null) setImmediate(() => fail(done, fileError('EBADF', 'the file is closed')));
     return this.#fd;
   }
 }
 
 /** Reads until the buffer is full: one call may return fewer bytes than asked for, and only 0 bytes mean the end of the file. */
-function readAll(fd: number, buffer: Buffer, filled: number, offset: number, done: Done<Buffer>): void {
+function readAll(fd: number, buffer: Buffer, filled: number, offset: number, done: Callback<Buffer>): void {
   fs.read(fd, buffer, filled, buffer.length - filled, offset + filled, (error, count) => {
     if (error && error.code !== 'EINTR') return fail(done, error);
     const total = filled + (error ? 0 : count);
@@ -145,7 +150,7 @@ function readAll(fd: number, buffer: Buffer, filled: number, offset: number, don
 }
 
 /** Writes all bytes: one call may write only some of them, near a full disk or when a signal arrives. */
-function writeAll(fd: number, data: Buffer, written: number, offset: number, done: Done): void {
+function writeAll(fd: number, data: Buffer, written: number, offset: number, done: Callback): void {
   fs.write(fd, data, written, data.length - written, offset + written, (error, count) => {
     if (error && error.code !== 'EINTR') return fail(done, error);
     const total = written + (error ? 0 : count);
@@ -154,11 +159,11 @@ function writeAll(fd: number, data: Buffer, written: number, offset: number, don
   });
 }
 
-function finish(done: Done, error: FileError | null | undefined): void {
+function finish(done: Callback, error: FileError | null | undefined): void {
   done(error ?? null);
 }
 
 /** After an error there is no value, so a callback has to look at the error first. */
-function fail<T>(done: Done<T>, error: FileError): void {
+function fail<T>(done: Callback<T>, error: FileError): void {
   done(error, undefined as T);
 }

@@ -6,25 +6,25 @@ import type { Env } from '../../protocol/env.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { NodeAuthorities } from '../../protocol/tls/authorities.js';
 import type { PemFiles } from '../../protocol/tls/credentials.js';
-import type { Done } from './done.js';
+import type { Callback } from './done.js';
 import type { ProcessProbe } from './process.js';
-import type { StateStores } from './state-store.js';
+import type { StateStoreProvider } from './state-store.js';
 
-export { type Done, type FileError, isFull } from './done.js';
+export { type Callback, type FileError, isOutOfSpace } from './done.js';
 
 /** An open file. Several reads may run at the same time; the caller has to put writes and syncs in order. */
 export interface File {
   /** Length in bytes. */
-  size(done: Done<number>): void;
+  size(done: Callback<number>): void;
   /** Reads up to `length` bytes at `offset`; fewer at the end of the file. `room`: a buffer of at least that length, which may be used for them. */
-  read(offset: number, length: number, done: Done<Buffer>, room?: Buffer): void;
+  read(offset: number, length: number, done: Callback<Buffer>, target?: Buffer): void;
   /**
    * Writes all of `data` at `offset`. The buffer must not be changed until `done` is called. Durable only after `sync`, unless the file was opened as durable.
    */
-  write(offset: number, data: Buffer, done: Done): void;
+  write(offset: number, data: Buffer, done: Callback): void;
   /** fdatasync. After an error, nothing that was written since the last success can be trusted. */
-  sync(done: Done): void;
-  close(done: Done): void;
+  sync(done: Callback): void;
+  close(done: Callback): void;
 }
 
 /** How a file is opened. */
@@ -40,44 +40,44 @@ export interface OpenOptions {
 }
 
 /** A file system. Paths are absolute. Names become durable only by `syncFolder`. */
-export interface Files {
+export interface FileSystem {
   /** Makes a folder and its parents; no error when it exists. */
-  makeFolder(path: string, done: Done): void;
+  makeFolder(path: string, done: Callback): void;
   /** Names in a folder, sorted. Fails with ENOENT when there is no such folder. */
-  list(path: string, done: Done<string[]>): void;
+  list(path: string, done: Callback<string[]>): void;
   /** Opens for reading and writing. */
-  open(path: string, options: OpenOptions, done: Done<File>): void;
-  rename(from: string, to: string, done: Done): void;
-  remove(path: string, done: Done): void;
-  syncFolder(path: string, done: Done): void;
+  open(path: string, options: OpenOptions, done: Callback<File>): void;
+  rename(from: string, to: string, done: Callback): void;
+  remove(path: string, done: Callback): void;
+  syncFolder(path: string, done: Callback): void;
   /** Free bytes on the disk that has this folder. A quota may leave less. */
-  room(folder: string, done: Done<number>): void;
+  room(directory: string, done: Callback<number>): void;
 }
 
 /** The certificate that a node shows to others. */
-export interface OwnCertificate {
+export interface NodeCertificate {
   /** The name in the certificate: that of the cluster. */
   readonly name: string;
   /** When the certificate expires, ms since 1970. */
-  readonly ends_at: number;
+  readonly expires_at: number;
   /** The files that another node needs to join the cluster. */
   readonly files: PemFiles;
   readonly authorities: NodeAuthorities;
   /** Why the files on disk are not in use, or null if they are. */
-  readonly refusal: string | null;
+  readonly rejectionReason: string | null;
   /** Writes other files in their place, and uses them from then on. Files that are the same only show whether they could be replaced. */
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void;
 }
 
 /** Everything that a node needs from outside. */
-export interface World extends Env {
+export interface Environment extends Env {
   /** The clock of this machine, ms since 1970. It may be wrong, and may be set at any time. */
   wall(): number;
-  readonly files: Files;
+  readonly files: FileSystem;
   /** Stores for state that outgrows memory. */
-  readonly stores: StateStores;
+  readonly stores: StateStoreProvider;
   /** The certificate that the node shows, if it has one. It may be replaced while the node runs. */
-  readonly certificate?: OwnCertificate;
+  readonly certificate?: NodeCertificate;
   /** The process of the node, if it has one of its own. */
   readonly process?: ProcessProbe;
 }

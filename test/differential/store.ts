@@ -1,7 +1,7 @@
 import type { GroupRowSource } from '../../node/groups/group-rows.js';
 import type { GroupId } from '../../node/raft/types.js';
 import { createIndex } from '../../node/services/table.js';
-import { eachPackedRow } from '../../node/world/packed-rows.js';
+import { forEachPackedRow } from '../../node/world/packed-rows.js';
 import type { StoredRow } from '../../node/world/state-store.js';
 
 export type Row = readonly [key: Buffer, value: Buffer];
@@ -17,7 +17,7 @@ export class RowStore implements GroupRowSource {
   /** Applies the slices of a cut as one transaction. */
   commit(slices: readonly Buffer[]): void {
     for (const slice of slices)
-      eachPackedRow(slice, (key, value) => {
+      forEachPackedRow(slice, (key, value) => {
         if (value === null) this.#rows.delete(key);
         else this.#rows.put(Buffer.from(key), Buffer.from(value));
       });

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { fromCallback } from '../../node/startup/join.js';
 import { type Identity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
 import { SECTOR_BYTES } from '../../node/storage/record.js';
-import { realFiles } from '../../node/world/real-files.js';
+import { realFileSystem } from '../../node/world/real-files.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ResultOf } from '../../protocol/operations.js';
@@ -125,9 +125,11 @@ describe('recovery from a lost majority @long', function () {
         alterRow(createRealEnvironment().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
       's0 is under repair': async (copy) => {
         const identity = (await fromCallback<Identity | null>((done) =>
-          readIdentity(realFiles, copy, done),
+          readIdentity(realFileSystem, copy, done),
         )) as Identity;
-        await fromCallback<void>((done) => writeIdentity(realFiles, copy, { ...identity, repairing: ['s0'] }, done));
+        await fromCallback<void>((done) =>
+          writeIdentity(realFileSystem, copy, { ...identity, repairing: ['s0'] }, done),
+        );
       },
     };
     for (const [warning, change] of Object.entries(damages)) {

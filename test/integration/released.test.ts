@@ -10,7 +10,7 @@ import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { BootOptions } from '../../node/startup/boot.js';
 import { NodeRunner } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
-import type { World } from '../../node/world/world.js';
+import type { Environment } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/env.js';
@@ -240,7 +240,7 @@ function recovered(release: string): { readonly cluster: Cluster } {
 function clusterFixture(
   members: ReadonlyMap<string, string>,
   started: readonly string[],
-  fill: (folder: string, world: World) => Promise<void>,
+  fill: (folder: string, world: Environment) => Promise<void>,
 ): { readonly cluster: Cluster } {
   let folder: string;
   let nodes: NodeRunner[] = [];
@@ -272,7 +272,7 @@ function clusterFixture(
 }
 
 /** A node over its folder, as `concord-node` would run it. */
-function nodeOf(world: World, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
+function nodeOf(world: Environment, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
   const fatal = (error: Error) => {
     throw error;
   };

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
-import { realFiles } from '../../node/world/real-files.js';
+import { realFileSystem } from '../../node/world/real-files.js';
 import { alterLastByte, alterRow } from '../stored-rows.js';
 import { type TestCluster, useClusters } from './cluster.js';
 import { Program } from './program.js';
@@ -59,7 +59,7 @@ describe('a real cluster with a software fault', () => {
     const node = (await cluster.leader('s0')) === 'n3' ? 'n2' : 'n3';
     const { data } = cluster.node(node).plan;
     await cluster.stop(node);
-    await alterRow(createLmdbStores(realFiles), data, { group: 's0', table: 'messages' }, alterLastByte);
+    await alterRow(createLmdbStores(realFileSystem), data, { group: 's0', table: 'messages' }, alterLastByte);
     await cluster.start(node);
 
     await until('the difference is reported', async () => (await cluster.replica('s0', node)).differs !== undefined);

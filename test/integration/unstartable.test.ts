@@ -12,7 +12,7 @@ import { loadIdentity } from '../../node/startup/own-identity.js';
 import { undoQuarantine } from '../../node/startup/reinstate.js';
 import { NodeRunner } from '../../node/startup/restarts.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
-import type { World } from '../../node/world/world.js';
+import type { Environment } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { isUnknownCommand } from '../../protocol/errors.js';
@@ -51,7 +51,7 @@ describe('data on which release 0.2.0 could not start', () => {
     const stored = [...members.values()];
     const mapped = (address: string) => free[stored.indexOf(address)] as string;
     const real = createRealEnvironment();
-    const world: World = {
+    const world: Environment = {
       ...real,
       network: {
         connect: (address, handlers) => real.network.connect(mapped(address), handlers),

@@ -7,7 +7,7 @@ import type { GroupMachine } from '../../node/services/group-machine.js';
 import { createCoordinationMachine, createShardMachine, type MachineLimits } from '../../node/services/machines.js';
 import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import { StorageError } from '../../node/storage/errors.js';
-import type { Head } from '../../node/world/state-store.js';
+import type { StoredMetadata } from '../../node/world/state-store.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { BrokenPromise } from './promise.js';
 import type { CommittedEntry } from './shadow.js';
@@ -45,7 +45,7 @@ export class CheckpointWatch {
   }
 
   /** Called when a head and its rows are on the disk of a node. @throws BrokenPromise */
-  written(id: string, { group, bytes }: Head, { spaces }: State): void {
+  written(id: string, { group, bytes }: StoredMetadata, { spaces }: State): void {
     const shadow = this.#shadows.get(group);
     const head = decodeCheckpointMetadata(bytes);
     // Replicas write their checkpoints in no common order. One that is older than the last one cannot be compared.

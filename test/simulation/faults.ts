@@ -1,8 +1,8 @@
 /** Faults of a simulated disk that tests can order: calls that fail, slow calls, a full disk, and misdirected writes. */
-import type { File, FileError, Files } from '../../node/world/world.js';
+import type { File, FileError, FileSystem } from '../../node/world/world.js';
 
 /** A call that can fail or be slow. */
-export type Operation = keyof Files | keyof File;
+export type Operation = keyof FileSystem | keyof File;
 
 /** The calls that a fault is about: one kind of call, on paths that contain `path` (default: on any path). */
 export interface Where {

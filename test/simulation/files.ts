@@ -3,7 +3,7 @@
  * Deterministic: the same calls and the same random numbers give the same contents. Callbacks come through the scheduler.
  */
 
-import type { Done, File, Files, OpenOptions } from '../../node/world/world.js';
+import type { Callback, File, FileSystem, OpenOptions } from '../../node/world/world.js';
 import type { Random, Scheduler } from '../../protocol/env.js';
 import { type Call, Failed, Faults, type Operation } from './faults.js';
 import { Folder, type Named } from './folder.js';
@@ -31,7 +31,7 @@ export class SimulatedDisk {
   }
 
   /** The file system for a new process, until `crash` or `kill`. `deliver` passes the results of its calls on. */
-  mount(deliver: Deliver = (task) => task()): Files {
+  mount(deliver: Deliver = (task) => task()): FileSystem {
     return new MountedFiles(this, { life: this.#life, deliver });
   }
 
@@ -131,7 +131,7 @@ export class SimulatedDisk {
   // The following methods are for the files that were handed out.
 
   /** Makes a call for a process: runs `work` now, and returns its result later, when the call is over. */
-  perform<T>(owner: Owner, call: Call, done: Done<T>, work: () => () => T, spoil: () => void = () => {}): void {
+  perform<T>(owner: Owner, call: Call, done: Callback<T>, work: () => () => T, spoil: () => void = () => {}): void {
     const { life, deliver } = owner;
     if (life !== this.#life) return;
     let settle: () => void;
@@ -195,7 +195,7 @@ export class SimulatedDisk {
   }
 }
 
-class MountedFiles implements Files {
+class MountedFiles implements FileSystem {
   readonly #disk: SimulatedDisk;
   readonly #owner: Owner;
 
@@ -204,7 +204,7 @@ class MountedFiles implements Files {
     this.#owner = owner;
   }
 
-  makeFolder(path: string, done: Done): void {
+  makeFolder(path: string, done: Callback): void {
     this.#perform('makeFolder', path, done, () => {
       let folder = this.#disk.folder('/');
       for (const name of parts(path)) {
@@ -218,14 +218,14 @@ class MountedFiles implements Files {
     });
   }
 
-  list(path: string, done: Done<string[]>): void {
+  list(path: string, done: Callback<string[]>): void {
     this.#perform('list', path, done, () => {
       const names = [...this.#disk.folder(path).names.keys()].sort();
       return () => names;
     });
   }
 
-  open(path: string, options: OpenOptions, done: Done<File>): void {
+  open(path: string, options: OpenOptions, done: Callback<File>): void {
     this.#perform('open', path, done, () => {
       const { folder, name, found } = this.#disk.lookup(path);
       if (found !== undefined && options.exclusive) throw new Failed('EEXIST', path);
@@ -239,7 +239,7 @@ class MountedFiles implements Files {
     });
   }
 
-  rename(from: string, to: string, done: Done): void {
+  rename(from: string, to: string, done: Callback): void {
     this.#perform('rename', from, done, () => {
       const source = this.#disk.lookup(from);
       const target = this.#disk.lookup(to);
@@ -257,7 +257,7 @@ class MountedFiles implements Files {
     });
   }
 
-  remove(path: string, done: Done): void {
+  remove(path: string, done: Callback): void {
     this.#perform('remove', path, done, () => {
       this.#disk.released(this.#disk.inode(path));
       const { folder, name } = this.#disk.lookup(path);
@@ -266,11 +266,11 @@ class MountedFiles implements Files {
     });
   }
 
-  room(folder: string, done: Done<number>): void {
+  room(folder: string, done: Callback<number>): void {
     this.#perform('room', folder, done, () => () => this.#disk.faults.free_bytes);
   }
 
-  syncFolder(path: string, done: Done): void {
+  syncFolder(path: string, done: Callback): void {
     this.#perform('syncFolder', path, done, () => {
       const folder = this.#disk.folder(path);
       const covered = folder.toSync();
@@ -278,7 +278,7 @@ class MountedFiles implements Files {
     });
   }
 
-  #perform<T>(operation: Operation, path: string, done: Done<T>, work: () => () => T): void {
+  #perform<T>(operation: Operation, path: string, done: Callback<T>, work: () => () => T): void {
     this.#disk.perform(this.#owner, { operation, path }, done, work);
   }
 }
@@ -298,14 +298,14 @@ class OpenFile implements File {
     this.#durable = durable;
   }
 
-  size(done: Done<number>): void {
+  size(done: Callback<number>): void {
     this.#perform('size', done, () => {
       const { length } = this.#inode;
       return () => length;
     });
   }
 
-  read(offset: number, length: number, done: Done<Buffer>): void {
+  read(offset: number, length: number, done: Callback<Buffer>): void {
     this.#perform('read', done, () => {
       const bytes = this.#inode.read(offset, length);
       return () => bytes;
@@ -313,8 +313,8 @@ class OpenFile implements File {
   }
 
   /** A durable write is a write followed by a sync. Either can fail, be slow or be cut off, as on every real system. */
-  write(offset: number, data: Buffer, done: Done): void {
-    const written: Done = (error) => (error ? done(error) : this.sync(done));
+  write(offset: number, data: Buffer, done: Callback): void {
+    const written: Callback = (error) => (error ? done(error) : this.sync(done));
     this.#perform('write', this.#durable ? written : done, () => {
       const { faults } = this.#disk;
       const growth = Math.max(0, offset + data.length - this.#inode.length);
@@ -335,7 +335,7 @@ class OpenFile implements File {
     });
   }
 
-  sync(done: Done): void {
+  sync(done: Callback): void {
     const work = () => {
       const covered = this.#inode.toSync();
       return () => {
@@ -346,7 +346,7 @@ class OpenFile implements File {
     this.#perform('sync', done, work, () => this.#inode.spoil());
   }
 
-  close(done: Done): void {
+  close(done: Callback): void {
     // By the time the other call runs, the system may have given the descriptor to another file.
     if (this.#under_way > 0) throw new Error(`${this.#inode.path} was closed while another call was in flight`);
     this.#perform('close', done, () => {
@@ -356,13 +356,13 @@ class OpenFile implements File {
     });
   }
 
-  #perform<T>(operation: Operation, done: Done<T>, work: () => () => T, spoil?: () => void): void {
+  #perform<T>(operation: Operation, done: Callback<T>, work: () => () => T, spoil?: () => void): void {
     const { path } = this.#inode;
     const whileOpen = () => {
       if (!this.#open) throw new Failed('EBADF', path);
       return work();
     };
-    const over: Done<T> = (error, value) => {
+    const over: Callback<T> = (error, value) => {
       this.#under_way--;
       done(error, value);
     };

@@ -5,7 +5,7 @@ import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
-import type { FileError, World } from '../../node/world/world.js';
+import type { Environment, FileError } from '../../node/world/world.js';
 import type { Random } from '../../protocol/env.js';
 import { FAIR } from './fair.js';
 import type { SimulatedDisk } from './files.js';
@@ -164,7 +164,7 @@ export class Machine {
   }
 
   /** The surroundings of a process on this machine. */
-  world(process: Process, network: SimulatedNetwork, random: Random): World {
+  world(process: Process, network: SimulatedNetwork, random: Random): Environment {
     const { disk, stores } = this;
     this.#wasOlder ||= this.entries < ENTRIES_VERSION;
     return {

@@ -12,7 +12,7 @@ import type { MachineLimits } from '../../node/services/machines.js';
 import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
 import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-head.js';
-import type { Head } from '../../node/world/state-store.js';
+import type { StoredMetadata } from '../../node/world/state-store.js';
 import type { FileError } from '../../node/world/world.js';
 import type { Scheduler } from '../../protocol/env.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
@@ -86,7 +86,7 @@ export class SimulatedNodes extends SimulatedWorld {
   /** Called when the process of a node has ended: with an error when it ended by itself, with null when it was ended. */
   died: (id: string, error: Error | null) => void = () => {};
   /** Called when a head and its rows have been written, so that they may survive a power cut. */
-  written: (id: string, head: Head, state: State) => void = () => {};
+  written: (id: string, head: StoredMetadata, state: State) => void = () => {};
   /** The `zone` setting of each node. A change takes effect at the node's next start. */
   readonly zones: Map<string, string>;
   protected readonly options: SimulationOptions;
@@ -436,7 +436,7 @@ export class SimulatedNodes extends SimulatedWorld {
     };
     const disk = new SimulatedDisk(scheduler);
     disk.faults.count = (fault) => this.count(fault);
-    const written = (head: Head, state: State) => {
+    const written = (head: StoredMetadata, state: State) => {
       this.judge.checkpointed(id, head.group, decodeCheckpointMetadata(head.bytes));
       this.written(id, head, state);
     };

@@ -1,9 +1,15 @@
 /** A simulated state store, as opened by one process. A transaction is first written, then flushed, then reported. */
 
 import { addChecksum, rowKey } from '../../node/storage/store-rows.js';
-import { eachPackedRow } from '../../node/world/packed-rows.js';
-import type { Head, RowReader, StateStore, StoredRow, StoreWrite } from '../../node/world/state-store.js';
-import type { Done, FileError } from '../../node/world/world.js';
+import { forEachPackedRow } from '../../node/world/packed-rows.js';
+import type {
+  RowReader,
+  StateStore,
+  StoredMetadata,
+  StoredRow,
+  StoreTransaction,
+} from '../../node/world/state-store.js';
+import type { Callback, FileError } from '../../node/world/world.js';
 import type { Random, Scheduler } from '../../protocol/env.js';
 import { Failed, type Faults } from './faults.js';
 import { bytesOf, type Change, changed, checkedValue, firstFrom, type State, type Stored } from './store-state.js';
@@ -39,7 +45,7 @@ export interface Machine {
   readonly alive: () => boolean;
   readonly deliver: Deliver;
   /** Called when a head was written, and everything that was committed before it: from now on it may survive a power cut. */
-  readonly written?: (head: Head, state: State) => void;
+  readonly written?: (head: StoredMetadata, state: State) => void;
 }
 
 /** Runs a task after a random time plus `ms_more`, unless the process has ended by then. */
@@ -55,8 +61,8 @@ interface Job {
   /** Returns the state after the transaction. `over` is false when another transaction has to follow. */
   apply(state: State): { readonly next: State; readonly over: boolean };
   readonly bytes: number;
-  readonly head: Head | null;
-  readonly done: Done;
+  readonly head: StoredMetadata | null;
+  readonly done: Callback;
 }
 
 export class SimStore implements StateStore {
@@ -70,7 +76,7 @@ export class SimStore implements StateStore {
   #working = false;
   #dead: FileError | null = null;
   #closing: (() => void) | null = null;
-  full = false;
+  isDiskFull = false;
 
   constructor(machine: Machine, medium: Medium) {
     this.#machine = machine;
@@ -79,7 +85,7 @@ export class SimStore implements StateStore {
     this.#spaces = [...this.#state.spaces.keys()].sort((a, b) => a - b);
   }
 
-  heads(): ReadonlyMap<string, Buffer> {
+  allMetadata(): ReadonlyMap<string, Buffer> {
     return this.#state.heads;
   }
 
@@ -105,7 +111,7 @@ export class SimStore implements StateStore {
     return reader;
   }
 
-  begin(): StoreWrite {
+  begin(): StoreTransaction {
     const spaces = new Map<number, Map<string, Change>>();
     let bytes = 0;
     return {
@@ -113,7 +119,7 @@ export class SimStore implements StateStore {
         bytes += packed.length;
         const changes = spaces.get(space) ?? new Map<string, Change>();
         spaces.set(space, changes);
-        eachPackedRow(handedOver(packed), (key, value) => {
+        forEachPackedRow(handedOver(packed), (key, value) => {
           const sealed = value && addChecksum(rowKey(space, key), value);
           changes.set(key.toString('latin1'), { key: Buffer.from(key), sealed });
         });
@@ -123,11 +129,11 @@ export class SimStore implements StateStore {
         const apply = (state: State) => ({ next: changed(state, all, head), over: true });
         this.#take({ apply, bytes: bytes + (head?.bytes.length ?? 0), head, done });
       },
-      abandon: () => spaces.clear(),
+      abort: () => spaces.clear(),
     };
   }
 
-  drop(space: number, done: Done): void {
+  drop(space: number, done: Callback): void {
     const apply = (state: State) => {
       const rows = state.spaces.get(space) ?? [];
       const gone = rows.slice(0, DROP_ROWS).map(({ key }) => [key.toString('latin1'), { key, sealed: null }] as const);
@@ -138,7 +144,7 @@ export class SimStore implements StateStore {
 
   close(done: () => void): void {
     this.#closing = done;
-    if (this.full) this.#giveUp();
+    if (this.isDiskFull) this.#giveUp();
     if (!this.#working) this.#closed();
   }
 
@@ -202,13 +208,13 @@ export class SimStore implements StateStore {
       faults.count('ENOSPC on commit');
       return false;
     }
-    this.full = false;
+    this.isDiskFull = false;
     this.#medium.bytes += faults.grow(growth);
     return true;
   }
 
   #waitForRoom(): void {
-    this.full = true;
+    this.isDiskFull = true;
     if (this.#closing !== null) {
       this.#giveUp();
       this.#work();

@@ -4,8 +4,8 @@
  * `sync` for transactions, `open` for openings, and the room of the disk.
  */
 
-import type { Head, StateStore, StateStores } from '../../node/world/state-store.js';
-import type { Done } from '../../node/world/world.js';
+import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/world/state-store.js';
+import type { Callback } from '../../node/world/world.js';
 import type { Random, Scheduler } from '../../protocol/env.js';
 import type { Faults } from './faults.js';
 import { type Deliver, later, type Machine, type Medium, SimStore } from './state-store.js';
@@ -24,7 +24,7 @@ export interface SimStoresOptions {
   /** The faults of the disk with the state stores. */
   readonly faults: Faults;
   /** Called when a head was written, and everything that was committed before it: from now on it may survive a power cut. */
-  readonly written?: (head: Head, state: State) => void;
+  readonly written?: (head: StoredMetadata, state: State) => void;
 }
 
 /** All state stores of one machine. */
@@ -39,7 +39,7 @@ export class SimStores {
   }
 
   /** The state stores for a new process, until `kill` or `crash`. `deliver` passes the results of its calls on. */
-  mount(deliver: Deliver = (task) => task()): StateStores {
+  mount(deliver: Deliver = (task) => task()): StateStoreProvider {
     const life = this.#life;
     const alive = () => this.#life === life;
     const machine: Machine = { ...this.#options, alive, deliver };
@@ -47,11 +47,11 @@ export class SimStores {
       open: (folder, done) => {
         if (alive()) openStore(machine, this.#medium(folder), done);
       },
-      inspect: (folder, done) => {
+      verify: (folder, done) => {
         if (alive())
           later(machine, OPEN_MS_MAX, () => machine.deliver(() => done(null, isSound(this.#medium(folder)))));
       },
-      setAside: (folder, done) => {
+      quarantine: (folder, done) => {
         if (alive()) later(machine, OPEN_MS_MAX, () => machine.deliver(() => done(null, this.#setAside(folder))));
       },
     };
@@ -131,7 +131,7 @@ export class SimStores {
 }
 
 /** Opens a state store. What an earlier process has written is flushed before the new one sees it. */
-function openStore(machine: Machine, medium: Medium, done: Done<StateStore | null>): void {
+function openStore(machine: Machine, medium: Medium, done: Callback<StateStore | null>): void {
   const failure = machine.faults.failureOf({ operation: 'open', path: medium.path });
   later(machine, OPEN_MS_MAX, () => {
     if (failure === null) medium.flushed = medium.written;

@@ -1,7 +1,7 @@
 /** The content of a simulated state store at one moment. It never changes, so readers and media can share it. */
 
 import { rowKey, verifyChecksum } from '../../node/storage/store-rows.js';
-import type { Head } from '../../node/world/state-store.js';
+import type { StoredMetadata } from '../../node/world/state-store.js';
 
 /** A stored row. */
 export interface Stored {
@@ -40,7 +40,7 @@ export function firstFrom(rows: readonly Stored[], key: Buffer): number {
 export function changed(
   state: State,
   spaces: ReadonlyMap<number, ReadonlyMap<string, Change>>,
-  head: Head | null,
+  head: StoredMetadata | null,
 ): State {
   const next = new Map(state.spaces);
   for (const [space, changes] of spaces) {

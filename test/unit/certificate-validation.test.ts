@@ -131,10 +131,10 @@ describe('certificate file validation', () => {
       write(root.certify(NAME, EXPIRED));
       await Promise.all([keeper.reload(), keeper.reload()]);
       expect(keeper.files).to.deep.equal(good);
-      expect(events).to.deep.equal([keeper.refusal]);
+      expect(events).to.deep.equal([keeper.rejectionReason]);
       write(good);
       await keeper.reload();
-      expect(keeper.refusal).to.equal(null);
+      expect(keeper.rejectionReason).to.equal(null);
     });
 
     it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {

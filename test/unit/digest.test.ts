@@ -7,7 +7,7 @@ import { Lanes } from '../../node/services/lanes.js';
 import { rejection } from '../../node/services/machine.js';
 import { createShardMachine } from '../../node/services/machines.js';
 import { Tables } from '../../node/services/tables.js';
-import { eachPackedRow } from '../../node/world/packed-rows.js';
+import { forEachPackedRow } from '../../node/world/packed-rows.js';
 import { encode } from '../../protocol/codec.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { Replica, valueBytes } from './replica.js';
@@ -20,7 +20,7 @@ class Store {
   checkpoint(): void {
     const cut = this.tables.beginCheckpoint();
     for (let packed = cut.next(1 << 20); packed !== null; packed = cut.next(1 << 20))
-      eachPackedRow(packed, (key, value) => {
+      forEachPackedRow(packed, (key, value) => {
         if (value === null) this.rows.delete(key.toString('hex'));
         else this.rows.set(key.toString('hex'), Buffer.from(value));
       });

@@ -15,8 +15,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { createSegment, type Segment } from '../../node/storage/segment.js';
 import { DirectFile } from '../../node/world/direct-file.js';
-import { realFiles } from '../../node/world/real-files.js';
-import type { Done, File } from '../../node/world/world.js';
+import { realFileSystem } from '../../node/world/real-files.js';
+import type { Callback, File } from '../../node/world/world.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { call } from './files-compliance.js';
 
@@ -25,15 +25,15 @@ const SECTOR = Buffer.alloc(512, 'a');
 describe('direct I/O file', () => {
   let calls: string[];
   /** Ends the direct write that is under way. */
-  let end: Done;
+  let end: Callback;
   let file: DirectFile;
   const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
   const failure = (code: string) => Object.assign(new Error(code), { code });
 
   function way(name: string): File {
-    const note = (what: string, done: Done<never>) => {
+    const note = (what: string, done: Callback<never>) => {
       calls.push(`${name} ${what}`);
-      if (name === 'direct' && what === 'write') end = done as Done;
+      if (name === 'direct' && what === 'write') end = done as Callback;
       else done(null, undefined as never);
     };
     return {
@@ -96,7 +96,7 @@ describe('direct I/O file', () => {
       for (const second of [Buffer.alloc(1024, 'b'), Buffer.from('odd')]) {
         const path = join(folder, `${second.length}`);
         const real = await call<File>((done) =>
-          realFiles.open(path, { exclusive: true, durable: true, direct: true }, done),
+          realFileSystem.open(path, { exclusive: true, durable: true, direct: true }, done),
         );
         await call<void>((done) => real.write(0, SECTOR, done));
         await call<void>((done) => real.write(512, second, done));
@@ -143,7 +143,7 @@ if (process.platform === 'linux')
     it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
       const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
       try {
-        const options = { files: realFiles, scheduler: realEnv().scheduler, directory: folder, id: 1, size: 4096 };
+        const options = { files: realFileSystem, scheduler: realEnv().scheduler, directory: folder, id: 1, size: 4096 };
         const { path, file } = (await call<Segment | null>((done) => createSegment(options, done))) as Segment;
         const flags = flagsOf(path);
         await call<void>((done) => file.close(done));

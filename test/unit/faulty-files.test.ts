@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { FaultyFiles, flipBit } from '../../node/faults/disk.js';
-import { realFiles } from '../../node/world/real-files.js';
-import type { Done, File } from '../../node/world/world.js';
+import { realFileSystem } from '../../node/world/real-files.js';
+import type { Callback, File } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
@@ -19,7 +19,7 @@ after(() => {
 filesCompliance('fault-injecting file system', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
   folders.push(folder);
-  return { files: new FaultyFiles(realFiles, createRealEnvironment().scheduler), folder };
+  return { files: new FaultyFiles(realFileSystem, createRealEnvironment().scheduler), folder };
 });
 
 describe('disk fault injection', () => {
@@ -32,7 +32,7 @@ describe('disk fault injection', () => {
   });
 
   /** Makes a call and lets `ms` pass; the code of its error, 'none', or 'no response' yet. */
-  function within<T>(ms: number, make: (done: Done<T>) => void): string {
+  function within<T>(ms: number, make: (done: Callback<T>) => void): string {
     let outcome = 'no response';
     make((error) => {
       outcome = error?.code ?? 'none';
@@ -69,9 +69,9 @@ describe('disk fault injection', () => {
     const durable = opened('/b', true);
     files.sync_ms = 10;
     const syncs = [
-      (done: Done) => file.sync(done),
-      (done: Done) => files.syncFolder('/', done),
-      (done: Done) => durable.write(0, Buffer.from('x'), done),
+      (done: Callback) => file.sync(done),
+      (done: Callback) => files.syncFolder('/', done),
+      (done: Callback) => durable.write(0, Buffer.from('x'), done),
     ];
     for (const sync of syncs) {
       let done = 0;
@@ -105,9 +105,9 @@ describe('bit flipping in a file', () => {
 
   it('flips one bit, and restores it on a second flip', async () => {
     const path = join(folder, 'a');
-    const file = await call<File>((done) => realFiles.open(path, { create: true }, done));
+    const file = await call<File>((done) => realFileSystem.open(path, { create: true }, done));
     await call<void>((done) => file.write(0, Buffer.from('abc'), done));
-    const flip = () => call((done) => flipBit(realFiles, path, 1, 3, done));
+    const flip = () => call((done) => flipBit(realFileSystem, path, 1, 3, done));
     expect(await flip()).to.deep.equal({ before: 98, after: 106 });
     expect((await call<Buffer>((done) => file.read(0, 9, done))).toString()).to.equal('ajc');
     expect(await flip()).to.deep.equal({ before: 106, after: 98 });
@@ -115,12 +115,12 @@ describe('bit flipping in a file', () => {
   });
 
   it('fails if the file is missing or the offset is past its end', async () => {
-    expect(await codeOf(call((done) => flipBit(realFiles, join(folder, 'b'), 0, 0, done)))).to.equal('ENOENT');
+    expect(await codeOf(call((done) => flipBit(realFileSystem, join(folder, 'b'), 0, 0, done)))).to.equal('ENOENT');
     const path = join(folder, 'a');
-    const file = await call<File>((done) => realFiles.open(path, { create: true }, done));
+    const file = await call<File>((done) => realFileSystem.open(path, { create: true }, done));
     await call<void>((done) => file.close(done));
     let message = '';
-    await call((done) => flipBit(realFiles, path, 0, 0, done)).catch((error: Error) => {
+    await call((done) => flipBit(realFileSystem, path, 0, 0, done)).catch((error: Error) => {
       message = error.message;
     });
     expect(message).to.equal('the offset is past the end of the file');

@@ -1,9 +1,9 @@
 /** What every form of Files promises: one suite that the real and the simulated one both pass. */
 import { expect } from 'chai';
-import type { Done, File, FileError, Files } from '../../node/world/world.js';
+import type { Callback, File, FileError, FileSystem } from '../../node/world/world.js';
 
 /** Turns a call with a callback into a promise. */
-export function call<T>(make: (done: Done<T>) => void): Promise<T> {
+export function call<T>(make: (done: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => make((error, value) => (error ? reject(error) : resolve(value))));
 }
 
@@ -18,9 +18,9 @@ export async function codeOf(result: Promise<unknown>): Promise<string | undefin
 }
 
 /** Declares the suite. `make` gives fresh files and an empty folder to work in. */
-export function filesCompliance(name: string, make: () => { files: Files; folder: string }): void {
+export function filesCompliance(name: string, make: () => { files: FileSystem; folder: string }): void {
   describe(`file system conformance: ${name}`, () => {
-    let files: Files;
+    let files: FileSystem;
     let folder: string;
     const at = (path: string) => `${folder}/${path}`;
     const open = (path: string, options = {}) => call<File>((done) => files.open(at(path), options, done));
@@ -175,7 +175,7 @@ export function filesCompliance(name: string, make: () => { files: Files; folder
 
     it('never invokes a callback synchronously', async () => {
       let inside = true;
-      const later = <T>(make: (done: Done<T>) => void): Promise<boolean> =>
+      const later = <T>(make: (done: Callback<T>) => void): Promise<boolean> =>
         new Promise((resolve) => make(() => resolve(!inside)));
       const calls = [
         later<string[]>((done) => files.list(folder, done)),

@@ -3,8 +3,8 @@ import fs, { mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, write
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { realFiles } from '../../node/world/real-files.js';
-import type { Done, File, Files } from '../../node/world/world.js';
+import { realFileSystem } from '../../node/world/real-files.js';
+import type { Callback, File, FileSystem } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { type Fate, SECTOR_BYTES } from '../simulation/inode.js';
@@ -19,7 +19,7 @@ after(() => {
 filesCompliance('real', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
   folders.push(folder);
-  return { files: realFiles, folder };
+  return { files: realFileSystem, folder };
 });
 
 filesCompliance('simulated', () => ({
@@ -33,7 +33,7 @@ describe('real file opened as durable', () => {
     folders.push(folder);
     const syncs = async (name: string, durable: boolean) => {
       const path = join(folder, name);
-      const file = await call<File>((done) => realFiles.open(path, { create: true, durable }, done));
+      const file = await call<File>((done) => realFileSystem.open(path, { create: true, durable }, done));
       const found = opensOf(path);
       await call<void>((done) => file.close(done));
       return found;
@@ -65,11 +65,11 @@ describe('real file system without free file descriptors', () => {
         return setImmediate(done, Object.assign(new Error('too many open files'), { code: 'EMFILE' }));
       },
     });
-    const file = await call<File>((done) => realFiles.open(path, {}, done));
+    const file = await call<File>((done) => realFileSystem.open(path, {}, done));
     expect(String(await call<Buffer>((done) => file.read(0, 10, done)))).to.equal('there');
     await call<void>((done) => file.close(done));
-    await call<void>((done) => realFiles.syncFolder(folder, done));
-    const made = call<File>((done) => realFiles.open(join(folder, 'new'), { exclusive: true }, done));
+    await call<void>((done) => realFileSystem.syncFolder(folder, done));
+    const made = call<File>((done) => realFileSystem.open(join(folder, 'new'), { exclusive: true }, done));
     expect(await codeOf(made)).to.equal('EMFILE');
   });
 });
@@ -93,10 +93,10 @@ function opensOf(path: string): number[] {
 describe('simulated disk', () => {
   let time: VirtualTime;
   let disk: SimulatedDisk;
-  let files: Files;
+  let files: FileSystem;
 
   /** Makes a call and lets it end; returns its value or the code of its error. */
-  function now<T>(make: (done: Done<T>) => void): T | string | undefined {
+  function now<T>(make: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
     make((error, value) => {
       outcome = error ? error.code : value;

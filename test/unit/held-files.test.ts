@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { UNSYNCED_BYTES_MAX } from '../../node/faults/held-file.js';
 import { createVolatileFiles } from '../../node/faults/held-files.js';
-import type { File, Files } from '../../node/world/world.js';
+import type { File, FileSystem } from '../../node/world/world.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
 
 const folders: string[] = [];
@@ -29,7 +29,7 @@ filesCompliance('held back', () => {
 
 describe('file system that buffers changes until a sync', () => {
   let home: string;
-  let files: Files;
+  let files: FileSystem;
   const at = (path: string) => join(home, 'data', path);
   const open = (path: string, options = {}) => call<File>((done) => files.open(at(path), options, done));
   const write = (file: File, offset: number, text: string) =>

@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../node/startup/own-identity.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../node/storage/identity.js';
-import type { Done, FileError, Files, World } from '../../node/world/world.js';
+import type { Callback, Environment, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
 const FOLDER = '/data/n1';
 const PATH = `${FOLDER}/identity.json`;
-const world = { random: seeded(7) } as unknown as World;
+const world = { random: seeded(7) } as unknown as Environment;
 
 const first = newIdentity('demo', 'n1', 'a1');
 const second: Identity = {
@@ -26,7 +26,7 @@ const second: Identity = {
 describe('node identity file', () => {
   let time: VirtualTime;
   let disk: SimulatedDisk;
-  let files: Files;
+  let files: FileSystem;
 
   beforeEach(() => {
     time = new VirtualTime();
@@ -47,7 +47,7 @@ describe('node identity file', () => {
     time.settle();
   }
 
-  function called<T>(call: (done: Done<T>) => void): T {
+  function called<T>(call: (done: Callback<T>) => void): T {
     const outcome: { error?: FileError | null; value?: T } = {};
     call((error, value) => Object.assign(outcome, { error, value }));
     time.settle();

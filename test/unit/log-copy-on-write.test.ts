@@ -2,7 +2,7 @@
 import { constants } from 'node:os';
 import { expect } from 'chai';
 import { toStoreFailure } from '../../node/storage/lmdb.js';
-import { isFull } from '../../node/world/world.js';
+import { isOutOfSpace } from '../../node/world/world.js';
 import { LogWorld, run, summary, type TestRun } from './log-world.js';
 
 const ALWAYS = Number.POSITIVE_INFINITY;
@@ -11,7 +11,7 @@ describe('exceeded disk quota', () => {
   it('counts as a full disk, although Node.js has no name for the error', () => {
     const errno = -constants.errno.EDQUOT;
     const error = Object.assign(new Error('write failed'), { errno, code: `Unknown system error ${errno}` });
-    expect([isFull(error), isFull(toStoreFailure(error))]).to.deep.equal([true, true]);
+    expect([isOutOfSpace(error), isOutOfSpace(toStoreFailure(error))]).to.deep.equal([true, true]);
   });
 });
 

@@ -11,7 +11,7 @@ import {
   type StartRecord,
   type WriteAheadLog,
 } from '../../node/storage/log.js';
-import type { File, FileError, Files } from '../../node/world/world.js';
+import type { File, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import type { Fate } from '../simulation/inode.js';
 import { seeded, VirtualTime } from './virtual-time.js';
@@ -56,7 +56,7 @@ export function summary(recovered: RecoveredGroups<EntryBatchHeader>): Record<st
 export class LogWorld {
   readonly time = new VirtualTime();
   disk = new SimulatedDisk(this.time);
-  files: Files = this.disk.mount();
+  files: FileSystem = this.disk.mount();
   readonly fatal: FileError[] = [];
   readonly segment_bytes: number;
   recovered: RecoveredGroups<EntryBatchHeader> = new Map();

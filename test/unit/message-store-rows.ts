@@ -38,11 +38,11 @@ export class StoredMessages {
       return told;
     };
     const out: RowSink = {
-      get full() {
+      get isFull() {
         return bytes >= bytes_max;
       },
       put: tell,
-      room: (key, length) => tell(key, Buffer.alloc(length)) as Buffer,
+      reserve: (key, length) => tell(key, Buffer.alloc(length)) as Buffer,
       delete: (key) => tell(key, null),
     };
     return part.write(out);

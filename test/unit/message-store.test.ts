@@ -92,7 +92,7 @@ describe('message store', () => {
       expect(heapUsed() - before, 'bytes of heap').to.be.at.most(8 * count);
       expect(store.indexed).to.be.at.most(24 * count);
       store.beginCheckpoint();
-      while (!store.write({ full: false, put() {}, room: (_, bytes) => Buffer.alloc(bytes), delete() {} }));
+      while (!store.write({ isFull: false, put() {}, reserve: (_, bytes) => Buffer.alloc(bytes), delete() {} }));
       stateStore.flush(store);
       store.evictBodies(0);
       expect(store.resident).to.equal(0);

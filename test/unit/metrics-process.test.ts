@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { MetricsRegistry } from '../../node/observe/metrics.js';
 import { addProcessMetrics } from '../../node/observe/node-metrics.js';
-import { realProcess } from '../../node/world/process.js';
+import { createProcessProbe } from '../../node/world/process.js';
 import { METRIC_PREFIX } from '../../protocol/metrics.js';
 import type { PROCESS_METRICS } from './process-metrics.js';
 
@@ -18,7 +18,7 @@ describe('process metrics', () => {
 
   beforeEach(() => {
     metrics = new MetricsRegistry();
-    addProcessMetrics(metrics, realProcess());
+    addProcessMetrics(metrics, createProcessProbe());
     waste = [];
   });
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { makeDurableDirectory } from '../../node/storage/folder.js';
 import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../node/storage/opening-guard.js';
-import type { Done, File } from '../../node/world/world.js';
+import type { Callback, File } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
@@ -12,7 +12,7 @@ describe('crash-loop guard for opening the state store', () => {
   const time = new VirtualTime();
   let disk: SimulatedDisk;
 
-  function now<T>(make: (done: Done<T>) => void): T {
+  function now<T>(make: (done: Callback<T>) => void): T {
     const outcome: { error?: Error | null; value?: T } = {};
     make((error, value) => Object.assign(outcome, { error, value }));
     time.pass(0);

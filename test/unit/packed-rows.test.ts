@@ -1,13 +1,13 @@
 /** Packed rows: what goes in comes out, and nothing else is taken for rows. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { eachPackedRow, ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
+import { forEachPackedRow, ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
 
 type Entry = readonly [key: string, value: string | null];
 
 function unpack(packed: Buffer): Entry[] {
   const rows: Entry[] = [];
-  eachPackedRow(packed, (key, value) => rows.push([key.toString('hex'), value?.toString('hex') ?? null]));
+  forEachPackedRow(packed, (key, value) => rows.push([key.toString('hex'), value?.toString('hex') ?? null]));
   return rows;
 }
 
@@ -23,9 +23,9 @@ describe('packed rows', () => {
         for (const [key, value] of entries) {
           if (value === null) packer.delete(key);
           else packer.put(key, value);
-          if (packer.full) out.push(...unpack(packer.take()));
+          if (packer.isFull) out.push(...unpack(packer.take()));
         }
-        expect(packer.full).to.equal(false);
+        expect(packer.isFull).to.equal(false);
         out.push(...unpack(packer.take()));
         expect(out).to.deep.equal(entries.map(([key, value]) => [key.toString('hex'), value?.toString('hex') ?? null]));
       }),
@@ -35,12 +35,12 @@ describe('packed rows', () => {
   it('prefixes each key with the store name, and lets a value be written in place', () => {
     const packer = new RowPacker(1 << 20);
     packer.prefix = Buffer.from('locks');
-    packer.room(Buffer.from('a'), 3).write('one');
+    packer.reserve(Buffer.from('a'), 3).write('one');
     packer.prefix = Buffer.from('queues');
     packer.put(Buffer.from('b'), Buffer.from('two'));
     packer.delete(Buffer.from('c'));
     const rows: [string, string | undefined][] = [];
-    eachPackedRow(packer.take(), (key, value) => rows.push([key.toString(), value?.toString()]));
+    forEachPackedRow(packer.take(), (key, value) => rows.push([key.toString(), value?.toString()]));
     expect(rows).to.deep.equal([
       ['locksa', 'one'],
       ['queuesb', 'two'],

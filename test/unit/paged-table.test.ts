@@ -7,7 +7,7 @@ import { InMemoryRows } from '../../node/services/rows-below.js';
 import { numberRow } from '../../node/services/stored-table.js';
 import type { SortedIndex } from '../../node/services/table.js';
 import { Tables } from '../../node/services/tables.js';
-import { eachPackedRow } from '../../node/world/packed-rows.js';
+import { forEachPackedRow } from '../../node/world/packed-rows.js';
 
 const NAME = 'many';
 
@@ -56,7 +56,7 @@ class Subject {
     meanwhile();
     const rows: [Buffer, Buffer | null][] = [];
     for (let slice = cut.next(20); slice !== null; slice = cut.next(20))
-      eachPackedRow(slice, (key, value) => {
+      forEachPackedRow(slice, (key, value) => {
         const own = Buffer.from(key.subarray(NAME.length + 1));
         told.push(own.length === 0 ? '#' : `${value === null ? '-' : '+'}${stringKey.decode(own)}`);
         rows.push([own, value && Buffer.from(value)]);

@@ -1,7 +1,7 @@
 /** The simulated state store: it keeps the promises of every state store, and loses only what the real one may lose. */
 import { expect } from 'chai';
 import type { StateStore } from '../../node/world/state-store.js';
-import type { Done } from '../../node/world/world.js';
+import type { Callback } from '../../node/world/world.js';
 import { Faults } from '../simulation/faults.js';
 import { SimStores } from '../simulation/state-stores.js';
 import { call } from './files-compliance.js';
@@ -33,7 +33,7 @@ describe('simulated state store', () => {
   let stores: SimStores;
   let store: StateStore;
 
-  function now<T>(make: (done: Done<T>) => void): T | string | undefined {
+  function now<T>(make: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
     make((error, value) => {
       outcome = error ? error.code : value;
@@ -49,10 +49,11 @@ describe('simulated state store', () => {
   function begin(value: string, bytes = 0) {
     const write = store.begin();
     write.add(1, pack([['a', value + ' '.repeat(bytes)]]));
-    return (done: Done) => write.commit({ group: 'g', bytes: Buffer.from(value) }, done);
+    return (done: Callback) => write.commit({ group: 'g', bytes: Buffer.from(value) }, done);
   }
   const put = (value: string) => now<void>(begin(value));
-  const shown = () => [store.get(1, Buffer.from('a')), store.heads().get('g')].map((bytes) => bytes?.toString().trim());
+  const shown = () =>
+    [store.get(1, Buffer.from('a')), store.allMetadata().get('g')].map((bytes) => bytes?.toString().trim());
   /** Lets a commit go on until it is written and not flushed. */
   const write = (value: string) => {
     faults.slow({ operation: 'sync', path: '/base', ms: 500 });
@@ -144,10 +145,10 @@ describe('simulated state store', () => {
     const outcome: unknown[] = [];
     begin('2', 1_000)((error) => outcome.push(error));
     time.pass(5_000);
-    expect([store.full, outcome, shown()]).to.deep.equal([true, [], ['1', '1']]);
+    expect([store.isDiskFull, outcome, shown()]).to.deep.equal([true, [], ['1', '1']]);
     faults.leave(10_000);
     time.pass(1_000);
-    expect([store.full, outcome, shown()]).to.deep.equal([false, [null], ['2', '2']]);
+    expect([store.isDiskFull, outcome, shown()]).to.deep.equal([false, [null], ['2', '2']]);
     expect(faults.free_bytes).to.be.lessThan(10_000);
   });
 

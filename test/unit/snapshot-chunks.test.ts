@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { RowAssembler, SnapshotChunker } from '../../node/snapshots/chunks.js';
-import { eachPackedRow } from '../../node/world/packed-rows.js';
+import { forEachPackedRow } from '../../node/world/packed-rows.js';
 import type { RowReader, StoredRow } from '../../node/world/state-store.js';
 
 const CHUNK_BYTES = 128 << 10;
@@ -35,7 +35,7 @@ function sent(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: numbe
   const sizes: number[] = [];
   for (let chunk = chunks.next(); chunk !== null; chunk = chunks.next()) {
     sizes.push(chunk.length);
-    eachPackedRow(joiner.add(chunk), (key, value) => received.push({ key, value: value ?? Buffer.from('deleted') }));
+    forEachPackedRow(joiner.add(chunk), (key, value) => received.push({ key, value: value ?? Buffer.from('deleted') }));
   }
   return { received, sizes, complete: joiner.isAtRowBoundary };
 }

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { ROWS_VERSION } from '../../node/services/part.js';
 import { SnapshotReceiver } from '../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../node/snapshots/sender.js';
-import type { StateStore, StoredRow, StoreWrite } from '../../node/world/state-store.js';
+import type { StateStore, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
 import type { Message, MessageOf } from '../../protocol/messages.js';
 
 const ROW_BYTES = 100_000;
@@ -31,8 +31,8 @@ class FakeStore {
     return { next: () => rows.splice(0, 1), close() {} };
   }
 
-  begin(): StoreWrite {
-    return { add: (space) => this.written.push(space), commit: (_, done) => done(null), abandon() {} };
+  begin(): StoreTransaction {
+    return { add: (space) => this.written.push(space), commit: (_, done) => done(null), abort() {} };
   }
 
   drop(space: number): void {

@@ -1,6 +1,6 @@
 /** Work that waits for others, some of it at a time. */
 import { expect } from 'chai';
-import { someAtATime } from '../../node/world/done.js';
+import { forEachLimited } from '../../node/world/done.js';
 
 describe('iteration with a concurrency limit', () => {
   const items = Array.from({ length: 100_000 }, (_, i) => i);
@@ -12,14 +12,14 @@ describe('iteration with a concurrency limit', () => {
       sum += item;
       over(null);
     };
-    someAtATime(items, 2, add, () => ended++);
+    forEachLimited(items, 2, add, () => ended++);
     expect([sum, ended]).to.deep.equal([4_999_950_000, 1]);
   });
 
   it('respects the limit, and starts no task after an error', () => {
     const under: ((error: string | null) => void)[] = [];
     const told: (string | null)[] = [];
-    someAtATime(
+    forEachLimited(
       items,
       3,
       (_, over: (error: string | null) => void) => under.push(over),

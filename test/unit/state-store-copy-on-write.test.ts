@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
-import { realFiles } from '../../node/world/real-files.js';
+import { realFileSystem } from '../../node/world/real-files.js';
 import type { StateStore } from '../../node/world/state-store.js';
 import { until } from '../integration/until.js';
 import { call } from './files-compliance.js';
@@ -46,7 +46,7 @@ if (process.platform === 'linux')
 
     const open = async () =>
       (await call<StateStore | null>((done) =>
-        createLmdbStores(realFiles, () => true).open(folder, done),
+        createLmdbStores(realFileSystem, () => true).open(folder, done),
       )) as StateStore;
     const close = () => new Promise<void>((resolve) => store.close(resolve));
     const read = () => store.get(SPACE, KEY)?.toString();
@@ -87,7 +87,7 @@ if (process.platform === 'linux')
       for (const value of ['second', 'third']) {
         failRootWrites(folder);
         await commit(value);
-        expect([read(), store.full]).to.deep.equal([value, false]);
+        expect([read(), store.isDiskFull]).to.deep.equal([value, false]);
       }
       await close();
       store = await open();
@@ -108,8 +108,8 @@ if (process.platform === 'linux')
       const reader = store.read(SPACE, null);
       failRootWrites(folder);
       const committed = commit('second');
-      await until('the store reports a full disk', () => store.full);
-      expect([read(), store.full]).to.deep.equal(['first', true]);
+      await until('the store reports a full disk', () => store.isDiskFull);
+      expect([read(), store.isDiskFull]).to.deep.equal(['first', true]);
       expect(reader.next(100).map(({ value }) => value.toString())).to.deep.equal(['first']);
       reader.close();
       await committed;

@@ -11,9 +11,9 @@ import { openLmdb } from '../../node/storage/lmdb.js';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../node/storage/store-rows.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
-import { realFiles } from '../../node/world/real-files.js';
-import type { StateStore, StateStores } from '../../node/world/state-store.js';
-import type { File, Files } from '../../node/world/world.js';
+import { realFileSystem } from '../../node/world/real-files.js';
+import type { StateStore, StateStoreProvider } from '../../node/world/state-store.js';
+import type { File, FileSystem } from '../../node/world/world.js';
 import { call, codeOf } from './files-compliance.js';
 import { pack, type StoresUnderTest, storeCompliance } from './store-compliance.js';
 
@@ -29,7 +29,7 @@ function newFolder(): string {
   return join(folder, 'some', 'base');
 }
 
-const real = createLmdbStores(realFiles);
+const real = createLmdbStores(realFileSystem);
 
 /** Memory of this process that is no file's, bytes. */
 function anonymousBytes(): number {
@@ -63,9 +63,11 @@ function methodsOf(file: File): File {
 }
 
 storeCompliance('real', () => storesUnderTest(real));
-storeCompliance('real, on a copy-on-write file system', () => storesUnderTest(createLmdbStores(realFiles, () => true)));
+storeCompliance('real, on a copy-on-write file system', () =>
+  storesUnderTest(createLmdbStores(realFileSystem, () => true)),
+);
 
-function storesUnderTest(stores: StateStores): StoresUnderTest {
+function storesUnderTest(stores: StateStoreProvider): StoresUnderTest {
   const folder = newFolder();
   return {
     stores,
@@ -146,10 +148,10 @@ describe('a state store on a real disk', () => {
   });
 
   it('reports the cause, such as a full disk, if it cannot be opened', async () => {
-    const full: Files = {
-      ...realFiles,
+    const full: FileSystem = {
+      ...realFileSystem,
       open: (path, options, done) =>
-        realFiles.open(path, options, (error, file) => {
+        realFileSystem.open(path, options, (error, file) => {
           const write: File['write'] = (_offset, _data, written) =>
             setImmediate(() => written(Object.assign(new Error('no space left'), { code: 'ENOSPC' })));
           done(error, error ? file : { ...methodsOf(file), write });
@@ -225,11 +227,11 @@ describe('a state store on a real disk', () => {
   it('reuses the memory of written rows for the next write without corrupting the new rows', async () => {
     const store = (await open()) as StateStore;
     const first = store.begin();
-    expect(first.spare?.()).to.equal(undefined);
+    expect(first.takeRecycledBuffer?.()).to.equal(undefined);
     first.add(1, pack([['old', Buffer.alloc(20_000, 'o')]]));
     await call<void>((done) => first.commit(null, done));
     const second = store.begin();
-    const memory = second.spare?.();
+    const memory = second.takeRecycledBuffer?.();
     expect(memory?.includes('ooo')).to.equal(true);
     const packer = new RowPacker(1 << 16, memory);
     packer.put(Buffer.from('new'), Buffer.from('n'));
@@ -263,7 +265,7 @@ describe('a state store on a real disk', () => {
       const how = await new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
       expect([said, how]).to.deep.equal(['writing\n', ended]);
       const store = await open();
-      expect([...(store?.heads() ?? [])].map(([group, bytes]) => `${group}=${bytes}`)).to.deep.equal(['g=head']);
+      expect([...(store?.allMetadata() ?? [])].map(([group, bytes]) => `${group}=${bytes}`)).to.deep.equal(['g=head']);
       expect(store?.spaces()).to.deep.equal([1]);
       await close(store);
     });

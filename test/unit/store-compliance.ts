@@ -2,21 +2,21 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ROW_KEY_BYTES_MAX, RowPacker } from '../../node/world/packed-rows.js';
-import type { StateStore, StateStores, StoredRow, StoreWrite } from '../../node/world/state-store.js';
-import type { Done } from '../../node/world/world.js';
+import type { StateStore, StateStoreProvider, StoredRow, StoreTransaction } from '../../node/world/state-store.js';
+import type { Callback } from '../../node/world/world.js';
 import { codeOf } from './files-compliance.js';
 
 /** State stores with what a test needs besides. */
 export interface StoresUnderTest {
-  readonly stores: StateStores;
+  readonly stores: StateStoreProvider;
   /** Where there is no state store yet. */
   readonly folder: string;
   /** Makes a call and lets the world go on until it is over. */
-  call<T>(make: (done: Done<T>) => void): Promise<T>;
+  call<T>(make: (done: Callback<T>) => void): Promise<T>;
   /** Flips a bit of the only row in the state store, which is closed. */
   rot(): Promise<void>;
   /** Sees to it that the commit of this transaction fails at its end. */
-  sabotage(write: StoreWrite): void;
+  sabotage(write: StoreTransaction): void;
 }
 
 type Entry = readonly [key: string | Buffer, value: string | Buffer | null];
@@ -51,7 +51,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       write.add(space, pack(entries));
       return write;
     };
-    const commit = (write: StoreWrite, head?: readonly [group: string, bytes: string]) => {
+    const commit = (write: StoreTransaction, head?: readonly [group: string, bytes: string]) => {
       const told = head ? { group: head[0], bytes: Buffer.from(head[1]) } : null;
       return under.call<void>((done) => write.commit(told, done));
     };
@@ -67,7 +67,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     };
     const all = (space: number, after: string | null = null) =>
       rowsOf(space, after).map(({ key, value }) => `${key}=${value}`);
-    const heads = () => [...store.heads()].map(([group, bytes]) => `${group}=${bytes}`).sort();
+    const heads = () => [...store.allMetadata()].map(([group, bytes]) => `${group}=${bytes}`).sort();
 
     beforeEach(async () => {
       under = make();
@@ -76,11 +76,11 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     afterEach(() => close());
 
     it('is initially empty', () => {
-      expect([...store.heads()]).to.deep.equal([]);
+      expect([...store.allMetadata()]).to.deep.equal([]);
       expect(store.spaces()).to.deep.equal([]);
       expect(get(1, 'a')).to.equal(undefined);
       expect(all(1)).to.deep.equal([]);
-      expect(store.full).to.equal(false);
+      expect(store.isDiskFull).to.equal(false);
     });
 
     it("makes a transaction's rows and metadata visible together, and only once it has committed", async () => {
@@ -99,7 +99,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     });
 
     it('never calls a callback synchronously', async () => {
-      const later = (make: (done: Done) => void) =>
+      const later = (make: (done: Callback) => void) =>
         under.call<boolean>((done) => {
           let inside = true;
           make(() => done(null, !inside));
@@ -229,7 +229,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
 
     it('discards an abandoned transaction', async () => {
       const write = writing(1, [['a', '1']]);
-      write.abandon();
+      write.abort();
       await put(1, ['b', '1']);
       expect(all(1)).to.deep.equal(['b=1']);
     });
@@ -238,7 +238,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       const write = writing(1, [['a', '1']]);
       await under.call<void>((done) => {
         write.commit({ group: 'g', bytes: Buffer.from('head') }, done);
-        write.abandon();
+        write.abort();
       });
       expect(all(1)).to.deep.equal(['a=1']);
     });
@@ -318,7 +318,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     });
 
     it('detects a corrupt row when it is inspected while closed', async () => {
-      const inspect = () => under.call<boolean>((done) => under.stores.inspect(under.folder, done));
+      const inspect = () => under.call<boolean>((done) => under.stores.verify(under.folder, done));
       await put(1, ['sound', 'value']);
       await close();
       expect(await inspect()).to.equal(true);
@@ -331,7 +331,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
     });
 
     it('can be quarantined while closed, after which a new store starts empty', async () => {
-      const aside = () => under.call<string | null>((done) => under.stores.setAside(under.folder, done));
+      const aside = () => under.call<string | null>((done) => under.stores.quarantine(under.folder, done));
       await put(1, ['a', '1']);
       await close();
       const [first, none] = [await aside(), await aside()];
@@ -344,7 +344,7 @@ export function storeCompliance(name: string, make: () => StoresUnderTest): void
       const found = [];
       for (const folder of [first, second]) {
         store = await under.call<StateStore>((done) =>
-          under.stores.open(folder ?? '', done as Done<StateStore | null>),
+          under.stores.open(folder ?? '', done as Callback<StateStore | null>),
         );
         found.push(...all(1));
         await close();

@@ -2,7 +2,7 @@
 
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { RowPacker } from '../../node/world/packed-rows.js';
-import { realFiles } from '../../node/world/real-files.js';
+import { realFileSystem } from '../../node/world/real-files.js';
 
 const ROWS = 200_000;
 
@@ -11,7 +11,7 @@ const BEGUN_MS = 50;
 
 const [, , folder = '', way] = process.argv;
 
-createLmdbStores(realFiles).open(folder, (error, store) => {
+createLmdbStores(realFileSystem).open(folder, (error, store) => {
   if (store === null) throw error;
   const write = store.begin();
   const rows = new RowPacker(ROWS * 80);

@@ -257,15 +257,15 @@ export class Backlog {
 function encodePageRows(page: MessagePage | undefined): [Buffer, Buffer][] {
   const rows: [Buffer, Buffer][] = [];
   page?.beginCheckpoint();
-  const room = (key: Buffer, bytes: number) => {
+  const reserve = (key: Buffer, bytes: number) => {
     const value = Buffer.allocUnsafe(bytes);
     rows.push([key, value]);
     return value;
   };
   page?.writeCheckpointRows({
-    full: false,
-    put: (key, value) => value.copy(room(key, value.length)),
-    room,
+    isFull: false,
+    put: (key, value) => value.copy(reserve(key, value.length)),
+    reserve,
     delete() {},
   });
   return rows;

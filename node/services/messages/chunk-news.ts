@@ -45,14 +45,14 @@ export class PageChanges {
   writeRows(out: RowSink): boolean {
     const { queue, baseId } = this.#source;
     if (this.#bodiesChange !== 'none') {
-      if (out.full) return false;
+      if (out.isFull) return false;
       const key = encodePageKey(queue, baseId, ROW_KIND.bodies);
-      if (this.#bodiesChange === 'put') this.#writeBodies((bytes) => out.room(key, bytes));
+      if (this.#bodiesChange === 'put') this.#writeBodies((bytes) => out.reserve(key, bytes));
       else out.delete(key);
       this.#bodiesChange = 'none';
     }
     if (this.#statesChange !== 'none') {
-      if (out.full) return false;
+      if (out.isFull) return false;
       if (this.#statesChange === 'put')
         out.put(encodePageKey(queue, baseId, ROW_KIND.states), this.#capturedStates ?? this.#encodeCurrentStates());
       else out.delete(encodePageKey(queue, baseId, ROW_KIND.states));
