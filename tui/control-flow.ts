@@ -8,7 +8,7 @@ export interface Deferred<T = void> {
 }
 
 /** `Promise.withResolvers`, which Node.js 20 lacks. */
-export function deferred<T = void>(): Deferred<T> {
+export function createDeferred<T = void>(): Deferred<T> {
   let settle!: Omit<Deferred<T>, 'promise'>;
   const promise = new Promise<T>((resolve, reject) => {
     settle = { resolve, reject };

@@ -3,7 +3,7 @@ import type { PlainEdit } from './editor/editor.js';
 import type { PanelName } from './session/state.js';
 
 /** What a key can ask of the screen. */
-export type ScreenDeed =
+export type ScreenKeyAction =
   | 'run'
   | 'complete'
   | 'complete.accept'
@@ -27,92 +27,92 @@ export type ScreenDeed =
   | 'question.cancel';
 
 /** What a key can ask for. */
-export type KeyAction = PlainEdit | ScreenDeed;
+export type KeyAction = PlainEdit | ScreenKeyAction;
 
 /** Where a key has a meaning: the innermost that knows it wins. */
-export type KeyPlace = 'line' | 'past' | 'list' | 'search' | 'question' | 'help';
+export type KeyScope = 'line' | 'past' | 'list' | 'search' | 'question' | 'help';
 
 /** One row of the table. */
-export interface KeyRow {
+export interface KeyBinding {
   readonly keys: readonly string[];
   readonly action: KeyAction;
-  readonly place: KeyPlace;
+  readonly scope: KeyScope;
   /** Words for the help; '' for second names that need none. */
   readonly help: string;
 }
 
-const row = (place: KeyPlace, action: KeyAction, keys: string, help: string): KeyRow => ({
-  place,
+const bind = (scope: KeyScope, action: KeyAction, keys: string, help: string): KeyBinding => ({
+  scope,
   action,
   keys: keys.split(' '),
   help,
 });
 
 /** All keys. */
-export const KEYS: readonly KeyRow[] = [
-  row('line', 'run', 'enter', 'run the command'),
-  row('line', 'complete', 'tab', 'complete; press again to select'),
-  row('line', 'history.back', 'up ctrl+p', 'previous command (queued first)'),
-  row('line', 'history.forward', 'down ctrl+n', 'next command in the history'),
-  row('line', 'search.start', 'ctrl+r', 'search the command history'),
-  row('line', 'cancel', 'ctrl+c', 'cancel the command or clear line'),
-  row('line', 'leave', 'ctrl+d', 'quit, or delete a character'),
-  row('line', 'output.up', 'pageup', 'scroll up'),
-  row('line', 'output.down', 'pagedown', 'scroll down'),
-  row('line', 'help', 'f1 ?', 'show help (? on an empty line)'),
-  row('line', 'open', 'f2', 'show Raft state and log'),
-  row('line', 'open', 'f3', 'show queues'),
-  row('line', 'open', 'f4', 'show locks'),
-  row('line', 'open', 'f5', 'show cached keys'),
-  row('line', 'open', 'f6', 'show files'),
-  row('line', 'open', 'f7', 'show events'),
-  row('line', 'open', 'f8', 'show the slowest commands'),
-  row('line', 'stand', 'f9', 'rewind, or return to live view'),
-  row('line', 'open', 'f10', ''),
-  row('past', 'step.event', 'up down', 'previous/next event'),
-  row('past', 'step.tenth', 'left right', 'back/forward 0.1 s'),
-  row('past', 'step.seconds', 'ctrl+left ctrl+right alt+left alt+right', 'back/forward 10 s'),
-  row('past', 'step.news', ', .', 'back/forward one update'),
-  row('past', 'step.end', 'home end', 'jump to start/end'),
-  row('line', 'copy', 'ctrl+o', 'copy the last result'),
-  row('line', 'repaint', 'ctrl+l', 'redraw the screen'),
-  row('line', 'suspend', 'ctrl+z', 'suspend; resume with `fg`'),
-  row('line', 'cursor.home', 'ctrl+a home', 'move to the start of the line'),
-  row('line', 'cursor.end', 'ctrl+e end', 'move to the end of the line'),
-  row('line', 'cursor.left', 'left ctrl+b', ''),
-  row('line', 'cursor.right', 'right ctrl+f', ''),
-  row('line', 'cursor.word-left', 'alt+b ctrl+left alt+left', 'move back one word'),
-  row('line', 'cursor.word-right', 'alt+f ctrl+right alt+right', 'move forward one word'),
-  row('line', 'delete.left', 'backspace shift+backspace', ''),
-  row('line', 'delete.right', 'delete', ''),
-  row('line', 'kill.to-end', 'ctrl+k', 'cut to the end of the line'),
-  row('line', 'kill.to-start', 'ctrl+u', 'cut to the start of the line'),
-  row('line', 'kill.chunk-left', 'ctrl+w', 'cut back to the previous space'),
-  row('line', 'kill.word-left', 'alt+backspace', 'cut the previous word'),
-  row('line', 'kill.word-left', 'ctrl+alt+h ctrl+backspace', ''),
-  row('line', 'kill.word-right', 'alt+d', 'cut the next word'),
-  row('line', 'kill.word-right', 'ctrl+delete', ''),
-  row('line', 'yank', 'ctrl+y', 'paste the last cut text'),
-  row('line', 'transpose', 'ctrl+t', 'swap two characters'),
-  row('line', 'undo', 'ctrl+_ ctrl+x', 'undo the last edit'),
-  row('line', 'back', 'escape', 'close panel, or scroll to end'),
+export const KEY_BINDINGS: readonly KeyBinding[] = [
+  bind('line', 'run', 'enter', 'run the command'),
+  bind('line', 'complete', 'tab', 'complete; press again to select'),
+  bind('line', 'history.back', 'up ctrl+p', 'previous command (queued first)'),
+  bind('line', 'history.forward', 'down ctrl+n', 'next command in the history'),
+  bind('line', 'search.start', 'ctrl+r', 'search the command history'),
+  bind('line', 'cancel', 'ctrl+c', 'cancel the command or clear line'),
+  bind('line', 'leave', 'ctrl+d', 'quit, or delete a character'),
+  bind('line', 'output.up', 'pageup', 'scroll up'),
+  bind('line', 'output.down', 'pagedown', 'scroll down'),
+  bind('line', 'help', 'f1 ?', 'show help (? on an empty line)'),
+  bind('line', 'open', 'f2', 'show Raft state and log'),
+  bind('line', 'open', 'f3', 'show queues'),
+  bind('line', 'open', 'f4', 'show locks'),
+  bind('line', 'open', 'f5', 'show cached keys'),
+  bind('line', 'open', 'f6', 'show files'),
+  bind('line', 'open', 'f7', 'show events'),
+  bind('line', 'open', 'f8', 'show the slowest commands'),
+  bind('line', 'stand', 'f9', 'rewind, or return to live view'),
+  bind('line', 'open', 'f10', ''),
+  bind('past', 'step.event', 'up down', 'previous/next event'),
+  bind('past', 'step.tenth', 'left right', 'back/forward 0.1 s'),
+  bind('past', 'step.seconds', 'ctrl+left ctrl+right alt+left alt+right', 'back/forward 10 s'),
+  bind('past', 'step.news', ', .', 'back/forward one update'),
+  bind('past', 'step.end', 'home end', 'jump to start/end'),
+  bind('line', 'copy', 'ctrl+o', 'copy the last result'),
+  bind('line', 'repaint', 'ctrl+l', 'redraw the screen'),
+  bind('line', 'suspend', 'ctrl+z', 'suspend; resume with `fg`'),
+  bind('line', 'cursor.home', 'ctrl+a home', 'move to the start of the line'),
+  bind('line', 'cursor.end', 'ctrl+e end', 'move to the end of the line'),
+  bind('line', 'cursor.left', 'left ctrl+b', ''),
+  bind('line', 'cursor.right', 'right ctrl+f', ''),
+  bind('line', 'cursor.word-left', 'alt+b ctrl+left alt+left', 'move back one word'),
+  bind('line', 'cursor.word-right', 'alt+f ctrl+right alt+right', 'move forward one word'),
+  bind('line', 'delete.left', 'backspace shift+backspace', ''),
+  bind('line', 'delete.right', 'delete', ''),
+  bind('line', 'kill.to-end', 'ctrl+k', 'cut to the end of the line'),
+  bind('line', 'kill.to-start', 'ctrl+u', 'cut to the start of the line'),
+  bind('line', 'kill.chunk-left', 'ctrl+w', 'cut back to the previous space'),
+  bind('line', 'kill.word-left', 'alt+backspace', 'cut the previous word'),
+  bind('line', 'kill.word-left', 'ctrl+alt+h ctrl+backspace', ''),
+  bind('line', 'kill.word-right', 'alt+d', 'cut the next word'),
+  bind('line', 'kill.word-right', 'ctrl+delete', ''),
+  bind('line', 'yank', 'ctrl+y', 'paste the last cut text'),
+  bind('line', 'transpose', 'ctrl+t', 'swap two characters'),
+  bind('line', 'undo', 'ctrl+_ ctrl+x', 'undo the last edit'),
+  bind('line', 'back', 'escape', 'close panel, or scroll to end'),
 
-  row('list', 'complete.next', 'tab down', ''),
-  row('list', 'complete.previous', 'shift+tab up', ''),
-  row('list', 'complete.accept', 'enter', ''),
-  row('list', 'complete.close', 'escape ctrl+c ctrl+g', ''),
+  bind('list', 'complete.next', 'tab down', ''),
+  bind('list', 'complete.previous', 'shift+tab up', ''),
+  bind('list', 'complete.accept', 'enter', ''),
+  bind('list', 'complete.close', 'escape ctrl+c ctrl+g', ''),
 
-  row('search', 'search.older', 'ctrl+r up', ''),
-  row('search', 'search.accept', 'escape tab right left end home ctrl+e ctrl+a', ''),
-  row('search', 'search.cancel', 'ctrl+c ctrl+g', ''),
-  row('search', 'search.shorten', 'backspace', ''),
+  bind('search', 'search.older', 'ctrl+r up', ''),
+  bind('search', 'search.accept', 'escape tab right left end home ctrl+e ctrl+a', ''),
+  bind('search', 'search.cancel', 'ctrl+c ctrl+g', ''),
+  bind('search', 'search.shorten', 'backspace', ''),
 
-  row('question', 'question.cancel', 'enter escape ctrl+c ctrl+g ctrl+d', ''),
+  bind('question', 'question.cancel', 'enter escape ctrl+c ctrl+g ctrl+d', ''),
 
-  row('help', 'help.close', 'escape f1 ? q enter ctrl+c ctrl+d', ''),
-  row('help', 'output.up', 'pageup up', ''),
-  row('help', 'output.down', 'pagedown down', ''),
-  row('help', 'repaint', 'ctrl+l', ''),
+  bind('help', 'help.close', 'escape f1 ? q enter ctrl+c ctrl+d', ''),
+  bind('help', 'output.up', 'pageup up', ''),
+  bind('help', 'output.down', 'pagedown down', ''),
+  bind('help', 'repaint', 'ctrl+l', ''),
 ];
 
 /** The panel that each of the keys for `open` opens, and closes again. */
@@ -127,41 +127,41 @@ export const PANEL_KEYS: Readonly<Record<PanelName, string>> = {
   messages: 'f10',
 };
 
-const BY_PLACE = new Map<string, KeyAction>(
-  KEYS.flatMap((entry) => entry.keys.map((name) => [`${entry.place} ${name}`, entry.action] as const)),
+const ACTION_BY_SCOPE_AND_KEY = new Map<string, KeyAction>(
+  KEY_BINDINGS.flatMap((binding) => binding.keys.map((name) => [`${binding.scope} ${name}`, binding.action] as const)),
 );
 
 /** The keys that have a meaning while time stands still, and what they lead to. */
-export const STEPS: readonly KeyRow[] = KEYS.filter(({ place }) => place === 'past');
+export const REWIND_BINDINGS: readonly KeyBinding[] = KEY_BINDINGS.filter(({ scope }) => scope === 'past');
 
 /** The key that stops time. */
-export const STAND_KEY = 'f9';
+export const REWIND_KEY = 'f9';
 
 /** What a key asks for in the innermost of these places that knows it, or undefined. */
-export function actionOf(name: string, places: readonly KeyPlace[]): KeyAction | undefined {
-  for (const place of places) {
-    const action = BY_PLACE.get(`${place} ${name}`);
+export function findKeyAction(name: string, scopes: readonly KeyScope[]): KeyAction | undefined {
+  for (const scope of scopes) {
+    const action = ACTION_BY_SCOPE_AND_KEY.get(`${scope} ${name}`);
     if (action !== undefined) return action;
   }
   return undefined;
 }
 
 /** A key as help shows it: `^R`, `Alt-B`, `PgUp`. */
-export function keyLabel(name: string): string {
+export function formatKey(name: string): string {
   const parts = name.split('+');
   const last = parts.at(-1) ?? '';
-  const label = LABELS[last] ?? (last.length === 1 ? last.toUpperCase() : last[0]?.toUpperCase() + last.slice(1));
+  const label = KEY_LABELS[last] ?? (last.length === 1 ? last.toUpperCase() : last[0]?.toUpperCase() + last.slice(1));
   const isCaret = parts[0] === 'ctrl' && parts.length === 2 && last.length === 1;
   if (isCaret) return `^${label}`;
   return [...parts.slice(0, -1).map((part) => part[0]?.toUpperCase() + part.slice(1)), label].join('-');
 }
 
 /** The first keys of a row. */
-export function keysLabel({ keys }: KeyRow): string {
-  return keys.slice(0, 2).map(keyLabel).join(' ');
+export function formatKeys({ keys }: KeyBinding): string {
+  return keys.slice(0, 2).map(formatKey).join(' ');
 }
 
-const LABELS: Readonly<Record<string, string>> = {
+const KEY_LABELS: Readonly<Record<string, string>> = {
   pageup: 'PgUp',
   pagedown: 'PgDn',
   escape: 'Esc',

@@ -7,61 +7,63 @@ import type { ScreenState } from './session/state.js';
 import type { ScreenClock } from './session/store.js';
 
 /** Entries asked for, and how long after an answer the next question waits, ms. */
-const ROWS = 40;
-const READ_MS = 1000;
+const ENTRY_COUNT = 40;
+const POLL_INTERVAL_MS = 1000;
 
 /** Begins to watch whether it is open. `shown`: what the screen shows, be it earlier. Returns the way to stop. */
-export function watchLog(
+export function pollRaftLog(
   context: ScreenContext,
   store: ScreenStore,
   clock: ScreenClock,
-  shown: () => ScreenState,
+  getDisplayed: () => ScreenState,
 ): () => void {
-  const ended = new AbortController();
+  const controller = new AbortController();
   let timer: Timer | null = null;
   let isReading = false;
   /** The moment of which it was read last; null for the present. */
-  let moment: number | null = null;
+  let lastReadTime: number | null = null;
   const read = async (): Promise<void> => {
     timer = null;
     isReading = true;
-    moment = momentOf(store.get());
-    const isPast = moment !== null;
-    const line = isPast ? `log ${ROWS} --from ${Math.max(1, highestLast(shown()) - ROWS + 1)}` : `log ${ROWS}`;
-    const { ok, result } = await context.execute(line, ended.signal, () => {});
+    lastReadTime = rewindTimeOf(store.get());
+    const isRewound = lastReadTime !== null;
+    const line = isRewound
+      ? `log ${ENTRY_COUNT} --from ${Math.max(1, highestLastIndex(getDisplayed()) - ENTRY_COUNT + 1)}`
+      : `log ${ENTRY_COUNT}`;
+    const { ok, result } = await context.execute(line, controller.signal, () => {});
     isReading = false;
-    if (ended.signal.aborted || store.get().open !== 'raft') return forget();
-    timer = clock.after(READ_MS, () => void read());
+    if (controller.signal.aborted || store.get().open !== 'raft') return clearLog();
+    timer = clock.after(POLL_INTERVAL_MS, () => void read());
     // While there is no leader what it told last is still the newest that is known.
-    if (ok && Array.isArray(result)) store.dispatch({ kind: isPast ? 'earlier' : 'log', rows: result }, 'soon');
+    if (ok && Array.isArray(result)) store.dispatch({ kind: isRewound ? 'earlier' : 'log', rows: result }, 'soon');
   };
   /** Nobody is to take it for what is in the log later on. */
-  const forget = () => {
+  const clearLog = () => {
     if (store.get().log.length > 0) store.dispatch({ kind: 'log', rows: [] });
   };
-  const look = () => {
+  const onStateChange = () => {
     const isOpen = store.get().open === 'raft';
-    const isDue = timer === null || momentOf(store.get()) !== moment;
+    const isDue = timer === null || rewindTimeOf(store.get()) !== lastReadTime;
     if (timer !== null && (!isOpen || isDue)) timer.cancel();
     if (isOpen && isDue && !isReading) void read();
     if (isOpen || timer === null) return;
     timer = null;
-    forget();
+    clearLog();
   };
-  const unsubscribe = store.subscribe(look);
+  const unsubscribe = store.subscribe(onStateChange);
   return () => {
-    ended.abort();
+    controller.abort();
     timer?.cancel();
     unsubscribe();
   };
 }
 
-function momentOf({ past }: ScreenState): number | null {
+function rewindTimeOf({ past }: ScreenState): number | null {
   return past?.at ?? null;
 }
 
 /** The index of the last entry that any node has of the group in focus. */
-function highestLast(state: ScreenState): number {
+function highestLastIndex(state: ScreenState): number {
   const group = focusGroup(state);
   return Math.max(0, ...Object.values(state.nodes).map(({ groups }) => groups[group]?.last ?? 0));
 }

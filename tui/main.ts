@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
 import { tryOr } from './control-flow.js';
-import type { ShellOptions } from './options.js';
+import type { GlobalOptions } from './options.js';
 import { EXIT } from './plain/exit-code.js';
 import { runGiven, runInput } from './plain/line-mode.js';
 import { codeOfOutput, standardError, standardOutput } from './plain/standard-streams.js';
@@ -13,9 +13,9 @@ import { runProgram } from './shell/program.js';
 import { hasScreen } from './terminal/environment.js';
 
 /** The screen needs a terminal on both sides. */
-async function interact(options: ShellOptions): Promise<number> {
-  const isTerminal = process.stdin.isTTY === true && process.stdout.isTTY === true;
-  if (!isTerminal || options.plain || options.json || !hasScreen(process.env)) return runInput(options);
+async function runInteractive(options: GlobalOptions): Promise<number> {
+  const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
+  if (!isTty || options.plain || options.json || !hasScreen(process.env)) return runInput(options);
   // A line on stderr would damage the screen.
   onLoginWarning(() => {});
   // Not before: a program that `with-lock` starts would have it too, and npm install less there.
@@ -24,7 +24,7 @@ async function interact(options: ShellOptions): Promise<number> {
   return runOnScreen(options);
 }
 
-async function localCluster(verb: 'up' | 'down', options: ShellOptions): Promise<number> {
+async function runUpOrDown(verb: 'up' | 'down', options: GlobalOptions): Promise<number> {
   const upDown = await import('./shell/up-down.js');
   return upDown[verb](options, standardOutput());
 }
@@ -37,14 +37,14 @@ function version(): string {
 }
 
 /** True when an argument was no UTF-8: Node has put U+FFFD in its place, but Linux still knows the bytes. */
-function isMisread(words: readonly string[]): boolean {
-  const hasReplacement = words.some((word) => word.includes('\uFFFD'));
+function hasInvalidUtf8(args: readonly string[]): boolean {
+  const hasReplacement = args.some((arg) => arg.includes('\uFFFD'));
   return hasReplacement && tryOr(() => !isUtf8(readFileSync('/proc/self/cmdline')), false);
 }
 
 async function main(): Promise<number> {
-  const words = process.argv.slice(2);
-  if (isMisread(words)) {
+  const args = process.argv.slice(2);
+  if (hasInvalidUtf8(args)) {
     await standardError().line(
       'error: an argument is not valid UTF-8: set the terminal to UTF-8, or pass the bytes as hex:00ff',
     );
@@ -52,13 +52,14 @@ async function main(): Promise<number> {
   }
   onLoginWarning((message) => void standardError().line(`warning: ${message}`));
   try {
-    return await runProgram(words, version, {
-      interact,
+    return await runProgram(args, version, {
+      interact: runInteractive,
       run: runGiven,
-      up: (options) => localCluster('up', options),
-      down: (options) => localCluster('down', options),
+      up: (options) => runUpOrDown('up', options),
+      down: (options) => runUpOrDown('down', options),
       invite: (options) => import('./shell/machines-mode.js').then(({ runInvite }) => runInvite(options)),
-      certs: (folder, options) => import('./shell/machines-mode.js').then(({ runCerts }) => runCerts(folder, options)),
+      certs: (directory, options) =>
+        import('./shell/machines-mode.js').then(({ runCerts }) => runCerts(directory, options)),
       renew: (options) => import('./shell/renew-mode.js').then(({ runRenew }) => runRenew(options)),
       doctor: (options) => import('./shell/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
       dashboard: async (options) => {

@@ -16,8 +16,8 @@ import { nearest } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
 
 /** The file of the user who runs this process. XDG says that relative paths are ignored. */
-export function clustersFile(home = ownHome(), told = process.env['XDG_CONFIG_HOME'] ?? ''): string {
-  return join(isAbsolute(told) ? told : join(home, '.config'), 'concord', 'clusters.yaml');
+export function clustersFilePath(home = ownHome(), configHome = process.env['XDG_CONFIG_HOME'] ?? ''): string {
+  return join(isAbsolute(configHome) ? configHome : join(home, '.config'), 'concord', 'clusters.yaml');
 }
 
 /** What the file says of a cluster. */
@@ -28,22 +28,24 @@ export interface NamedCluster {
 }
 
 /** A cluster by its name in the file: addresses, or `nodes` and `secret_file`. @throws ConcordError USAGE, BAD_CONFIG */
-export function namedCluster(name: string, file: string): NamedCluster {
-  const clusters = clustersIn(file);
-  const found = clusters[name];
+export function findNamedCluster(name: string, file: string): NamedCluster {
+  const clusters = readClusters(file);
+  const entry = clusters[name];
   if (Object.hasOwn(clusters, name)) {
-    const { nodes, secret_file, ...more } = isMap(found) ? found : { nodes: found, secret_file: undefined };
-    const list = typeof nodes === 'string' ? nodes.split(',').map((one) => one.trim()) : nodes;
-    const isRight = Array.isArray(list) && list.length > 0 && list.every((one) => isAddress(String(one)));
-    const hasFile = secret_file === undefined || (typeof secret_file === 'string' && secret_file !== '');
-    if (isRight && hasFile && Object.keys(more).length === 0)
-      return { addresses: list, secretFile: secret_file === undefined ? null : secretPath(secret_file, file) };
-    const wanted = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
-    throw new ConcordError('BAD_CONFIG', `${file}: ${name} must be ${wanted}`);
+    const { nodes, secret_file, ...unknownFields } = isMap(entry) ? entry : { nodes: entry, secret_file: undefined };
+    const list = typeof nodes === 'string' ? nodes.split(',').map((address) => address.trim()) : nodes;
+    const isValidList = Array.isArray(list) && list.length > 0 && list.every((address) => isAddress(String(address)));
+    const isValidSecretFile = secret_file === undefined || (typeof secret_file === 'string' && secret_file !== '');
+    if (isValidList && isValidSecretFile && Object.keys(unknownFields).length === 0)
+      return { addresses: list, secretFile: secret_file === undefined ? null : resolveSecretPath(secret_file, file) };
+    const expected = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
+    throw new ConcordError('BAD_CONFIG', `${file}: ${name} must be ${expected}`);
   }
-  const meant = nearest(name, Object.keys(clusters));
+  const suggestion = nearest(name, Object.keys(clusters));
   const advice =
-    meant === undefined ? `add "${name}: host:port,..." to that file, or pass addresses` : `did you mean ${meant}?`;
+    suggestion === undefined
+      ? `add "${name}: host:port,..." to that file, or pass addresses`
+      : `did you mean ${suggestion}?`;
   throw new ConcordError(
     'USAGE',
     `${JSON.stringify(name)} is neither a host:port address nor a cluster name in ${file}; ${advice}`,
@@ -60,10 +62,10 @@ export function withKnownMembers(
 ): readonly string[] {
   const members = readMemberAddresses(membersFile);
   if (members.length === 0) return addresses;
-  const isOwn =
+  const isOwnCluster =
     addresses.some((address) => members.includes(address)) ||
     (secretFile !== null && isSecretFor(secretFile, join(dirname(membersFile), 'cert.pem')));
-  return isOwn ? filterValidAddresses([...addresses, ...members]) : addresses;
+  return isOwnCluster ? filterValidAddresses([...addresses, ...members]) : addresses;
 }
 
 /** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
@@ -77,7 +79,7 @@ function isSecretFor(secretFile: string, certFile: string): boolean {
   }
 }
 
-function secretPath(path: string, file: string): string {
+function resolveSecretPath(path: string, file: string): string {
   return path.startsWith('~/') ? join(ownHome(), path.slice(2)) : resolve(dirname(file), path);
 }
 
@@ -86,7 +88,7 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 /** What stands in the file; an empty object when there is none. */
-function clustersIn(file: string): Readonly<Record<string, unknown>> {
+function readClusters(file: string): Readonly<Record<string, unknown>> {
   let text: string;
   try {
     text = decodeTextFile(readFileSync(file));

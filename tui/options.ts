@@ -7,7 +7,7 @@ import { waitOf } from './grammar/value.js';
 import type { Login } from './session/login.js';
 
 /** The options as commander returns them. */
-export interface ShellOptions {
+export interface GlobalOptions {
   readonly connect: readonly string[];
   /** How it is shown there who asks. */
   readonly login: Login;
@@ -35,13 +35,13 @@ export interface ShellOptions {
   /** Time for each command, ms. */
   readonly timeout: number;
   /** The same time, if it was given for the only word that is run: then the word also waits no longer than this. */
-  readonly allowed?: number;
+  readonly explicitTimeout?: number;
 }
 
-const TIMEOUT_MS = 5000;
+const DEFAULT_TIMEOUT_MS = 5000;
 
 /** The options when none is given. */
-export const DEFAULTS: ShellOptions = {
+export const DEFAULT_OPTIONS: GlobalOptions = {
   connect: [],
   login: { by: 'variable' },
   secretFile: null,
@@ -59,16 +59,16 @@ export const DEFAULTS: ShellOptions = {
   ascii: false,
   follow: true,
   stopOnError: false,
-  timeout: TIMEOUT_MS,
+  timeout: DEFAULT_TIMEOUT_MS,
 };
 
 /** Adds the options to a command. They have no defaults here: an option that is not given is not set. */
-export function addOptions(command: Command): Command {
+export function addGlobalOptions(command: Command): Command {
   return command
     .option(
       '--connect <host:port,...>',
       'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
-      addresses,
+      parseAddresses,
     )
     .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
     .option('--cluster <name>', 'connect only if the cluster has this name')
@@ -87,11 +87,15 @@ export function addOptions(command: Command): Command {
     .option('--ascii', 'draw the screen with ASCII characters only')
     .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
     .option('--stop-on-error', 'exit after the first command that fails')
-    .option('--timeout <duration>', 'set the timeout for each command, such as 200ms or 2m (default: 5s)', duration);
+    .option(
+      '--timeout <duration>',
+      'set the timeout for each command, such as 200ms or 2m (default: 5s)',
+      parseTimeout,
+    );
 }
 
 /** The faults that nodes are to take; undefined when the options ask for none. */
-export function faultsOf(options: Pick<ShellOptions, 'faults' | 'faultsHoldWrites'>): FaultsTaken | undefined {
+export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldWrites'>): FaultsTaken | undefined {
   if (options.faultsHoldWrites) return 'hold-writes';
   return options.faults ? 'on' : undefined;
 }
@@ -100,17 +104,17 @@ export function faultsOf(options: Pick<ShellOptions, 'faults' | 'faultsHoldWrite
  * The options, with the addresses of the cluster that they name. `usual`: without addresses CONCORD_CONNECT counts. That is for commands that use a cluster, and
  * not for those that measure or break one. @throws ConcordError USAGE, BAD_CONFIG
  */
-export async function withAddresses(options: ShellOptions, usual: boolean): Promise<ShellOptions> {
+export async function resolveAddresses(options: GlobalOptions, useDefaultCluster: boolean): Promise<GlobalOptions> {
   const { connect, temp, config, data } = options;
-  const told = process.env['CONCORD_CONNECT'] ?? '';
-  const isUnsaid = usual && connect.length === 0 && !temp && config === null && data === null;
-  if (!isUnsaid || told === '') {
-    const own = isUnsaid ? await ownNode() : null;
+  const fromEnv = process.env['CONCORD_CONNECT'] ?? '';
+  const isUnspecified = useDefaultCluster && connect.length === 0 && !temp && config === null && data === null;
+  if (!isUnspecified || fromEnv === '') {
+    const own = isUnspecified ? await findOwnConnection() : null;
     if (own !== null) return { ...options, ...own, isOwnNode: true };
-    return { ...options, ...(await resolved(connect, options)) };
+    return { ...options, ...(await resolveConnection(connect, options)) };
   }
   try {
-    return { ...options, ...(await resolved(addresses(told), options)) };
+    return { ...options, ...(await resolveConnection(parseAddresses(fromEnv), options)) };
   } catch (error) {
     const code = error instanceof ConcordError ? error.code : 'USAGE';
     throw new ConcordError(code, `CONCORD_CONNECT: ${(error as Error).message}`);
@@ -118,37 +122,37 @@ export async function withAddresses(options: ShellOptions, usual: boolean): Prom
 }
 
 /** The given addresses; or, if the name of a cluster is given instead, its addresses. @throws ConcordError USAGE, BAD_CONFIG */
-async function resolved(
+async function resolveConnection(
   connect: readonly string[],
-  { secretFile }: Pick<ShellOptions, 'secretFile'>,
-): Promise<Pick<ShellOptions, 'connect' | 'login'>> {
+  { secretFile }: Pick<GlobalOptions, 'secretFile'>,
+): Promise<Pick<GlobalOptions, 'connect' | 'login'>> {
   const [name = ''] = connect;
-  const login = (file: string | null): Login => (file === null ? { by: 'variable' } : { by: 'secret', file });
-  if (!NAME.test(name)) return { connect, login: login(secretFile) };
-  const { clustersFile, namedCluster, withKnownMembers } = await import('./named-clusters.js');
-  const named = namedCluster(name, clustersFile());
-  return { connect: withKnownMembers(named), login: login(secretFile ?? named.secretFile) };
+  const loginFor = (file: string | null): Login => (file === null ? { by: 'variable' } : { by: 'secret', file });
+  if (!CLUSTER_NAME_PATTERN.test(name)) return { connect, login: loginFor(secretFile) };
+  const { clustersFilePath, findNamedCluster, withKnownMembers } = await import('./named-clusters.js');
+  const named = findNamedCluster(name, clustersFilePath());
+  return { connect: withKnownMembers(named), login: loginFor(secretFile ?? named.secretFile) };
 }
 
 /** The node of this machine, for whoever may read what it is known by. Where there is none, nothing is said of a local cluster. */
-async function ownNode(): Promise<Pick<ShellOptions, 'connect' | 'login'> | null> {
-  const { findOwnNode, ownConnection } = await import('./own-node.js');
+async function findOwnConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
+  const { findOwnNode, connectionForNode } = await import('./own-node.js');
   const node = findOwnNode();
-  return node === null ? null : ownConnection(node);
+  return node === null ? null : connectionForNode(node);
 }
 
 /** The name of a cluster has neither a port nor a comma. */
-const NAME = /^[^\s:,]+$/;
+const CLUSTER_NAME_PATTERN = /^[^\s:,]+$/;
 
-function addresses(text: string): string[] {
-  if (NAME.test(text)) return [text];
+function parseAddresses(text: string): string[] {
+  if (CLUSTER_NAME_PATTERN.test(text)) return [text];
   const list = text.split(',');
-  const wrong = list.find((address) => !isAddress(address));
-  if (wrong !== undefined) throw new InvalidArgumentError(`Expected host:port, got ${JSON.stringify(wrong)}.`);
+  const invalid = list.find((address) => !isAddress(address));
+  if (invalid !== undefined) throw new InvalidArgumentError(`Expected host:port, got ${JSON.stringify(invalid)}.`);
   return list;
 }
 
-function duration(text: string): number {
+function parseTimeout(text: string): number {
   const ms = waitOf(text);
   if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
   return ms;

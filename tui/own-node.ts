@@ -16,7 +16,7 @@ import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
 import { tryOr } from './control-flow.js';
 import type { Login } from './session/login.js';
 
-type Variables = Readonly<Record<string, string | undefined>>;
+type EnvVariables = Readonly<Record<string, string | undefined>>;
 
 /** The settings of a node that the CLI needs. They are not validated: `concord-node --check` does that. */
 export interface OwnNode {
@@ -48,16 +48,16 @@ export function isReadable(path: string): boolean {
 }
 
 /** Returns null if this machine has no node whose settings this user can read. @throws ConcordError BAD_CONFIG */
-export function findOwnNode(variables: Variables = process.env): OwnNode | null {
-  const named = variables[toEnvVarName('config')] ?? '';
-  const hasVariables = named !== '' || Boolean(variables[toEnvVarName('listen')]);
-  const file = named !== '' ? resolve(named) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
+export function findOwnNode(variables: EnvVariables = process.env): OwnNode | null {
+  const configPath = variables[toEnvVarName('config')] ?? '';
+  const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
+  const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
   // An unreadable file that was named must be an error. Otherwise the command would start a local cluster.
   return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
 }
 
 /** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
-export function readOwnNode(file: string, variables: Variables = process.env): OwnNode {
+export function readOwnNode(file: string, variables: EnvVariables = process.env): OwnNode {
   const stored = file === '' ? {} : readSettings(file);
   const variable = (name: string) => unquote(variables[toEnvVarName(name)] ?? '');
   const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
@@ -71,7 +71,7 @@ export function readOwnNode(file: string, variables: Variables = process.env): O
     isFromVariables: false,
     id,
     listen,
-    address: text('advertise') || localAddress(listen),
+    address: text('advertise') || toLocalAddress(listen),
     seeds: [...peers, ...text('join').split(',')].map((address) => address.trim()),
     http: text('http'),
     data: path('data'),
@@ -86,7 +86,9 @@ export function readOwnNode(file: string, variables: Variables = process.env): O
 }
 
 /** The addresses and the login for the node's cluster. Returns null if this user cannot log in as the node. */
-export function ownConnection(node: OwnNode): { readonly connect: readonly string[]; readonly login: Login } | null {
+export function connectionForNode(
+  node: OwnNode,
+): { readonly connect: readonly string[]; readonly login: Login } | null {
   const connect = clusterAddresses(node);
   if (connect.length === 0) return null;
   // Without a certificate, the settings file alone does not replace the local cluster.
@@ -97,12 +99,12 @@ export function ownConnection(node: OwnNode): { readonly connect: readonly strin
 /** The node's address, then every other member's that is known here, because the node itself can be down. */
 export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
   const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
-  const recorded = [...storedAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
+  const recorded = [...readStoredAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
   return filterValidAddresses([address, ...recorded, ...seeds]);
 }
 
 /** The addresses in the node's identity file (node/storage/identity.ts); none if it is lost or damaged. */
-function storedAddresses(data: string): unknown[] {
+function readStoredAddresses(data: string): unknown[] {
   if (data === '') return [];
   return tryOr(() => Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses), []);
 }
@@ -115,7 +117,7 @@ function parsePeers(peers: unknown): string[] {
     .map((peer) => peer.slice(peer.indexOf('=') + 1));
 }
 
-function localAddress(listen: string): string {
+function toLocalAddress(listen: string): string {
   if (!isAddress(listen)) return listen;
   const { host, port } = parseAddress(listen);
   return formatAddress(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port);

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { tryOr } from './control-flow.js';
 
 /** The text of such a file; '' for a process that has ended, or that another user owns, and on other systems. */
-export function procText(file: string): string {
+export function readProcFile(file: string): string {
   return tryOr(() => readFileSync(`/proc/${file}`, 'latin1'), '');
 }
 

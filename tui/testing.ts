@@ -46,7 +46,10 @@ export interface TestCluster extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-const OPTIONS = new OptionNames('startTestCluster', { nodes: true, faults: true } satisfies KeysOf<TestClusterOptions>);
+const OPTION_NAMES = new OptionNames('startTestCluster', {
+  nodes: true,
+  faults: true,
+} satisfies KeysOf<TestClusterOptions>);
 
 /**
  * Starts a cluster of real node processes, in a temporary directory and on free ports. Resolves when the cluster serves
@@ -54,41 +57,41 @@ const OPTIONS = new OptionNames('startTestCluster', { nodes: true, faults: true 
  * @throws ConcordError START_FAILED if a node does not start; RangeError if `nodes` is out of range
  */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { nodes = 3, faults = false } = OPTIONS.check(options);
+  const { nodes = 3, faults = false } = OPTION_NAMES.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
-  const keeper = await attachKeeper({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
+  const supervisor = await attachKeeper({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
   const clients: Cluster[] = [];
-  const order = (verb: NodeVerb) => async (node: string) => {
-    await keeper.order(verb, node);
+  const nodeAction = (verb: NodeVerb) => async (node: string) => {
+    await supervisor.order(verb, node);
   };
-  const addresses = keeper.nodes.map(({ address }) => address);
+  const addresses = supervisor.nodes.map(({ address }) => address);
   const cluster: TestCluster = {
-    folder: dirname(keeper.nodes[0]?.data ?? ''),
-    nodes: keeper.nodes.map(({ id }) => id),
+    folder: dirname(supervisor.nodes[0]?.data ?? ''),
+    nodes: supervisor.nodes.map(({ id }) => id),
     addresses,
     async connect(connectOptions = {}) {
       const client = await connect({ ...connectOptions, nodes: addresses });
       clients.push(client);
       return client;
     },
-    kill: order('kill'),
-    stop: order('stop'),
-    start: order('start'),
-    pause: order('pause'),
-    resume: order('resume'),
+    kill: nodeAction('kill'),
+    stop: nodeAction('stop'),
+    start: nodeAction('start'),
+    pause: nodeAction('pause'),
+    resume: nodeAction('resume'),
     async close() {
       await Promise.all(clients.splice(0).map((client) => client.close()));
-      await keeper.leave();
+      await supervisor.leave();
     },
     [Symbol.asyncDispose]: () => cluster.close(),
   };
   try {
-    await Promise.all(cluster.nodes.map((node) => keeper.order('start', node)));
+    await Promise.all(cluster.nodes.map((node) => supervisor.order('start', node)));
     // The first command is answered when the nodes have met and have a leader.
-    const first = await connect({ nodes: addresses, timeout_ms: FIRST_MS });
-    await first.queue('first').counts();
-    await first.close();
+    const probe = await connect({ nodes: addresses, timeout_ms: BOOTSTRAP_TIMEOUT_MS });
+    await probe.queue('first').counts();
+    await probe.close();
   } catch (error) {
     await cluster.close();
     throw error;
@@ -97,4 +100,4 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
 }
 
 /** How long nodes may take to meet for the first time, ms: a machine that runs tests is busy. */
-const FIRST_MS = 60_000;
+const BOOTSTRAP_TIMEOUT_MS = 60_000;

@@ -7,38 +7,39 @@ export interface SourceMessage {
   readonly message: string;
 }
 
-export interface YamlMistake extends SourceMessage {
+export interface YamlProblem extends SourceMessage {
   /** The parser's name for it; null for one that the parser does not see. */
   readonly code: YAMLError['code'] | null;
 }
 
 /** All mistakes of a document that was parsed. */
-export function yamlMistakes(document: Document): YamlMistake[] {
-  const found = document.errors.map(({ pos: [offset], message, code }) => {
+export function findYamlErrors(document: Document): YamlProblem[] {
+  const errors = document.errors.map(({ pos: [offset], message, code }) => {
     // The parser gives advice to programmers.
-    const isSecond = code === 'MULTIPLE_DOCS';
-    const second = 'the file must contain only one YAML document: remove the --- line that starts a second one';
-    return { offset, message: isSecond ? second : message, code };
+    const hasMultipleDocs = code === 'MULTIPLE_DOCS';
+    const multipleDocsMessage =
+      'the file must contain only one YAML document: remove the --- line that starts a second one';
+    return { offset, message: hasMultipleDocs ? multipleDocsMessage : message, code };
   });
-  return found.length > 0 ? found : lostAliases(document);
+  return errors.length > 0 ? errors : findUndefinedAliases(document);
 }
 
 /** The parser notices them when the values are made, and does not say where they stand. */
-function lostAliases(document: Document): YamlMistake[] {
+function findUndefinedAliases(document: Document): YamlProblem[] {
   const anchors = new Set<string>();
-  const found: YamlMistake[] = [];
+  const errors: YamlProblem[] = [];
   visit(document, (_, node) => {
     if (isAlias(node)) {
       if (anchors.has(node.source)) return;
       const message = `undefined YAML anchor &${node.source}; quote a string that starts with *`;
-      found.push({ offset: node.range?.[0] ?? 0, message, code: null });
+      errors.push({ offset: node.range?.[0] ?? 0, message, code: null });
     } else if (isNode(node) && node.anchor !== undefined) anchors.add(node.anchor);
   });
-  return found;
+  return errors;
 }
 
 /** Text copied from a web page or a chat, for which the parser would report an error at another position. */
-const FOREIGN = [
+const PASTE_ARTIFACTS = [
   {
     // Spaces that only look like one separate nothing.
     pattern: /^[ -]*\u00A0|:\u00A0/m,
@@ -52,11 +53,11 @@ const FOREIGN = [
 ] as const;
 
 /** The first foreign text in `text`, if the document cannot be read as a map; else undefined. */
-export function foreignTextIn(text: string, { errors, contents }: Document): SourceMessage | undefined {
+export function findPasteArtifact(text: string, { errors, contents }: Document): SourceMessage | undefined {
   if (errors.length === 0 && isMap(contents)) return undefined;
-  for (const { pattern, message } of FOREIGN) {
-    const found = pattern.exec(text);
-    if (found !== null) return { offset: found.index + found[0].length - 1, message };
+  for (const { pattern, message } of PASTE_ARTIFACTS) {
+    const match = pattern.exec(text);
+    if (match !== null) return { offset: match.index + match[0].length - 1, message };
   }
   return undefined;
 }

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
-import { procText } from '../../tui/proc-text.js';
+import { readProcFile } from '../../tui/proc-text.js';
 import { CertifiedCluster } from './certified-cluster.js';
 import { refusal } from './local-cluster.js';
 import { until } from './until.js';
@@ -104,7 +104,7 @@ describe('secrets with a real node @long', () => {
       await until('the program runs', () => holder.out.endsWith('\n'));
       holder.child.kill(signal);
       const lock = await certified.operator.lock(signal).acquire();
-      const stat = procText(`${Number(holder.out)}/stat`);
+      const stat = readProcFile(`${Number(holder.out)}/stat`);
       holder.child.kill('SIGCONT');
       await Promise.all([holder.ended, lock.release()]);
       expect(stat).to.not.match(/\) [^ZX]/);

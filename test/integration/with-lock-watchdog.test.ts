@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { procText } from '../../tui/proc-text.js';
+import { readProcFile } from '../../tui/proc-text.js';
 import { until } from './until.js';
 
 const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
@@ -19,12 +19,12 @@ const STUBBORN = [
   let child: ChildProcess;
   let pids: number[] = [];
   let output = '';
-  const isRunning = (pid: number) => /\) [^ZX]/.test(procText(`${pid}/stat`));
+  const isRunning = (pid: number) => /\) [^ZX]/.test(readProcFile(`${pid}/stat`));
   const allEnded = () => until('the program has ended', () => !pids.some(isRunning));
   const watchdogs = () =>
-    procText(`${child.pid}/task/${child.pid}/children`)
+    readProcFile(`${child.pid}/task/${child.pid}/children`)
       .split(' ')
-      .filter((pid) => procText(`${pid}/comm`) === 'lock-watchdog\n')
+      .filter((pid) => readProcFile(`${pid}/comm`) === 'lock-watchdog\n')
       .map(Number);
 
   /** `safeFor_ms`: for how long the stub claims that its lock cannot expire. Its --kill-after is 5 s. */

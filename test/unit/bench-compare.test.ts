@@ -21,7 +21,7 @@ import type { LoadFigures } from '../../tui/bench/figures.js';
 import { benchOptions } from '../../tui/bench/options.js';
 import { FAILURES_MAX } from '../../tui/bench/pipeline.js';
 import { reportText } from '../../tui/bench/report.js';
-import { DEFAULTS } from '../../tui/options.js';
+import { DEFAULT_OPTIONS } from '../../tui/options.js';
 
 const FIGURES = {
   ...{ interrupted: false, clients: 8, size: 256, seconds: 3, p50_ms: 1234.5, p99_ms: 2345.6, client_core_share: 0.5 },
@@ -92,7 +92,7 @@ describe('benchmark comparison of servers', () => {
   });
 
   it('rejects --connect, because the benchmark starts every server', () => {
-    expect(() => benchOptions('compare', { ...DEFAULTS, connect: ['a:1'] }))
+    expect(() => benchOptions('compare', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');
   });

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { Histogram } from '../../tui/bench/histogram.js';
 import { BENCH_DEFAULTS, BENCHES, benchOptions } from '../../tui/bench/options.js';
 import { FAILURES_MAX, Pipeline } from '../../tui/bench/pipeline.js';
-import { DEFAULTS } from '../../tui/options.js';
+import { DEFAULT_OPTIONS } from '../../tui/options.js';
 
 function histogram(...ms: readonly number[]): Histogram {
   const made = new Histogram();
@@ -186,14 +186,14 @@ describe('the benchmark call pipeline', () => {
 
 describe('benchmark options', () => {
   it('applies the defaults of each benchmark kind', () => {
-    for (const kind of BENCHES) expect(benchOptions(kind, DEFAULTS)).to.deep.equal(BENCH_DEFAULTS[kind]);
-    const { inFlight, seconds } = benchOptions('queue', { ...DEFAULTS, inFlight: [1, 512], seconds: 3 });
+    for (const kind of BENCHES) expect(benchOptions(kind, DEFAULT_OPTIONS)).to.deep.equal(BENCH_DEFAULTS[kind]);
+    const { inFlight, seconds } = benchOptions('queue', { ...DEFAULT_OPTIONS, inFlight: [1, 512], seconds: 3 });
     expect([inFlight, seconds]).to.deep.equal([[1, 512], 3]);
   });
 
   it('allows fewer commands in flight than clients, but not more than the sessions permit', () => {
     const wanted = (inFlight: number[], clients: number) => () =>
-      benchOptions('queue', { ...DEFAULTS, inFlight, clients });
+      benchOptions('queue', { ...DEFAULT_OPTIONS, inFlight, clients });
     expect(wanted([1], 8)).to.not.throw();
     expect(wanted([2048], 2)).to.not.throw();
     expect(wanted([64, 1025], 1))
@@ -202,7 +202,7 @@ describe('benchmark options', () => {
   });
 
   it('rejects a failover benchmark on an external cluster', () => {
-    expect(() => benchOptions('failover', { ...DEFAULTS, connect: ['a:1'] }))
+    expect(() => benchOptions('failover', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');
   });

@@ -1,7 +1,7 @@
 /** What keys do to the screen, from the first letter to the reply. */
 import { expect } from 'chai';
-import { Input } from '../../tui/input.js';
-import { Runner, type ScreenStore } from '../../tui/runner.js';
+import { InputHandler } from '../../tui/input.js';
+import { CommandRunner, type ScreenStore } from '../../tui/runner.js';
 import type { ScreenContext } from '../../tui/session/context.js';
 import { Recording } from '../../tui/session/recording.js';
 import { reduceScreen } from '../../tui/session/reducer.js';
@@ -36,7 +36,7 @@ class Typist {
   readonly recording = new Recording();
   readonly clock = new FakeClock();
   readonly store: ScreenStore = new Store(emptyScreen('demo', false, 0), reduceScreen, this.clock, this.recording.hear);
-  readonly #input: Input;
+  readonly #input: InputHandler;
 
   constructor(history: readonly string[] = []) {
     const context: ScreenContext = {
@@ -57,16 +57,16 @@ class Typist {
       stops: () => this.stops,
       leave: async () => {},
     };
-    const leave = () => {
+    const quit = () => {
       this.left += 1;
     };
-    const runner = new Runner(context, this.store, leave, () => {});
-    const scrollRange = () => ({ page: 10, most: 25 });
-    this.#input = new Input({
+    const runner = new CommandRunner(context, this.store, quit, () => {});
+    const scrollRange = () => ({ page: 10, max: 25 });
+    this.#input = new InputHandler({
       context,
       store: this.store,
       runner,
-      leave,
+      quit,
       repaint() {},
       suspend() {},
       copy: (text) => this.copied.push(text) > 0,
@@ -79,7 +79,7 @@ class Typist {
   async type(...texts: string[]): Promise<this> {
     for (const text of texts) {
       const reader = new KeyReader();
-      this.#input.keys([...reader.push(Buffer.from(text)), ...reader.flush()]);
+      this.#input.onKeys([...reader.push(Buffer.from(text)), ...reader.flush()]);
       await new Promise(setImmediate);
     }
     return this;

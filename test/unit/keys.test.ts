@@ -1,7 +1,7 @@
 /** The tokenizer of the keyboard: what bytes mean, wherever they are cut. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { actionOf, KEYS, keyLabel } from '../../tui/keys.js';
+import { findKeyAction, formatKey, KEY_BINDINGS } from '../../tui/keys.js';
 import type { KeyEvent } from '../../tui/terminal/key-event.js';
 import { KeyReader, PASTE_BYTES_MAX } from '../../tui/terminal/keys.js';
 
@@ -115,19 +115,19 @@ describe('keyboard input tokenizer', () => {
 
 describe('key bindings', () => {
   it('binds each key at most once per context', () => {
-    const all = KEYS.flatMap((row) => row.keys.map((key) => `${row.place} ${key}`));
+    const all = KEY_BINDINGS.flatMap((row) => row.keys.map((key) => `${row.scope} ${key}`));
     expect(all).to.have.lengthOf(new Set(all).size);
   });
 
   it('resolves a key in the innermost context first', () => {
-    expect(actionOf('tab', ['line'])).to.equal('complete');
-    expect(actionOf('tab', ['list', 'line'])).to.equal('complete.next');
-    expect(actionOf('ctrl+a', ['list', 'line'])).to.equal('cursor.home');
-    expect(actionOf('f12', ['list', 'line'])).to.equal(undefined);
+    expect(findKeyAction('tab', ['line'])).to.equal('complete');
+    expect(findKeyAction('tab', ['list', 'line'])).to.equal('complete.next');
+    expect(findKeyAction('ctrl+a', ['list', 'line'])).to.equal('cursor.home');
+    expect(findKeyAction('f12', ['list', 'line'])).to.equal(undefined);
   });
 
   it('formats key names for display', () => {
-    expect(['ctrl+r', 'alt+b', 'pageup', 'f1', 'ctrl+left', '?'].map(keyLabel)).to.deep.equal([
+    expect(['ctrl+r', 'alt+b', 'pageup', 'f1', 'ctrl+left', '?'].map(formatKey)).to.deep.equal([
       '^R',
       'Alt-B',
       'PgUp',

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { clustersFile, namedCluster } from '../../tui/named-clusters.js';
-import { DEFAULTS, type ShellOptions, withAddresses } from '../../tui/options.js';
+import { clustersFilePath, findNamedCluster } from '../../tui/named-clusters.js';
+import { DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../../tui/options.js';
 
 describe('named clusters', () => {
   let home = '';
@@ -22,13 +22,13 @@ describe('named clusters', () => {
   });
 
   const written = (text: string) => writeFileSync(join(home, 'concord', 'clusters.yaml'), text);
-  const connect = async (given: Partial<ShellOptions>, usual = true) =>
-    (await withAddresses({ ...DEFAULTS, ...given }, usual)).connect;
+  const connect = async (given: Partial<GlobalOptions>, usual = true) =>
+    (await resolveAddresses({ ...DEFAULT_OPTIONS, ...given }, usual)).connect;
 
   it("locates clusters.yaml in the user's XDG configuration directory", () => {
-    expect(clustersFile('/home/ann', '')).to.equal('/home/ann/.config/concord/clusters.yaml');
-    expect(clustersFile('/home/ann', 'relative')).to.equal('/home/ann/.config/concord/clusters.yaml');
-    expect(clustersFile('/home/ann', '/etc/ann')).to.equal('/etc/ann/concord/clusters.yaml');
+    expect(clustersFilePath('/home/ann', '')).to.equal('/home/ann/.config/concord/clusters.yaml');
+    expect(clustersFilePath('/home/ann', 'relative')).to.equal('/home/ann/.config/concord/clusters.yaml');
+    expect(clustersFilePath('/home/ann', '/etc/ann')).to.equal('/etc/ann/concord/clusters.yaml');
   });
 
   it('resolves a name to addresses given as a comma-separated string or a list', async () => {
@@ -40,31 +40,31 @@ describe('named clusters', () => {
 
   it('resolves secret_file relative to clusters.yaml, and lets --secret-file override it', async () => {
     written('prod: { nodes: "a:1,b:2", secret_file: prod.secret }\n');
-    const login = async (given: Partial<ShellOptions>) =>
-      (await withAddresses({ ...DEFAULTS, connect: ['prod'], ...given }, true)).login;
+    const login = async (given: Partial<GlobalOptions>) =>
+      (await resolveAddresses({ ...DEFAULT_OPTIONS, connect: ['prod'], ...given }, true)).login;
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
     expect(await login({})).to.deep.equal({ by: 'secret', file: join(home, 'concord', 'prod.secret') });
     expect(await login({ secretFile: '/run/secret' })).to.deep.equal({ by: 'secret', file: '/run/secret' });
   });
 
   it('reads clusters.yaml in UTF-16 as written by PowerShell, and rejects invalid UTF-8', async () => {
-    writeFileSync(clustersFile(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
+    writeFileSync(clustersFilePath(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
     expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1']);
-    writeFileSync(clustersFile(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
-    expect(() => namedCluster('prod', clustersFile())).to.throw('line 1, column 4: invalid UTF-8');
+    writeFileSync(clustersFilePath(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
+    expect(() => findNamedCluster('prod', clustersFilePath())).to.throw('line 1, column 4: invalid UTF-8');
   });
 
   it('reports an unknown name or a malformed entry, and suggests a fix', () => {
-    const file = clustersFile();
-    expect(() => namedCluster('prod', file)).to.throw(
+    const file = clustersFilePath();
+    expect(() => findNamedCluster('prod', file)).to.throw(
       `nor a cluster name in ${file}; add "prod: host:port,..." to that file`,
     );
     written('prod: a:1\nlocal: 7101\n');
-    expect(() => namedCluster('prd', file)).to.throw('did you mean prod?');
-    expect(() => namedCluster('local', file)).to.throw('local must be host:port,host:port');
-    expect(() => namedCluster('toString', file)).to.throw('nor a cluster name in');
+    expect(() => findNamedCluster('prd', file)).to.throw('did you mean prod?');
+    expect(() => findNamedCluster('local', file)).to.throw('local must be host:port,host:port');
+    expect(() => findNamedCluster('toString', file)).to.throw('nor a cluster name in');
     written('- a:1\n');
-    expect(() => namedCluster('prod', file)).to.throw('expected lines such as');
+    expect(() => findNamedCluster('prod', file)).to.throw('expected lines such as');
   });
 
   it('uses CONCORD_CONNECT only if no option selects a cluster and the command allows a default cluster', async () => {

@@ -10,7 +10,7 @@ import { generateSecret } from '../../protocol/secret.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { withKnownMembers } from '../../tui/named-clusters.js';
-import { findOwnNode, ownConnection } from '../../tui/own-node.js';
+import { connectionForNode, findOwnNode } from '../../tui/own-node.js';
 
 describe('discovery of the node on this machine', () => {
   let folder: string;
@@ -21,7 +21,7 @@ describe('discovery of the node on this machine', () => {
 
   function connectionOf(variables: Record<string, string>) {
     const node = findOwnNode(variables);
-    return node && ownConnection(node);
+    return node && connectionForNode(node);
   }
 
   it('finds the node through CONCORD_NODE_CONFIG, and the other members in its identity file and variables', () => {

@@ -3,12 +3,12 @@ import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
 import { Command } from 'commander';
 import { drillCommand } from '../../tui/drill/options.js';
-import { addOptions } from '../../tui/options.js';
+import { addGlobalOptions } from '../../tui/options.js';
 import { completionScript, SHELLS } from '../../tui/shell/completion.js';
 import { WordCommand } from '../../tui/shell/program.js';
 
 describe('shell completion script', () => {
-  const program = addOptions(new Command('concord'));
+  const program = addGlobalOptions(new Command('concord'));
   for (const word of ['enqueue', 'queue', 'remove', 'exit'])
     program.addCommand(new WordCommand(word, `${word}!`, () => ''));
   program.addCommand(drillCommand());

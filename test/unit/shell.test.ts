@@ -2,14 +2,14 @@
 import { expect } from 'chai';
 import { CommanderError } from 'commander';
 import { parse } from '../../tui/grammar/index.js';
-import { DEFAULTS, faultsOf, type ShellOptions } from '../../tui/options.js';
+import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/options.js';
 import { linesIn, runProgram } from '../../tui/shell/program.js';
 import { WITH_LOCK_DEFAULTS } from '../../tui/with-lock/options.js';
 
 interface Done {
   readonly action: string;
   readonly lines: readonly string[];
-  readonly options: ShellOptions;
+  readonly options: GlobalOptions;
 }
 
 /** What was said about words that were wrong. */
@@ -20,8 +20,8 @@ async function concord(...words: string[]): Promise<Done> {
   const done: Done[] = [];
   const act =
     (action: string) =>
-    async (...given: [ShellOptions] | [readonly string[], ShellOptions]): Promise<number> => {
-      const options = given.at(-1) as ShellOptions;
+    async (...given: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
+      const options = given.at(-1) as GlobalOptions;
       done.push({ action, lines: given.length === 2 ? given[0] : [], options });
       return 7;
     };
@@ -31,15 +31,15 @@ async function concord(...words: string[]): Promise<Done> {
     up: act('up'),
     down: act('down'),
     invite: act('invite'),
-    certs: (folder: string, options: ShellOptions) => act('certs')([folder], options),
+    certs: (folder: string, options: GlobalOptions) => act('certs')([folder], options),
     renew: act('renew'),
     doctor: act('doctor'),
     dashboard: act('dashboard'),
-    bench: (kind: string, options: ShellOptions) => act('bench')([kind], options),
+    bench: (kind: string, options: GlobalOptions) => act('bench')([kind], options),
     batch: act('batch'),
-    drill: (files: readonly string[], options: ShellOptions) => act('drill')(files, options),
-    replay: (file: string, options: ShellOptions) => act('replay')([file], options),
-    withLock: (lock: string, program: readonly string[], options: ShellOptions) =>
+    drill: (files: readonly string[], options: GlobalOptions) => act('drill')(files, options),
+    replay: (file: string, options: GlobalOptions) => act('replay')([file], options),
+    withLock: (lock: string, program: readonly string[], options: GlobalOptions) =>
       act('with-lock')([lock, ...program], options),
   };
   const complain = (text: string) => {
@@ -52,7 +52,7 @@ async function concord(...words: string[]): Promise<Done> {
 
 describe('concord command line', () => {
   it('starts the TUI or line mode if no command is given', async () => {
-    expect(await concord()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULTS });
+    expect(await concord()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULT_OPTIONS });
     const { options } = await concord(
       '--temp',
       '--json',
@@ -63,7 +63,7 @@ describe('concord command line', () => {
       '200ms',
     );
     expect(options).to.deep.equal({
-      ...DEFAULTS,
+      ...DEFAULT_OPTIONS,
       temp: true,
       json: true,
       connect: ['a:1', '[::1]:2'],
@@ -73,7 +73,7 @@ describe('concord command line', () => {
   });
 
   it('parses the fault injection options --faults and --faults-hold-writes', async () => {
-    const faults = async (...words: string[]) => faultsOf((await concord(...words)).options);
+    const faults = async (...words: string[]) => faultModeOf((await concord(...words)).options);
     expect(await faults()).to.equal(undefined);
     expect(await faults('--faults')).to.equal('on');
     expect(await faults('up', '--faults')).to.equal('on');
@@ -82,7 +82,7 @@ describe('concord command line', () => {
 
   it('parses --config and --data for the local cluster', async () => {
     const { options } = await concord('--config', 'a.yaml', 'size', '--data', '/data');
-    expect(options).to.deep.equal({ ...DEFAULTS, config: 'a.yaml', data: '/data' });
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, config: 'a.yaml', data: '/data' });
   });
 
   it('accepts options both before and after a subcommand', async () => {
@@ -96,9 +96,9 @@ describe('concord command line', () => {
   });
 
   it('limits a command that otherwise waits indefinitely only if --timeout is given', async () => {
-    expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ allowed: 20_000 });
-    expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ allowed: 20_000 });
-    expect((await concord('remove', 'n4')).options).not.to.have.property('allowed');
+    expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await concord('remove', 'n4')).options).not.to.have.property('explicitTimeout');
   });
 
   it('passes values to the command parser unchanged', async () => {
@@ -132,7 +132,10 @@ describe('concord command line', () => {
   it('accepts global options for `exec`, `up` and `down`', async () => {
     const exec = await concord('exec', 'dequeue', '--wait', '5s', '--json');
     expect([exec.lines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
-    expect(await concord('up', '--json')).to.deep.include({ action: 'up', options: { ...DEFAULTS, json: true } });
+    expect(await concord('up', '--json')).to.deep.include({
+      action: 'up',
+      options: { ...DEFAULT_OPTIONS, json: true },
+    });
     expect(await concord('down')).to.deep.include({ action: 'down' });
   });
 
@@ -154,11 +157,14 @@ describe('concord command line', () => {
     const { action, lines, options } = await concord(...queue);
     expect([action, lines]).to.deep.equal(['bench', ['queue']]);
     const own = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
-    expect(options).to.deep.equal({ ...DEFAULTS, json: true, ...own });
-    expect((await concord('bench', 'failover', '--trials', '3')).options).to.deep.equal({ ...DEFAULTS, trials: 3 });
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...own });
+    expect((await concord('bench', 'failover', '--trials', '3')).options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      trials: 3,
+    });
     expect((await concord('bench', 'idle', '--seconds', '3')).lines).to.deep.equal(['idle']);
     expect((await concord('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
-      ...DEFAULTS,
+      ...DEFAULT_OPTIONS,
       connect: ['a:1'],
     });
   });
@@ -166,15 +172,15 @@ describe('concord command line', () => {
   it('accepts files and a JUnit report path for `drill`', async () => {
     const { action, lines, options } = await concord('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
     expect([action, lines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
-    expect(options).to.deep.equal({ ...DEFAULTS, json: true, junit: 'x.xml', recordings: '.' });
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, junit: 'x.xml', recordings: '.' });
   });
 
   it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
     expect(await concord('--raw', 'read', 'k')).to.deep.include({
       lines: ['read k'],
-      options: { ...DEFAULTS, raw: true },
+      options: { ...DEFAULT_OPTIONS, raw: true },
     });
-    expect(await concord('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULTS });
+    expect(await concord('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULT_OPTIONS });
   });
 
   it('accepts files, --set variables and --check for `run`', async () => {
@@ -204,7 +210,7 @@ describe('concord command line', () => {
     const { action, lines, options } = await concord('--connect', 'a:1', ...words);
     expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
     expect(options).to.deep.equal({
-      ...DEFAULTS,
+      ...DEFAULT_OPTIONS,
       ...WITH_LOCK_DEFAULTS,
       connect: ['a:1'],
       wait: 5000,

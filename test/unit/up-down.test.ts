@@ -2,17 +2,17 @@
 import { Writable } from 'node:stream';
 import { expect } from 'chai';
 import type { LocalNode } from '../../tui/cluster/types.js';
-import { DEFAULTS, type ShellOptions } from '../../tui/options.js';
+import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/options.js';
 import { Output } from '../../tui/plain/output.js';
 import type { ReplyError } from '../../tui/session/reply.js';
 import { down, refuseFailed, settled, up } from '../../tui/shell/up-down.js';
 import { FakeKeeper } from './terminal-fakes.js';
 
 /** A file that is not there: nothing is ever started or stopped here. */
-const NOWHERE = { ...DEFAULTS, config: '/nonexistent/local.yaml', json: true };
+const NOWHERE = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
 
 /** The error that it answers with, and the exit code. */
-async function answer(word: typeof up, options: Partial<ShellOptions>): Promise<[ReplyError, number]> {
+async function answer(word: typeof up, options: Partial<GlobalOptions>): Promise<[ReplyError, number]> {
   let text = '';
   const out = new Writable({
     write(chunk, _encoding, done) {
@@ -25,7 +25,7 @@ async function answer(word: typeof up, options: Partial<ShellOptions>): Promise<
 }
 
 /** The code of that error, and the exit code. */
-async function refusal(word: typeof up, options: Partial<ShellOptions>): Promise<[string, number]> {
+async function refusal(word: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
   const [error, code] = await answer(word, options);
   return [error.code, code];
 }

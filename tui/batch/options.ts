@@ -1,7 +1,7 @@
 /** The subcommand `concord run` and its options. */
 import { Command, InvalidArgumentError } from 'commander';
 import { valueNotes } from '../grammar/value.js';
-import { addOptions } from '../options.js';
+import { addGlobalOptions } from '../options.js';
 import { standardError } from '../plain/standard-streams.js';
 import { BATCH_LIMITS } from './limits.js';
 import { NAME, typedValue } from './template.js';
@@ -25,7 +25,7 @@ export function runCommand(): Command {
     .option('--set <name=value>', 'override a variable of the batch file (repeatable)', setting)
     .option('--check', 'validate the files without running them, and report the line and column of each error')
     .addHelpText('after', `\n${HELP}`);
-  return addOptions(command);
+  return addGlobalOptions(command);
 }
 
 const HELP = [

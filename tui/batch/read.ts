@@ -7,7 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/text.js';
 import { isBlank } from '../grammar/lex.js';
-import { findVersionMismatch, foreignTextIn, type YamlMistake, yamlMistakes } from '../yaml-mistakes.js';
+import { findPasteArtifact, findVersionMismatch, findYamlErrors, type YamlProblem } from '../yaml-mistakes.js';
 import type { Batch } from './batch.js';
 import { compile } from './compile.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -80,12 +80,12 @@ function structured(text: string, file: string, set: ReadonlyMap<string, unknown
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
   const source = new Source(text, document, lines);
-  const foreign = foreignTextIn(text, document);
+  const foreign = findPasteArtifact(text, document);
   if (foreign !== undefined) {
     mistakes.add(source.at(foreign.offset), foreign.message);
     return null;
   }
-  for (const { offset, message, code } of yamlMistakes(document))
+  for (const { offset, message, code } of findYamlErrors(document))
     mistakes.add(source.at(offset), `${message}${adviceOn(code)}`);
   if (!mistakes.none) return null;
   const numbers = readNumbers(document, extname(file).toLowerCase() === '.json');
@@ -117,7 +117,7 @@ function structured(text: string, file: string, set: ReadonlyMap<string, unknown
   return rest && compile(rest.raw, { file, name, source, set, mistakes, lacksSteps: rest.steps });
 }
 
-function adviceOn(code: YamlMistake['code']): string {
+function adviceOn(code: YamlProblem['code']): string {
   if (code === 'BLOCK_AS_IMPLICIT_KEY' || code === 'MULTILINE_IMPLICIT_KEY')
     return '; put quotes around a command that contains ": "';
   if (code === 'MISSING_CHAR' || code === 'UNEXPECTED_TOKEN') return '; put quotes around a command inside [ ] or { }';

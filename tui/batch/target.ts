@@ -5,7 +5,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Keeper } from '../cluster/types.js';
-import { faultsOf, type ShellOptions } from '../options.js';
+import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { Context } from '../session/call.js';
 import { OwnLocks } from '../session/own-locks.js';
 import { Lazy, Terminal } from '../session/terminal.js';
@@ -18,7 +18,7 @@ const START_MS_MAX = 30_000;
 const LOOK_MS = 20;
 
 /** Where the batch runs: what the command line says, else what the file does. */
-export function targetOf(target: Target, { temp, connect, config, data }: ShellOptions): Target {
+export function targetOf(target: Target, { temp, connect, config, data }: GlobalOptions): Target {
   if (connect.length > 0) return { kind: 'connect', addresses: connect };
   if (temp) return target.kind === 'temp' ? target : { kind: 'temp', nodes: 3 };
   return config === null && data === null ? target : { kind: 'local' };
@@ -47,17 +47,17 @@ interface OwnSession {
 /** The sessions of a batch, each opened when first needed. A terminal beside them finds the cluster and holds the keeper. */
 export class Sessions {
   readonly #terminal: Terminal;
-  readonly #options: ShellOptions;
+  readonly #options: GlobalOptions;
   readonly #ttlOf: (client: string) => number | null;
   readonly #sessions = new Map<string, OwnSession>();
   readonly #closing: Promise<void>[] = [];
 
   /** `ttlOf`: the TTL of a client's session, ms; null for that of the library. */
-  constructor(target: Target, options: ShellOptions, ttlOf: (client: string) => number | null) {
+  constructor(target: Target, options: GlobalOptions, ttlOf: (client: string) => number | null) {
     this.#options = options;
     this.#ttlOf = ttlOf;
     const { cluster, clientId, login, config, data, follow, readonly, timeout } = options;
-    const faults = faultsOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
+    const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
     this.#terminal = new Terminal({
       connect: target.kind === 'connect' ? target.addresses : [],
       temp: target.kind === 'temp',

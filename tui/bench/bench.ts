@@ -1,6 +1,6 @@
 /** `concord bench`: a cluster, what is done to it, and what was found. */
 import type { Cluster } from '../../protocol/client/types.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { Output } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
@@ -32,7 +32,7 @@ export interface BenchOutput {
  */
 export async function bench(
   kind: BenchKind,
-  options: ShellOptions & Partial<BenchOptions>,
+  options: GlobalOptions & Partial<BenchOptions>,
   signal: AbortSignal,
   { out, notes }: BenchOutput,
 ): Promise<number> {
@@ -65,7 +65,7 @@ export async function bench(
 
 async function carryOut(
   kind: BenchKind,
-  options: ShellOptions,
+  options: GlobalOptions,
   wanted: BenchOptions,
   signal: AbortSignal,
   ear: Ear,

@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { durationOf } from '../grammar/value.js';
-import { addOptions, type ShellOptions } from '../options.js';
+import { addGlobalOptions, type GlobalOptions } from '../options.js';
 import { type LoadShape, MESSAGES_READ_OVER } from './loads.js';
 
 /** The kinds of bench. */
@@ -77,7 +77,7 @@ export function benchCommands(): [BenchKind, Command][] {
   return BENCHES.map((kind) => {
     const command = new Command(kind).description(DESCRIPTIONS[kind]);
     for (const option of optionsOf(kind)) command.addOption(option);
-    return [kind, addOptions(command).addHelpText('after', `\n${HELP[kind].join('\n')}`)];
+    return [kind, addGlobalOptions(command).addHelpText('after', `\n${HELP[kind].join('\n')}`)];
   });
 }
 
@@ -207,7 +207,7 @@ const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
 };
 
 /** The bench's own among all options. @throws ConcordError USAGE when they do not go together */
-export function benchOptions(kind: BenchKind, options: ShellOptions & Partial<BenchOptions>): BenchOptions {
+export function benchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
   const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs } = {
     ...BENCH_DEFAULTS[kind],
     ...options,

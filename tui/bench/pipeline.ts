@@ -1,7 +1,7 @@
 /** Keeps calls under way, always the same number: each is followed by the next one as soon as it is answered. */
 import { performance } from 'node:perf_hooks';
 import { ConcordError } from '../../protocol/errors.js';
-import { deferred } from '../control-flow.js';
+import { createDeferred } from '../control-flow.js';
 import type { Histogram } from './histogram.js';
 
 /** A place whose call failed waits so long before the next one, ms: a cluster that refuses is not flooded. */
@@ -21,7 +21,7 @@ export interface PipelineOptions {
 
 /** A pipeline. Calls that fail are counted, and it goes on up to a number of them. */
 export class Pipeline {
-  readonly #ended = deferred();
+  readonly #ended = createDeferred();
   /** Resolves when nothing is under way any more. */
   readonly ended = this.#ended.promise;
   readonly #now: () => number;

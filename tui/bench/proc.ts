@@ -1,6 +1,6 @@
 /** What the kernel of this machine tells of processes: processor time and memory, this process's and others'. */
 import type { NodeState } from '../../protocol/node-state.js';
-import { parseProcStat, procText } from '../proc-text.js';
+import { parseProcStat, readProcFile } from '../proc-text.js';
 
 /** What the kernel counts processor time in for programs: hundredths of a second on every Linux. */
 const TICK_US = 10_000;
@@ -19,7 +19,7 @@ export function ownCpu(): CpuTime {
 
 /** Processor time of a process; null where that cannot be told. */
 export function cpuOf(pid: number): CpuTime | null {
-  const stat = procText(`${pid}/stat`);
+  const stat = readProcFile(`${pid}/stat`);
   return stat === '' ? null : cpuIn(stat);
 }
 
@@ -37,13 +37,13 @@ export function cpuIn(stat: string): CpuTime {
 
 /** Memory of a process that is in no file: heap, buffers, stacks; null where that cannot be told. */
 export function rssAnonOf(pid: number): number | null {
-  const [, kilobytes] = /^RssAnon:\s+(\d+) kB$/m.exec(procText(`${pid}/status`)) ?? [];
+  const [, kilobytes] = /^RssAnon:\s+(\d+) kB$/m.exec(readProcFile(`${pid}/status`)) ?? [];
   return kilobytes === undefined ? null : Number(kilobytes) * 1024;
 }
 
 /** Processor time of all processes of this machine together, us; null where that cannot be told. */
 export function machineCpu_us(): number | null {
-  const stat = procText('stat');
+  const stat = readProcFile('stat');
   return stat === '' ? null : machineCpuIn(stat);
 }
 

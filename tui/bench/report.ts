@@ -1,6 +1,6 @@
 /** What a bench found as tables for people, in 80 columns. */
 import { ownValue } from '../../protocol/records.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import { type TableRow, table } from '../words/table.js';
 import { comparisonText } from './compare/text.js';
 import type {
@@ -187,7 +187,7 @@ function stepsText(figures: readonly StepFigures[]): string {
 function fileText(figures: readonly FileFigures[]): string {
   const row = (one: FileFigures): TableRow => ({
     files: one.files,
-    of: size(one.size),
+    of: formatSize(one.size),
     '': one.what,
     seconds: short(one.seconds),
     'MB/s': short(one.mb_per_second),

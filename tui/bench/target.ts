@@ -6,7 +6,7 @@ import type { NodeState } from '../../protocol/node-state.js';
 import { shardsPerLeaderMax } from '../../protocol/shards.js';
 import type { FaultsTaken, Keeper } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { statusOf } from '../session/first-start.js';
 import { isLocal } from './proc.js';
@@ -31,7 +31,7 @@ export interface Target {
 }
 
 /** Makes a cluster, whose nodes take these faults, or connects to that of --connect. @throws ConcordError */
-export async function openTarget(options: ShellOptions, faults: FaultsTaken): Promise<Target> {
+export async function openTarget(options: GlobalOptions, faults: FaultsTaken): Promise<Target> {
   const temp = options.connect.length === 0;
   const terminal = terminalOf({ ...options, temp, follow: true }, faults);
   try {

@@ -9,8 +9,8 @@ import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/replicatio
 import { findStrayPathText, unquotedAddressHint } from '../../protocol/setting-text.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/text.js';
-import { NAME, NAME_RULE } from '../names.js';
-import { findVersionMismatch, foreignTextIn, yamlMistakes } from '../yaml-mistakes.js';
+import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
+import { findPasteArtifact, findVersionMismatch, findYamlErrors } from '../yaml-mistakes.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 /** Version of the format that is read here. */
@@ -50,12 +50,12 @@ export interface NodeSettings {
   readonly replicas?: number | undefined;
 }
 
-const NAME_ERROR = `expected a name: ${NAME_RULE}`;
+const NAME_ERROR = `expected a name: ${NAME_RULE_TEXT}`;
 const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
-const name = z.string({ error: NAME_ERROR }).regex(NAME, { error: NAME_ERROR });
+const name = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
 const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
 
 const orNull = (setting: z.ZodType<number>) => setting.nullable().default(null);
@@ -142,9 +142,9 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   };
   const errorIn = (path: readonly PropertyKey[], what: string) =>
     errorAt(placeOf(document, path), path.join('.'), what);
-  const foreign = foreignTextIn(text, document);
+  const foreign = findPasteArtifact(text, document);
   if (foreign !== undefined) throw errorAt(foreign.offset, '', foreign.message);
-  const [broken] = yamlMistakes(document);
+  const [broken] = findYamlErrors(document);
   if (broken !== undefined) throw errorAt(broken.offset, '', broken.message + unquotedAddressHint(text));
   let value: unknown;
   try {

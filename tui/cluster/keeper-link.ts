@@ -1,7 +1,7 @@
 /** A terminal's end of the talk with the keeper. */
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Deferred, deferred, withTimeout } from '../control-flow.js';
+import { createDeferred, type Deferred, withTimeout } from '../control-flow.js';
 import { type FromKeeper, type FromTerminal, heard, readLines, TALK_VERSION, writeLine } from './talk.js';
 import type { AttachedKeeper, LocalNode, NodeVerb } from './types.js';
 
@@ -14,7 +14,7 @@ const LEAVE_MS_MAX = 30_000;
 
 /** Attaches to the keeper that listens at `path`. null when none does (any more). @throws ConcordError when it refuses */
 export function attachAt(path: string, stay: boolean): Promise<AttachedKeeper | null> {
-  const { promise, resolve, reject } = deferred<AttachedKeeper | null>();
+  const { promise, resolve, reject } = createDeferred<AttachedKeeper | null>();
   const socket = connect(path);
   socket.once('connect', () => say(socket, { type: 'hello', version: TALK_VERSION, stay }));
   socket.on('error', () => socket.destroy());
@@ -87,7 +87,7 @@ class KeeperLink implements AttachedKeeper {
   async #ask(what: string, message: (id: number) => FromTerminal): Promise<LocalNode> {
     if (this.#lost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
     const id = ++this.#orders;
-    const response = deferred<LocalNode>();
+    const response = createDeferred<LocalNode>();
     this.#waiting.set(id, response);
     say(this.#socket, message(id));
     return withTimeout(response.promise, ORDER_MS_MAX, () => {

@@ -3,8 +3,8 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/records.js';
-import { deferred } from '../control-flow.js';
-import { NAME, NAME_RULE } from '../names.js';
+import { createDeferred } from '../control-flow.js';
+import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import type { ClusterConfig } from './config.js';
 import { type KnownNode, KnownNodes } from './known-nodes.js';
 import { NodeProcess } from './node-process.js';
@@ -52,7 +52,7 @@ export class NodeKeeper {
   readonly #logged = new Map<string, string>();
   #stay: boolean;
   #ending = false;
-  readonly #ended = deferred();
+  readonly #ended = createDeferred();
   /** Resolves when it was told to end, and nothing of it is left running. */
   readonly ended = this.#ended.promise;
 
@@ -141,7 +141,7 @@ export class NodeKeeper {
 
   async #add(id: string, wanted: string): Promise<LocalNode> {
     if (this.#ending) throw this.#stopping();
-    if (!NAME.test(id)) throw new ConcordError('INVALID', `a node name must have ${NAME_RULE}`);
+    if (!NAME_PATTERN.test(id)) throw new ConcordError('INVALID', `a node name must have ${NAME_RULE_TEXT}`);
     const known = this.#known.all.find((node) => node.id === id);
     if (known !== undefined) {
       const [code, what] = known.removed

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { ENV_VAR_PREFIX } from '../../protocol/settings.js';
-import { type Deferred, deferred } from '../control-flow.js';
+import { createDeferred, type Deferred } from '../control-flow.js';
 import type { NodeSettings } from './config.js';
 import { KEEPER_FILES, type KnownNodes } from './known-nodes.js';
 import { lastError, openLog } from './log-file.js';
@@ -128,7 +128,7 @@ export class NodeProcess {
     if (this.#retired) throw this.#refusal('STOPPING', 'cannot be started: the local cluster is shutting down');
     if (this.#run !== null && this.#state === 'starting') return this.#run.ready.promise;
     if (this.#run !== null) throw this.#refusal('ALREADY', `is already ${this.#state}`);
-    const run: Run = { child: null, ending: null, error: null, ready: deferred(), ended: deferred() };
+    const run: Run = { child: null, ending: null, error: null, ready: createDeferred(), ended: createDeferred() };
     this.#run = run;
     this.#enter('starting');
     try {

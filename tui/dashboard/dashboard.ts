@@ -9,7 +9,7 @@ import { isLive, nodesInOrder, titleOf } from '../session/selectors.js';
 import { emptyScreen, type ScreenState } from '../session/state.js';
 import { type ScreenClock, Store } from '../session/store.js';
 import { verdictOf } from '../session/verdict.js';
-import { countOrDash, size } from '../spelling.js';
+import { formatCountOrDash, formatSize } from '../spelling.js';
 import { lookOf } from '../view/look.js';
 import { nodeWords } from '../view/node-words.js';
 import { CommitRates, Latencies } from './figures.js';
@@ -69,7 +69,7 @@ export async function runDashboard(watched: Watched, output: NodeJS.WriteStream)
           node: id,
           level: 40,
           time: new Date(clock.wall()).toISOString(),
-          text: `skipped ${size(bytes)} of this node's log: it grows too fast to display`,
+          text: `skipped ${formatSize(bytes)} of this node's log: it grows too fast to display`,
         });
       void tailLog(join(data, 'node.log'), id, ended.signal, (line) => logs.add(line), skipped);
     }
@@ -166,9 +166,9 @@ export function pictureOf(
   const rows = nodes.map((node) => [
     node.id,
     `${node.mark} ${node.word}`,
-    countOrDash(node.term),
-    countOrDash(node.commit),
-    countOrDash(node.lag),
+    formatCountOrDash(node.term),
+    formatCountOrDash(node.commit),
+    formatCountOrDash(node.lag),
     node.leads === null ? '-' : `${node.leads}/${node.holds}`,
     node.faults || node.line,
   ]);

@@ -1,5 +1,5 @@
 /** The logs of all nodes as one: the newest lines, filtered by level and node. Pure. */
-import { timeOfDay } from '../spelling.js';
+import { formatTime } from '../spelling.js';
 import type { LogLine } from './log-tail.js';
 
 /** Lines kept, so that another filter has something to show. */
@@ -46,7 +46,7 @@ export class LogView {
       .filter((line) => line.level >= least && (this.#node === '' || line.node === this.#node))
       .map(
         ({ time, node, level, text }) =>
-          `${timeOfDay(Date.parse(time))} ${node} ${level >= 50 ? 'ERROR ' : level >= 40 ? 'warning ' : ''}${text}`,
+          `${formatTime(Date.parse(time))} ${node} ${level >= 50 ? 'ERROR ' : level >= 40 ? 'warning ' : ''}${text}`,
       );
   }
 }

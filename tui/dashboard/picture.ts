@@ -1,7 +1,7 @@
 /** The dashboard as blessed draws it: charts, tables and logs for the size that there is. */
 import blessed from 'blessed';
 import contrib from 'blessed-contrib';
-import { count } from '../spelling.js';
+import { formatCount } from '../spelling.js';
 import { cutTo, fitTo } from '../terminal/cells.js';
 import { stopForeground } from '../terminal/environment.js';
 import { sanitize } from '../terminal/sanitize.js';
@@ -223,11 +223,11 @@ export type Bar = readonly [name: string, value: number];
 /** The greatest fills its row. One that is not 0 can be seen. */
 export function barRows(bars: readonly Bar[], width: number, block: string): string[] {
   const names = Math.max(...bars.map(([name]) => name.length));
-  const counts = Math.max(...bars.map(([, value]) => count(value).length));
+  const counts = Math.max(...bars.map(([, value]) => formatCount(value).length));
   const room = Math.max(1, width - names - counts - 2);
   const most = Math.max(1, ...bars.map(([, value]) => value));
   return bars.map(([name, value]) => {
     const bar = block.repeat(Math.ceil((room * value) / most));
-    return `${name.padEnd(names)} ${bar.padEnd(room)} ${count(value).padStart(counts)}`;
+    return `${name.padEnd(names)} ${bar.padEnd(room)} ${formatCount(value).padStart(counts)}`;
   });
 }

@@ -1,6 +1,6 @@
 /** What `doctor` reports about certificate files, a change of CA and the users' secrets. Pure. */
 import { findLockedOutUsers, joinNames } from '../../protocol/tls/authorities.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import {
   type AuthoritySurvey,
   describeAuthority,
@@ -30,7 +30,7 @@ function lockoutFindings({ nodes, users }: AuthoritySurvey): Finding[] {
   const affected = nodes.map(({ id, served }) => ({ id, names: findLockedOutUsers(served, users) }));
   const names = [...new Set(affected.flatMap(({ names }) => names))];
   if (names.length === 0) return [];
-  const ids = listOf(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));
+  const ids = formatList(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));
   return [
     warning(
       `the login secrets of ${joinNames(names)} are for another CA than the certificate of ${ids}, so these users cannot connect there`,
@@ -49,7 +49,7 @@ function changeReport(survey: AuthoritySurvey, next: string): AuthorityReport {
     const mend = isOwn
       ? 'run `concord certs renew` again'
       : 'add the new CA to the `ca` file of those nodes before any node gets a certificate signed by it';
-    findings.push(warning(`the new CA ${name} is not trusted by ${listOf(late)}`, mend));
+    findings.push(warning(`the new CA ${name} is not trusted by ${formatList(late)}`, mend));
   }
   if (unready.length > 0)
     findings.push(
@@ -58,7 +58,7 @@ function changeReport(survey: AuthoritySurvey, next: string): AuthorityReport {
         'run `concord user NAME secret` for each user, and give their clients the new secret in addition to the current one',
       ),
     );
-  const waiting = listOf(survey.nodes.filter(({ served }) => !served.includes(next)).map(({ id }) => id));
+  const waiting = formatList(survey.nodes.filter(({ served }) => !served.includes(next)).map(({ id }) => id));
   const step = isOwn ? 'run `concord certs renew --yes`' : `install certificates signed by it on ${waiting}`;
   const note = `all users have a secret for the new CA ${name}; once their clients have the new secrets, ${step}`;
   return { findings, notes: findings.length === 0 ? [note] : [] };

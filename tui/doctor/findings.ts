@@ -2,7 +2,7 @@
 
 import { mendableOf, RENEW } from '../session/problems.js';
 import type { Survey } from '../session/survey.js';
-import { latency, size } from '../spelling.js';
+import { formatLatency, formatSize } from '../spelling.js';
 
 /** `error`: something does not work. `warning`: it works, and should be looked at. */
 export interface Finding {
@@ -91,7 +91,7 @@ function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: n
   const warn = (what: string, mend: string) => findings.push(warning(what, mend));
   if (free < wanted)
     warn(
-      `low disk space for ${folder}: ${size(free)} of ${size(total)} free, but the Raft logs alone can take ${size(wanted)}`,
+      `low disk space for ${folder}: ${formatSize(free)} of ${formatSize(total)} free, but the Raft logs alone can take ${formatSize(wanted)}`,
       'free or add disk space, or lower log_budget; do not delete anything inside the data directory',
     );
   if (kind === 'network') warn(`${folder} is on a network file system`, elsewhere);
@@ -101,7 +101,7 @@ function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: n
     warn(`disk latency was not measured: this user cannot write to ${folder}`, 'run `sudo concord doctor`');
   else if (sync > SYNC_MS_MAX)
     warn(
-      `slow disk: the median fsync takes ${latency(sync)}, and every command waits for an fsync`,
+      `slow disk: the median fsync takes ${formatLatency(sync)}, and every command waits for an fsync`,
       'check what else writes to this disk, or move the data directory to a local SSD',
     );
   return findings;
@@ -110,7 +110,7 @@ function diskFindings({ folder, free, total, kind, syncs }: DiskFacts, wanted: n
 function memoryFindings({ file, nodes, settings, memory }: MachineFacts): Finding[] {
   const wanted = nodes.length * (settings.memory_budget + NODE_BYTES);
   if (wanted <= memory) return [];
-  const what = `with the current memory_budget, the nodes on this machine can use ${size(wanted)} of memory, but it has only ${size(memory)}`;
+  const what = `with the current memory_budget, the nodes on this machine can use ${formatSize(wanted)} of memory, but it has only ${formatSize(memory)}`;
   return [warning(what, `lower memory_budget in ${file}`)];
 }
 
@@ -146,7 +146,7 @@ export function clusterFindings(found: Survey, syncs: ReadonlyMap<string, number
       .filter(([, seconds]) => seconds > RARE_SYNC_SECONDS_MAX)
       .map(([id, seconds]) =>
         warning(
-          `slow disk on ${id}: p99 fsync latency is at least ${latency(seconds * 1000)}`,
+          `slow disk on ${id}: p99 fsync latency is at least ${formatLatency(seconds * 1000)}`,
           "check what else writes to the node's disk, or move its data directory to a local SSD",
         ),
       ),

@@ -13,7 +13,7 @@ import { configFile, dataFolder } from '../cluster/locate.js';
 import { httpAddress, refuseTakenPort } from '../cluster/ports.js';
 import { tryOr } from '../control-flow.js';
 import { readOwnNode } from '../own-node.js';
-import { procText } from '../proc-text.js';
+import { readProcFile } from '../proc-text.js';
 import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
 
 const run = promisify(execFile);
@@ -116,7 +116,7 @@ async function nodeFacts(id: string, data: string, addresses: readonly string[],
 
 /** How many files a process may open; null when nobody says so. */
 function filesOf(pid: number): number | null {
-  const limit = /^Max open files +(\d+)/m.exec(procText(`${pid}/limits`))?.[1];
+  const limit = /^Max open files +(\d+)/m.exec(readProcFile(`${pid}/limits`))?.[1];
   return limit === undefined ? null : Number(limit);
 }
 

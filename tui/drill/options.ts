@@ -1,6 +1,6 @@
 /** The subcommand `concord drill` and its options. */
 import { Command } from 'commander';
-import { addOptions } from '../options.js';
+import { addGlobalOptions } from '../options.js';
 
 /** What `drill` is told besides the shell's own options. */
 export interface DrillOptions {
@@ -20,7 +20,7 @@ export function drillCommand(): Command {
     .option('--junit <file>', 'write the results to this file as JUnit XML')
     .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
     .addHelpText('after', `\n${HELP}`);
-  return addOptions(command);
+  return addGlobalOptions(command);
 }
 
 const HELP = [

@@ -7,7 +7,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { parseQuantity } from '../../protocol/quantity.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
-import { NAME, NAME_RULE } from '../names.js';
+import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import { readLiteral } from './json.js';
 import type { Token } from './lex.js';
 import { COUNT_MAX, DAY_MS, DURATION_MS_MAX, PERMITS_MAX, SPAN_MS_MAX, WAIT_MS_MAX } from './limits.js';
@@ -162,8 +162,8 @@ function readFilePath(token: Token, name: string): string {
 
 function readNewcomer(token: Token, name: string): string {
   const text = readText(token, name);
-  if (NAME.test(text) || isAddress(text)) return text;
-  throw usageError(`expected a host:port address or a node ID (${NAME_RULE})`, token.start);
+  if (NAME_PATTERN.test(text) || isAddress(text)) return text;
+  throw usageError(`expected a host:port address or a node ID (${NAME_RULE_TEXT})`, token.start);
 }
 
 function readFenceToken(token: Token, name: string): Fence {

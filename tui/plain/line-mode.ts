@@ -4,8 +4,8 @@ import { debounceSignal } from '../../protocol/signal-echoes.js';
 import type { FaultsTaken } from '../cluster/types.js';
 import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
-import { someOf } from '../names.js';
-import { faultsOf, type ShellOptions } from '../options.js';
+import { formatNames } from '../names.js';
+import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { Context } from '../session/call.js';
 import { Terminal } from '../session/terminal.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
@@ -15,7 +15,7 @@ import { runLines } from './run-lines.js';
 import { standardError, standardOutput } from './standard-streams.js';
 
 /** Runs the lines of standard input. Resolves with the exit code. */
-export function runInput(options: ShellOptions): Promise<number> {
+export function runInput(options: GlobalOptions): Promise<number> {
   const terminal = terminalOf(options);
   // The nodes start before the first line has arrived.
   terminal.open();
@@ -24,25 +24,25 @@ export function runInput(options: ShellOptions): Promise<number> {
 }
 
 /** Runs these lines. The cluster is opened only if one of them needs it. */
-export function runGiven(lines: readonly string[], options: ShellOptions): Promise<number> {
+export function runGiven(lines: readonly string[], options: GlobalOptions): Promise<number> {
   return runOn(terminalOf(options), lines, options, { interactive: false, input: process.stdin });
 }
 
 /** The terminal that the options ask for. If they ask for no faults its nodes take `faults`. */
-export function terminalOf(options: ShellOptions, faults?: FaultsTaken): Terminal {
-  const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, allowed } = options;
-  const taken = faultsOf(options) ?? faults;
+export function terminalOf(options: GlobalOptions, faults?: FaultsTaken): Terminal {
+  const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
+  const taken = faultModeOf(options) ?? faults;
   return new Terminal({
     ...{ connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout_ms: timeout },
     ...(taken === undefined ? {} : { faults: taken }),
-    ...(allowed === undefined ? {} : { allowed_ms: allowed }),
+    ...(explicitTimeout === undefined ? {} : { allowed_ms: explicitTimeout }),
   });
 }
 
 async function runOn(
   terminal: Terminal,
   lines: Iterable<string> | AsyncIterable<string>,
-  options: ShellOptions,
+  options: GlobalOptions,
   { interactive, input }: { readonly interactive: boolean; readonly input: Readable | null },
 ): Promise<number> {
   const notes = standardError();
@@ -62,7 +62,7 @@ async function runOn(
   const stopped = interactive ? terminal.stops : [];
   try {
     await terminal.leave();
-    if (stopped.length > 0) await notes.line(`stopped ${someOf(stopped)}`);
+    if (stopped.length > 0) await notes.line(`stopped ${formatNames(stopped)}`);
   } catch (error) {
     await notes.line(`cleanup on exit failed: ${(error as Error).message}`);
     return Math.max(code, EXIT.failed);
@@ -71,7 +71,7 @@ async function runOn(
 }
 
 /** Where words read and write bytes. Bytes are not written among JSON objects, nor to a terminal, which might take them for commands. */
-function streamsOf({ json }: ShellOptions, input: Readable | null): Pick<Context, 'streams'> {
+function streamsOf({ json }: GlobalOptions, input: Readable | null): Pick<Context, 'streams'> {
   let left = input;
   const take = () => {
     const taken = left;

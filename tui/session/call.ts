@@ -6,7 +6,7 @@ import { type Fence, formatFence } from '../../protocol/fence.js';
 import type { Keeper } from '../cluster/types.js';
 import { WAIT_MS_MAX } from '../grammar/limits.js';
 import { nearest } from '../grammar/nearest.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import { firstStart } from './first-start.js';
 import type { Common } from './login.js';
 import type { OwnLocks } from './own-locks.js';
@@ -284,7 +284,7 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
   const ids = nodes
     .map((node) => node.id)
     .filter((known) => known !== '')
-    .sort(inOrder);
+    .sort(compareNames);
   if (ids.length === 0 || ids.includes(id)) return;
   const suggestion = nearest(id, ids);
   throw new ConcordError('UNKNOWN_NODE', `unknown node ${id}; the nodes are ${ids.join(', ')}`, {

@@ -1,7 +1,7 @@
 /** What happened, in sentences: the lines of the feed, derived from two states of the screen that follow each other. */
 import { ownValue } from '../../protocol/records.js';
-import { inOrder, listOf } from '../names.js';
-import { size, some, spell } from '../spelling.js';
+import { compareNames, formatList } from '../names.js';
+import { formatDuration, formatSize, pluralize } from '../spelling.js';
 import { faultWords, repairText } from './faults.js';
 import { groupsOf } from './groups.js';
 import { reasonOf } from './integrity.js';
@@ -89,7 +89,7 @@ function waits(before: ScreenState, after: ScreenState): NewEvent[] {
       const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
       const verb = waiting === 1 ? 'is waiting' : 'are waiting';
       return {
-        ...event('warn', `${listOf([...queue, ...more])} ${verb} for the lock ${name}, which you hold`),
+        ...event('warn', `${formatList([...queue, ...more])} ${verb} for the lock ${name}, which you hold`),
         cause: `wait ${name}`,
       };
     });
@@ -152,13 +152,13 @@ function copies(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[]
   });
   if (fresh.length > 0) {
     const bytes = fresh.reduce((sum, one) => sum + one.bytes, 0);
-    const cost = `${size(bytes)} in ${spell(Math.max(...fresh.map(({ ms }) => ms)))}`;
-    const text = `${id} was far behind and installed a snapshot of ${some(fresh.length, 'group')}: ${cost}`;
+    const cost = `${formatSize(bytes)} in ${formatDuration(Math.max(...fresh.map(({ ms }) => ms)))}`;
+    const text = `${id} was far behind and installed a snapshot of ${pluralize(fresh.length, 'group')}: ${cost}`;
     return [{ ...event('good', text), cause }];
   }
   const getting = ids.filter((group) => groups[group]?.installing && !known[group]?.installing);
   if (getting.length === 0) return [];
-  const text = `${id} is far behind and is receiving a snapshot of ${some(getting.length, 'group')}`;
+  const text = `${id} is far behind and is receiving a snapshot of ${pluralize(getting.length, 'group')}`;
   return [{ ...event('process', text), cause }];
 }
 
@@ -188,11 +188,11 @@ export function withEvent(feed: readonly FeedEvent[], event: NewEvent, id: numbe
 /** Who has come to lead which group: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
 function leadsText(leads: Readonly<Record<string, string>>): string {
   const groups = Object.keys(leads);
-  const leaders = [...new Set(Object.values(leads))].sort(inOrder);
+  const leaders = [...new Set(Object.values(leads))].sort(compareNames);
   return leaders
     .map((leader) => {
       const own = groups.filter((group) => leads[group] === leader);
-      return `${leader} took over ${own.length === 1 ? own[0] : some(own.length, 'group')}`;
+      return `${leader} took over ${own.length === 1 ? own[0] : pluralize(own.length, 'group')}`;
     })
     .join(', ');
 }

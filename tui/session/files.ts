@@ -1,6 +1,6 @@
 /** The files that the leader of `c` tells of: those that were put last, and which nodes have them. Pure. */
 import { ownValue } from '../../protocol/records.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import { tellerOf } from './locks.js';
 import { isLive } from './selectors.js';
 import type { ScreenState } from './state.js';
@@ -24,9 +24,9 @@ export function filesOf(state: ScreenState): FileRow[] {
   };
   return (tellerOf(state, 'files')?.told.files ?? [])
     .map(({ path, size, on, missing }) => {
-      const lacking = [...missing].sort(inOrder);
+      const lacking = [...missing].sort(compareNames);
       const away = lacking.filter((id) => !isThere(id));
-      return { path, size, on: [...on].sort(inOrder), coming: lacking.filter(isThere), away };
+      return { path, size, on: [...on].sort(compareNames), coming: lacking.filter(isThere), away };
     })
     .sort((a, b) => Number(b.away.length + b.coming.length > 0) - Number(a.away.length + a.coming.length > 0));
 }

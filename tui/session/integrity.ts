@@ -1,6 +1,6 @@
 /** Describes stopped replicas and replicas that differ, with the remedy for each. Pure. */
 import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 
 /** Something that is not as it should be. */
 export interface Problem {
@@ -35,14 +35,14 @@ function stopProblems(group: string, replicas: Replicas): Problem[] {
     byReason.set(reason, { stop: state.stopped, nodes: [...(byReason.get(reason)?.nodes ?? []), id] });
   }
   return [...byReason].map(([reason, { stop, nodes }]): Problem => {
-    const what = `${group} is stopped on ${listOf(nodes)}: ${reason}`;
+    const what = `${group} is stopped on ${formatList(nodes)}: ${reason}`;
     const hasSource = replicas.some(({ state }) => state.stopped === undefined);
     if (hasSource)
       return { what: `${what}; a rebuild is pending`, mend: `wait for the automatic rebuild, and ${REPORT}` };
     if (stop.cause !== 'entry')
       return { what, mend: `keep the data directories, ${REPORT}, and run a release that fixes it`, stops: true };
     // A replica that is down may have applied the entry. Then a rebuild loses nothing, but a forced skip would.
-    const absent = listOf((replicas[0]?.state.voters ?? []).filter((id) => replicas.every((one) => one.id !== id)));
+    const absent = formatList((replicas[0]?.state.voters ?? []).filter((id) => replicas.every((one) => one.id !== id)));
     if (absent !== '')
       return { what: `${what}; start ${absent} first`, mend: `start ${absent}, and run \`health\` again`, stops: true };
     const skip = `\`skip ${group} ${stop.index}\``;
@@ -70,11 +70,11 @@ function differenceProblems(group: string, replicas: Replicas): Problem[] {
   const where = `at entry ${index}, in ${tables.join(', ')}`;
   const [target] = majority;
   if (target === undefined) {
-    const what = `the replicas of ${group} on ${listOf(nodes)} differ ${where}, and no majority agrees`;
+    const what = `the replicas of ${group} on ${formatList(nodes)} differ ${where}, and no majority agrees`;
     const mend = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${REPORT}`;
     return [{ what, mend }];
   }
-  const what = `the replica of ${group} on ${listOf(nodes)} differs from ${listOf(majority)} ${where}`;
+  const what = `the replica of ${group} on ${formatList(nodes)} differs from ${formatList(majority)} ${where}`;
   const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
   if (leader === undefined) return [{ what, mend: `wait for the automatic rebuild, and ${REPORT}` }];
   const transfer = `\`transfer ${target} --group ${group}\``;

@@ -1,7 +1,7 @@
 /** What leaving does to others: the last terminal stops the local nodes, and programs may be connected to them. */
 import { ownValue } from '../../protocol/records.js';
-import { someOf } from '../names.js';
-import { some } from '../spelling.js';
+import { formatNames } from '../names.js';
+import { pluralize } from '../spelling.js';
 import { isLive } from './selectors.js';
 import type { ScreenState } from './state.js';
 
@@ -9,8 +9,8 @@ import type { ScreenState } from './state.js';
 export function leavingQuestion(state: ScreenState, stops: readonly string[]): string | null {
   const others = othersOn(state, stops);
   if (others === 0) return null;
-  const programs = others === 1 ? '1 other client is' : `${some(others, 'other client')} are`;
-  return `Quitting stops ${someOf(stops)}, and ${programs} still connected. Quit anyway?`;
+  const programs = others === 1 ? '1 other client is' : `${pluralize(others, 'other client')} are`;
+  return `Quitting stops ${formatNames(stops)}, and ${programs} still connected. Quit anyway?`;
 }
 
 /** Programs besides this terminal, as far as the nodes have told: each is connected to one node at least, most to all. */

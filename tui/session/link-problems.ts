@@ -3,7 +3,7 @@
  * stopped, so the advice to start or remove one needs evidence that its process is gone. Pure.
  */
 import type { LinkFailure } from '../../protocol/node-state.js';
-import { listOf, someOf } from '../names.js';
+import { formatList, formatNames } from '../names.js';
 import type { Problem } from './integrity.js';
 import { absentFor, isUp, type Survey, type Surveyed } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
@@ -93,7 +93,7 @@ export function quorumAdvice(found: Survey): string {
   const absent = found.members.filter((member) => !isUp(member));
   const safe = 'no acknowledged data is lost';
   if (absent.length === 0) return `restore the connections between the nodes, and check their disks: ${safe}`;
-  const restore = `restore contact with ${listOf(absent.map(({ id }) => id))}: ${safe}`;
+  const restore = `restore contact with ${formatList(absent.map(({ id }) => id))}: ${safe}`;
   const causes = absent.map(({ id }) => reportsOn(found, id)[0]?.cause);
   if (causes.every((cause) => cause === 'certificate')) return restore;
   const areStopped = absent.every(({ hasProcess }, i) => hasProcess === false || causes[i] === 'refused');
@@ -117,7 +117,7 @@ function describeReports(reports: readonly Report[]): string {
   return reports
     .filter((report, i) => report.cause !== reports[i - 1]?.cause)
     .map(({ cause, address, message }) => {
-      const nodes = listOf(reports.filter((other) => other.cause === cause).map(({ by }) => by));
+      const nodes = formatList(reports.filter((other) => other.cause === cause).map(({ by }) => by));
       return `${nodes} cannot connect to ${address} (${cause === 'dns' ? 'DNS' : cause.replace('_', ' ')}: ${message})`;
     })
     .join('; ');
@@ -133,12 +133,12 @@ export function uncheckedGroups(found: Survey): string[] {
 export function uncheckedProblems(found: Survey): Problem[] {
   const groups = uncheckedGroups(found);
   if (groups.length === 0 || found.members.every(isUp)) return [];
-  const unreachable = listOf(found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id));
+  const unreachable = formatList(found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id));
   return [{ what: describeUnchecked(groups), mend: `check again when this client can reach ${unreachable}` }];
 }
 
 function describeUnchecked(groups: readonly string[]): string {
-  return `${someOf(groups)}: availability is unknown, because no reachable node has a replica`;
+  return `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`;
 }
 
 /** Notes on members that work although this client cannot reach them. */

@@ -1,7 +1,7 @@
 /** Whoever waits for a lock is told who holds it, and its own place in line. */
 import type { Cluster } from '../../protocol/client/types.js';
 import { escapeHidden } from '../grammar/write.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import type { Call } from './call.js';
 import { type Found, findLock } from './lock-pages.js';
 
@@ -17,7 +17,7 @@ function placeText({ lock, holders, queue }: Found, session: number, owner: numb
   const name = escapeHidden(lock);
   return names.length === 0
     ? `${name} will be free soon, and ${line}`
-    : `${listOf(names)} ${names.length === 1 ? 'holds' : 'hold'} ${name}, and ${line}`;
+    : `${formatList(names)} ${names.length === 1 ? 'holds' : 'hold'} ${name}, and ${line}`;
 }
 
 /** What `taking` comes to; while it waits for one of the locks, the command tells who is before it. */

@@ -1,7 +1,7 @@
 /** What is told of a node that went away, and of one that came back: a sentence that grows with what follows. Pure. */
 import { ownValue } from '../../protocol/records.js';
-import { listOf } from '../names.js';
-import { some, spell } from '../spelling.js';
+import { formatList } from '../names.js';
+import { formatDuration, pluralize } from '../spelling.js';
 import { groupsOf } from './groups.js';
 import { safetyOf } from './safety.js';
 import { isLive, isPartitioned, nodesInOrder } from './selectors.js';
@@ -32,9 +32,9 @@ function awayText(state: ScreenState, node: NodeView, outage: Outage): string {
   // Of what goes on where nobody can be heard nothing is known.
   if (head === '' || !nodesInOrder(state).some((one) => isLive(state, one))) return head;
   const { led, taken } = outage;
-  const work = led.length === 1 ? 'group' : some(led.length, 'group');
+  const work = led.length === 1 ? 'group' : pluralize(led.length, 'group');
   if (taken !== null) {
-    const over = `${listOf(taken.by)} took over its ${work} within ${tenths(taken.ms)}`;
+    const over = `${formatList(taken.by)} took over its ${work} within ${tenths(taken.ms)}`;
     return taken.by.length === 0 ? head : `${head}. ${over}`;
   }
   const { level, groups } = safetyOf(state);
@@ -44,7 +44,7 @@ function awayText(state: ScreenState, node: NodeView, outage: Outage): string {
 
 /** Rounded up: neither end is known better. */
 function tenths(ms: number): string {
-  return spell(Math.ceil((ms + 1) / 100) * 100);
+  return formatDuration(Math.ceil((ms + 1) / 100) * 100);
 }
 
 function headOf(state: ScreenState, node: NodeView, { why }: Outage): string {

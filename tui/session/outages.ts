@@ -1,6 +1,6 @@
 /** Nodes that went away: what they led then, who took that over and how fast, and when they were whole again. Pure. */
 import { ownValue } from '../../protocol/records.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import { groupOf, isCutOff } from './groups.js';
 import { absenceOf } from './selectors.js';
 import type { Away, NodeView, Outage, Outages, ScreenState } from './state.js';
@@ -62,7 +62,7 @@ function takenOver(state: ScreenState, id: string, { led, at }: Outage): Outage[
     if (leader !== id) by.add(leader);
     last = Math.max(last, since);
   }
-  return { by: [...by].sort(inOrder), ms: last - at };
+  return { by: [...by].sort(compareNames), ms: last - at };
 }
 
 function changed(outage: Outage, change: Omit<Outage, 'at' | 'led'>): Outage {

@@ -1,6 +1,6 @@
 /** Everything that is not as it should be, as a survey found it: what `health` and `status` say. */
-import { someOf } from '../names.js';
-import { spell } from '../spelling.js';
+import { formatNames } from '../names.js';
+import { formatDuration } from '../spelling.js';
 import { faultWords, repairText } from './faults.js';
 import type { Problem } from './integrity.js';
 import { integrityProblems } from './integrity.js';
@@ -42,10 +42,10 @@ function clockProblems({ members }: Survey): Problem[] {
   const told = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
   const one = told.find(({ agreed }) => agreed) ?? told[0];
   return Object.entries(one?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
-    const way = `${spell(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
+    const way = `${formatDuration(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
     const what = one?.agreed
       ? `the clock of ${id} is ${way}: synchronize it`
-      : `the clocks of ${id} and ${one?.id} are ${spell(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
+      : `the clocks of ${id} and ${one?.id} are ${formatDuration(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
     return { what, mend: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
   });
 }
@@ -93,10 +93,10 @@ function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[]
       `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
     );
   else if (stray.length > 0)
-    add(`${id} has no contact with the leader of ${someOf(stray)}`, `check that the other nodes can reach ${id}`);
+    add(`${id} has no contact with the leader of ${formatNames(stray)}`, `check that the other nodes can reach ${id}`);
   if (behind.length > 0)
     add(
-      `${id} is far behind and is receiving a snapshot of ${someOf(behind)}`,
+      `${id} is far behind and is receiving a snapshot of ${formatNames(behind)}`,
       `no action needed: ${id} catches up automatically`,
     );
   if (space !== 'ok')
@@ -138,7 +138,7 @@ function groupProblems(
   const risk = riskOf(fragile, [...up], found.groups.length);
   return [
     ...[...wrong].map(([what, groups]) => ({
-      what: `${someOf(groups)}: ${what}`,
+      what: `${formatNames(groups)}: ${what}`,
       mend: quorumAdvice(found),
       stops: true as const,
     })),

@@ -1,6 +1,6 @@
 /** What a further failure would stop, in few words however many groups there are. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { inOrder, someOf } from '../names.js';
+import { compareNames, formatNames } from '../names.js';
 
 /** A group, and the voters of whom each alone would stop it by failing. */
 export interface Fragile {
@@ -37,7 +37,7 @@ export function riskOf(fragile: readonly Fragile[], alive: readonly string[], to
   const counted = others.slice(0, LOSSES_MAX).map(({ nodes, groups }) => `${anyOf(nodes)} stops ${groups.length}`);
   const next = others[LOSSES_MAX];
   const rest = next === undefined ? [] : [`others stop up to ${next.groups.length}`];
-  const names = brief ? '' : ` (${someOf(worst.groups)})`;
+  const names = brief ? '' : ` (${formatNames(worst.groups)})`;
   return [`losing ${anyOf(worst.nodes)} stops ${worst.groups.length} groups${names}`, ...counted, ...rest].join(', ');
 }
 
@@ -45,12 +45,12 @@ export function riskOf(fragile: readonly Fragile[], alive: readonly string[], to
 export function nameGroups(ids: readonly string[], total: number, brief = false): string {
   if (ids.length > PURPOSES_MAX) {
     if (ids.length === total) return `all ${total} groups`;
-    return brief ? `${ids.length} groups` : `${ids.length} groups (${someOf(ids)})`;
+    return brief ? `${ids.length} groups` : `${ids.length} groups (${formatNames(ids)})`;
   }
   if (brief) return `${ids.length === 1 ? 'group' : 'groups'} ${ids.join(' ')}`;
   const shards = ids.filter((id) => id !== COORDINATION_GROUP);
   const coordination = shards.length < ids.length ? [`locks (${COORDINATION_GROUP})`] : [];
-  return [...coordination, ...(shards.length > 0 ? [`queues (${someOf(shards)})`] : [])].join(', ');
+  return [...coordination, ...(shards.length > 0 ? [`queues (${formatNames(shards)})`] : [])].join(', ');
 }
 
 /** The worst first. */
@@ -59,7 +59,7 @@ function risksOf(fragile: readonly Fragile[]): Risk[] {
   for (const { id, critical } of fragile)
     for (const node of critical) stopped.set(node, [...(stopped.get(node) ?? []), id]);
   const risks = new Map<string, Risk>();
-  for (const [node, groups] of [...stopped].sort(([a], [b]) => inOrder(a, b))) {
+  for (const [node, groups] of [...stopped].sort(([a], [b]) => compareNames(a, b))) {
     const same = risks.get(groups.join());
     if (same === undefined) risks.set(groups.join(), { nodes: [node], groups });
     else same.nodes.push(node);
@@ -68,5 +68,5 @@ function risksOf(fragile: readonly Fragile[]): Risk[] {
 }
 
 function anyOf(nodes: readonly string[]): string {
-  return nodes.length === 1 ? nodes.join() : `any of ${someOf(nodes)}`;
+  return nodes.length === 1 ? nodes.join() : `any of ${formatNames(nodes)}`;
 }

@@ -11,7 +11,7 @@ import {
   type NodeAuthorities,
 } from '../../protocol/tls/authorities.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 
 /** How long a member that is down may delay a survey, ms. */
 const ANSWER_MS_MAX = 2000;
@@ -46,7 +46,7 @@ export async function rootsOf(cluster: Cluster): Promise<Roots> {
 /** @throws ConcordError if no node answers, or the user is no operator */
 export async function surveyAuthorities(cluster: Cluster, options?: CallOptions): Promise<AuthoritySurvey> {
   const listing = await listSecrets(cluster, options);
-  const ids = cluster.members.map(({ id }) => id).sort(inOrder);
+  const ids = cluster.members.map(({ id }) => id).sort(compareNames);
   const timeout_ms = Math.min(options?.timeout_ms ?? ANSWER_MS_MAX, ANSWER_MS_MAX);
   const answers = await Promise.allSettled(ids.map((node) => askNode(cluster, { ...options, node, timeout_ms })));
   const answered = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));

@@ -3,7 +3,7 @@
 import type { Observation } from '../../protocol/client/types.js';
 import { needsYes, withYes } from '../grammar/confirm.js';
 import { commandIn, complete, type ParsedCommand, signature } from '../grammar/index.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import type { HistoryFile, ScreenContext } from './context.js';
 import { execute } from './execute.js';
 import { newsText } from './own-locks.js';
@@ -52,7 +52,7 @@ export function screenContext(terminal: Terminal, options: ScreenOptions): Scree
       const nodes = members
         .map((member) => member.id)
         .filter((id) => id !== '')
-        .sort(inOrder);
+        .sort(compareNames);
       return { nodes, groups: terminal.cluster?.groups ?? [], locks: context.locks.names };
     },
     session: () => terminal.cluster?.session ?? { id: 0, state: 'none' },

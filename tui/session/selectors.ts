@@ -3,7 +3,7 @@
 import { routeQueue } from '../../protocol/groups.js';
 import type { Fault, GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import type { Absence, NodeView, ScreenState } from './state.js';
 import { AUTO } from './view.js';
 
@@ -22,7 +22,7 @@ export type Condition =
 
 /** All members in the order of their names, n2 before n10. */
 export function nodesInOrder(state: ScreenState): NodeView[] {
-  return Object.values(state.nodes).sort((a, b) => inOrder(a.id, b.id));
+  return Object.values(state.nodes).sort((a, b) => compareNames(a.id, b.id));
 }
 
 /** What the cluster is called; before a node has told, what this terminal was told to connect to. */

@@ -1,7 +1,7 @@
 /** The commands that took longest within the last hour, as all nodes tell of them. */
 import type { SlowState } from '../../protocol/node-state.js';
 import { describeWait } from '../../protocol/waits.js';
-import { latency } from '../spelling.js';
+import { formatLatency } from '../spelling.js';
 
 /** As many are told as each node keeps. */
 const SLOWEST_MAX = 20;
@@ -13,5 +13,5 @@ export function slowestOf<T extends SlowState>(rows: readonly T[]): T[] {
 
 /** What a command waited for: `the disk of n2 180ms, n1 4.2ms`. */
 export function waitedFor({ waits }: Pick<SlowState, 'waits'>): string {
-  return waits.map((wait) => `${describeWait(wait)} ${latency(wait.ms)}`).join(', ');
+  return waits.map((wait) => `${describeWait(wait)} ${formatLatency(wait.ms)}`).join(', ');
 }

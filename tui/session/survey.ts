@@ -6,7 +6,7 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { ZoneLookup } from '../../protocol/replication.js';
 import type { LocalNode } from '../cluster/types.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import type { Call } from './call.js';
 import { vouchesFor } from './standing.js';
 
@@ -136,7 +136,7 @@ export async function askMembers(call: Call, question: Question): Promise<Asked[
   const local = new Map((keeper?.nodes ?? []).map((one) => [one.id, one]));
   const addresses = new Map([...local.values()].map((one) => [one.id, one.address]));
   for (const member of cluster.members) if (member.id !== '') addresses.set(member.id, member.address);
-  const ids = [...addresses.keys()].sort(inOrder);
+  const ids = [...addresses.keys()].sort(compareNames);
   const connected = new Set(cluster.members.filter((member) => member.connected).map((member) => member.id));
   const answers = await Promise.all(
     ids.map((id) => {

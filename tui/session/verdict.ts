@@ -2,7 +2,7 @@
 
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { listOf, someOf } from '../names.js';
+import { formatList, formatNames } from '../names.js';
 import { groupsOf, isCutOff } from './groups.js';
 import { isStopped } from './integrity.js';
 import { namesIn, riskIn, type Safety, safetyOf, spare } from './safety.js';
@@ -82,10 +82,10 @@ function integrityVerdict(state: ScreenState): Verdict | undefined {
     live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
   const stopped = [...faulty].filter((group) => isStopped(replicasOf(group)));
   if (stopped.length > 0) {
-    const texts = [`: a bug has stopped ${someOf(stopped)}`, ' due to a bug', ''] as const;
+    const texts = [`: a bug has stopped ${formatNames(stopped)}`, ' due to a bug', ''] as const;
     return { level: 'bad', word: 'PARTLY UNAVAILABLE', texts, command: 'health' };
   }
-  const texts = [`, but a replica of ${someOf([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
+  const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
   return { level: 'warn', word: 'AVAILABLE', texts, command: 'health' };
 }
 
@@ -153,7 +153,7 @@ function edgeTexts(
 }
 
 const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
-const namesOf = (nodes: readonly NodeView[]) => listOf(nodes.map(({ id }) => id));
+const namesOf = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
 /** True when any node that fails stops everything: nobody has to know which. */
 function isAllAtRisk(state: ScreenState, { groups }: Safety): boolean {

@@ -1,5 +1,5 @@
 /** Runs a command of the shell that is no word of the terminal, and prints its answer or its error. */
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { Output } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
@@ -9,7 +9,7 @@ import { failed, succeeded } from '../session/execute.js';
 /** Returns the exit code. `text`: the answer for people. `codeOf`: the exit code of an answer, 0 when left out. */
 export async function answered<T>(
   command: string,
-  { json }: Pick<ShellOptions, 'json'>,
+  { json }: Pick<GlobalOptions, 'json'>,
   out: Output,
   run: () => Promise<T>,
   text: (result: T) => string,
@@ -29,7 +29,7 @@ export async function answered<T>(
 export async function reportFailure(
   command: string,
   error: unknown,
-  { json }: Pick<ShellOptions, 'json'>,
+  { json }: Pick<GlobalOptions, 'json'>,
   out: Output,
 ): Promise<number> {
   const reply = failed(command, error, null);

@@ -12,7 +12,7 @@ import { runBatch } from '../batch/run-batch.js';
 import type { Mistake } from '../batch/source.js';
 import { Sessions, targetInWords, targetOf } from '../batch/target.js';
 import { delay } from '../control-flow.js';
-import { type ShellOptions, withAddresses } from '../options.js';
+import { type GlobalOptions, resolveAddresses } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { onInterrupt } from '../plain/line-mode.js';
 import { renderText } from '../plain/render.js';
@@ -29,7 +29,7 @@ export const clock: Clock = { now: () => performance.now(), sleep: delay };
 /** Reads batches and runs them one after the other. Resolves with the exit code. */
 export async function runFiles(
   files: readonly string[],
-  options: ShellOptions & Partial<BatchOptions>,
+  options: GlobalOptions & Partial<BatchOptions>,
 ): Promise<number> {
   const { set, check } = { ...BATCH_DEFAULTS, ...options };
   const [out, notes] = [standardOutput(), standardError()];
@@ -60,7 +60,7 @@ export async function runFiles(
   return code;
 }
 
-async function tellChecked(batch: Batch, options: ShellOptions): Promise<number> {
+async function tellChecked(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, notes] = [standardOutput(), standardError()];
   const clients = batch.clients.length;
   const steps = countSteps(batch);
@@ -71,9 +71,9 @@ async function tellChecked(batch: Batch, options: ShellOptions): Promise<number>
   return EXIT.ok;
 }
 
-async function run(batch: Batch, options: ShellOptions): Promise<number> {
+async function run(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, notes] = [standardOutput(), standardError()];
-  const target = targetOf(batch.target, await withAddresses(options, batch.target.kind === 'local'));
+  const target = targetOf(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
   const style = styleOf(process.stdout, options.ascii);
   const { interrupt, hurry, stopListening } = interruptions();
   const sessions = sessionsOf(batch, target, options);
@@ -120,7 +120,7 @@ export function interruptions(): { interrupt: AbortSignal; hurry: AbortSignal; s
 }
 
 /** Sessions for the clients of a batch, and for others. */
-export function sessionsOf(batch: Batch, target: Target, options: ShellOptions): Sessions {
+export function sessionsOf(batch: Batch, target: Target, options: GlobalOptions): Sessions {
   const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
   return new Sessions(target, options, (client) => ttls.get(client) ?? null);
 }

@@ -1,13 +1,13 @@
 /** `concord bench` from the shell: its outputs and its interruption. */
 import { bench } from '../bench/bench.js';
 import type { BenchKind } from '../bench/options.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt } from '../plain/line-mode.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 
 /** Runs a bench. The first interruption ends it cleanly, the next one at once. */
-export async function runBench(kind: BenchKind, options: ShellOptions): Promise<number> {
+export async function runBench(kind: BenchKind, options: GlobalOptions): Promise<number> {
   const interruption = new AbortController();
   const stop = onInterrupt(() => {
     if (interruption.signal.aborted) process.exit(EXIT.interrupted);

@@ -1,6 +1,6 @@
 /** `concord dashboard` from the shell. */
 import { runDashboard } from '../dashboard/dashboard.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt, terminalOf } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
@@ -8,7 +8,7 @@ import { clock, hasUnicode } from '../terminal/environment.js';
 import { complained } from './answered.js';
 
 /** Shows the dashboard until it is left. Resolves with the exit code. */
-export async function runOnDashboard(options: ShellOptions): Promise<number> {
+export async function runOnDashboard(options: GlobalOptions): Promise<number> {
   if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
     await standardError().line(
       'error: the dashboard requires an interactive terminal; for plain text, use `concord status` and `concord metrics`',

@@ -8,7 +8,7 @@ import { clusterFindings, error, type Finding, type MachineFacts, machineFinding
 import { hasProcess, hasSystemd, lacksIdentity, localMachine, ownMachine, type Running } from '../doctor/machine.js';
 import { membershipFindings, type OwnProcess, unreachableFinding, withOwnProcess } from '../doctor/own-process.js';
 import { escapeHidden } from '../grammar/write.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../own-node.js';
 import { EXIT } from '../plain/exit-code.js';
 import { terminalOf } from '../plain/line-mode.js';
@@ -35,7 +35,7 @@ interface Diagnosis {
 }
 
 /** Says what is wrong and how to mend it. Resolves with 0 when all is well, 1 when something should be looked at, 3 when something does not work. */
-export function runDoctor(options: ShellOptions): Promise<number> {
+export function runDoctor(options: GlobalOptions): Promise<number> {
   return answered('doctor', options, standardOutput(), () => diagnose(options), textOf, codeOf);
 }
 
@@ -45,7 +45,7 @@ function codeOf({ healthy, findings }: Diagnosis): number {
 }
 
 /** @throws ConcordError when there is nothing to look at */
-async function diagnose(options: ShellOptions): Promise<Diagnosis> {
+async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   const { connect, temp, config, data } = options;
   if (temp) throw new ConcordError('USAGE', 'doctor checks an existing cluster, so it does not accept --temp');
   const isOwn = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
@@ -95,7 +95,7 @@ const NOT_ASKED: Asked = {
   running: new Map(),
 };
 
-async function askCluster(options: ShellOptions, own: OwnProcess | null = null): Promise<Asked> {
+async function askCluster(options: GlobalOptions, own: OwnProcess | null = null): Promise<Asked> {
   const terminal = terminalOf(options);
   try {
     const call = new Call(

@@ -21,7 +21,7 @@ import {
 } from '../drill/report.js';
 import { runDrill } from '../drill/run-drill.js';
 import { Witness } from '../drill/witness.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { renderJson } from '../plain/render.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
@@ -39,7 +39,7 @@ const WITNESS = 'witness';
 const TIME_WIDTH = 8;
 
 /** Plays drills one after the other. Resolves with the exit code. */
-export async function runDrills(files: readonly string[], options: ShellOptions & DrillOptions): Promise<number> {
+export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, notes] = [standardOutput(), standardError()];
   const tell = async (error: unknown, file: string): Promise<number> => {
     const reply = failed(`drill ${file}`, error, null);
@@ -94,7 +94,7 @@ export async function runDrills(files: readonly string[], options: ShellOptions 
 /** Plays a drill on its cluster; null when it was interrupted. @throws ConcordError */
 async function play(
   batch: Batch,
-  options: ShellOptions,
+  options: GlobalOptions,
   interrupt: AbortSignal,
   hurry: AbortSignal,
 ): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {

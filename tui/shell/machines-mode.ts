@@ -5,14 +5,14 @@ import { createInvitation, formatInvitation, formatJoinInstructions } from '../.
 import { ConcordError } from '../../protocol/errors.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { rootsOf } from '../session/roots.js';
 import { answered } from './answered.js';
 
 /** Prints an invitation, good for an hour. */
-export async function runInvite(options: ShellOptions): Promise<number> {
+export async function runInvite(options: GlobalOptions): Promise<number> {
   const terminal = terminalOf(options);
   const run = async () => {
     const { common } = terminal.context;
@@ -35,7 +35,7 @@ export async function runInvite(options: ShellOptions): Promise<number> {
 }
 
 /** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */
-export function runCerts(folder: string, options: ShellOptions): Promise<number> {
+export function runCerts(folder: string, options: GlobalOptions): Promise<number> {
   const run = async () => {
     const paths = pemPathsIn(folder);
     const there = Object.values(paths).find((path) => existsSync(path));

@@ -9,7 +9,7 @@ import { help } from '../grammar/help.js';
 import { commandIn, lineOf } from '../grammar/parse.js';
 import { isShellOnly } from '../grammar/topics.js';
 import { entries } from '../grammar/words.js';
-import { addOptions, DEFAULTS, type ShellOptions, withAddresses } from '../options.js';
+import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
 import { reportFailure } from './answered.js';
@@ -29,7 +29,7 @@ export class WordCommand extends Command {
 
   override parseOptions(argv: string[]): { operands: string[]; unknown: string[] } {
     // Not before: a command line names one word of a hundred, and waits for all of them to be made.
-    if (this.options.length === 0) addOptions(this);
+    if (this.options.length === 0) addGlobalOptions(this);
     // Commander would drop the first `--`, behind which nothing is a flag.
     const dashes = argv.indexOf('--');
     const open = dashes === -1 ? argv : argv.slice(0, dashes);
@@ -47,33 +47,33 @@ export class WordCommand extends Command {
 /** What `concord` can be asked to do; each resolves with the exit code. */
 export interface Actions {
   /** Without a word: the screen, or line mode where there is no screen. */
-  interact(options: ShellOptions): Promise<number>;
+  interact(options: GlobalOptions): Promise<number>;
   /** Runs lines and ends. */
-  run(lines: readonly string[], options: ShellOptions): Promise<number>;
+  run(lines: readonly string[], options: GlobalOptions): Promise<number>;
   /** Starts the local cluster and leaves it running. */
-  up(options: ShellOptions): Promise<number>;
+  up(options: GlobalOptions): Promise<number>;
   /** Stops the local cluster. */
-  down(options: ShellOptions): Promise<number>;
+  down(options: GlobalOptions): Promise<number>;
   /** Lets another machine become a node, for an hour. */
-  invite(options: ShellOptions): Promise<number>;
+  invite(options: GlobalOptions): Promise<number>;
   /** Writes certificate and key of a new cluster into a folder. */
-  certs(folder: string, options: ShellOptions): Promise<number>;
+  certs(folder: string, options: GlobalOptions): Promise<number>;
   /** Gives all members a new certificate. */
-  renew(options: ShellOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
+  renew(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   /** Says what is wrong with cluster and machine, and how to mend it. */
-  doctor(options: ShellOptions): Promise<number>;
+  doctor(options: GlobalOptions): Promise<number>;
   /** Shows what all nodes do. */
-  dashboard(options: ShellOptions): Promise<number>;
+  dashboard(options: GlobalOptions): Promise<number>;
   /** Measures. */
-  bench(kind: BenchKind, options: ShellOptions): Promise<number>;
+  bench(kind: BenchKind, options: GlobalOptions): Promise<number>;
   /** Runs the batches in these files. */
-  batch(files: readonly string[], options: ShellOptions): Promise<number>;
+  batch(files: readonly string[], options: GlobalOptions): Promise<number>;
   /** Plays drills. */
-  drill(files: readonly string[], options: ShellOptions & DrillOptions): Promise<number>;
+  drill(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number>;
   /** Shows a recording. */
-  replay(file: string, options: ShellOptions): Promise<number>;
+  replay(file: string, options: GlobalOptions): Promise<number>;
   /** Runs a program under a lock. */
-  withLock(lock: string, program: readonly string[], options: ShellOptions & WithLockOptions): Promise<number>;
+  withLock(lock: string, program: readonly string[], options: GlobalOptions & WithLockOptions): Promise<number>;
 }
 
 /** Runs `concord` with the words of the shell; `complain` hears what is wrong with them. Resolves with the exit code. @throws CommanderError */
@@ -89,7 +89,7 @@ export async function runProgram(
 }
 
 /** Runs a subcommand with its arguments. Resolves with the exit code. */
-type Action = (words: string[], options: ShellOptions) => Promise<number>;
+type Action = (words: string[], options: GlobalOptions) => Promise<number>;
 
 class Program extends Command {
   override helpInformation(): string {
@@ -119,7 +119,7 @@ export function createProgram(
     .argument('[command...]', 'the command to run, with its arguments')
     .option('--version', 'print the version')
     .option('--raw', 'print only the value, for commands that return one');
-  addOptions(program);
+  addGlobalOptions(program);
 
   const act =
     (act: Action, usual: boolean) =>
@@ -150,7 +150,7 @@ export function createProgram(
     const aliases = (word.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     add(command.aliases(aliases), (given, options) => {
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
-      const timed = timeout === undefined ? options : { ...options, allowed: timeout };
+      const timed = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
       return actions.run([lineOf([name, ...given])], timed);
     });
   }
@@ -158,7 +158,8 @@ export function createProgram(
     new WordCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
     (given, options) => actions.run(linesIn(given), options),
   );
-  const subcommand = (name: string, description: string) => addOptions(new Command(name).description(description));
+  const subcommand = (name: string, description: string) =>
+    addGlobalOptions(new Command(name).description(description));
   add(subcommand('up', 'start the local cluster in the background'), (_, options) => actions.up(options), false);
   add(subcommand('down', 'stop the local cluster'), (_, options) => actions.down(options), false);
   const invite = subcommand('invite', 'create a one-hour invitation for another machine to join');
@@ -226,15 +227,15 @@ export function linesIn(words: readonly string[]): string[] {
 }
 
 /** The options given, the later command's over the earlier one's; `usual` as `withAddresses` has it. */
-async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promise<ShellOptions> {
+async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promise<GlobalOptions> {
   const given = commands.flatMap((command) =>
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) !== 'default'),
   );
-  const options: ShellOptions = { ...DEFAULTS, ...Object.fromEntries(given) };
+  const options: GlobalOptions = { ...DEFAULT_OPTIONS, ...Object.fromEntries(given) };
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
     commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
-    return await withAddresses(options, usual);
+    return await resolveAddresses(options, usual);
   } catch (error) {
     if (options.json) {
       const exitCode = await reportFailure(lineOf(commands[0]?.args ?? []), error, options, standardOutput());

@@ -20,8 +20,8 @@ import {
   type RenewalStep,
 } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { inOrder, listOf } from '../names.js';
-import type { ShellOptions } from '../options.js';
+import { compareNames, formatList } from '../names.js';
+import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { rootsOf, unreadyUsers } from '../session/roots.js';
@@ -42,7 +42,7 @@ export interface Renewed {
 }
 
 export async function runRenew(
-  options: ShellOptions & { readonly yes: boolean; readonly force?: boolean },
+  options: GlobalOptions & { readonly yes: boolean; readonly force?: boolean },
 ): Promise<number> {
   const terminal = terminalOf(options);
   const { login } = options;
@@ -123,7 +123,7 @@ class Members {
   }
 
   get ids(): readonly string[] {
-    return this.#cluster.members.map(({ id }) => id).sort(inOrder);
+    return this.#cluster.members.map(({ id }) => id).sort(compareNames);
   }
 
   /** What each has. */
@@ -190,7 +190,7 @@ export async function keepSecret(cluster: Cluster, file: string): Promise<void> 
 }
 
 function textOf({ members, step }: Renewed): string {
-  const all = listOf(members);
+  const all = formatList(members);
   const lines =
     step === 'trust'
       ? [

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { standardError } from '../plain/standard-streams.js';
 import type { Recording } from '../session/recording.js';
@@ -12,7 +12,7 @@ import { hasScreen } from '../terminal/environment.js';
 import { complained } from './answered.js';
 
 /** Shows the recording in `file` until that is left. Resolves with the exit code. */
-export async function runReplay(file: string, options: ShellOptions): Promise<number> {
+export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
   let recording: Recording;
   try {
     recording = recordingIn(bytesOf(file), file);

@@ -1,7 +1,7 @@
 /** `concord` with the screen. */
 import { join } from 'node:path';
 import { configFile, dataFolder } from '../cluster/locate.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
 import { openHistory } from '../session/history-file.js';
@@ -15,7 +15,7 @@ const HISTORY_FILE = '.history';
 const SILENCE_MS = 700;
 
 /** Shows the screen until it is left. Resolves with the exit code. */
-export async function runOnScreen(options: ShellOptions): Promise<number> {
+export async function runOnScreen(options: GlobalOptions): Promise<number> {
   const terminal = terminalOf(options);
   terminal.open();
   let title: string;
@@ -44,6 +44,6 @@ export async function runOnScreen(options: ShellOptions): Promise<number> {
 }
 
 /** A temporary cluster leaves nothing behind, its history neither. */
-async function historyFile({ temp, config, data }: ShellOptions): Promise<string | null> {
+async function historyFile({ temp, config, data }: GlobalOptions): Promise<string | null> {
   return temp ? null : join(await dataFolder(configFile(config), data), HISTORY_FILE);
 }

@@ -2,18 +2,18 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { attachKeeper, downKeeper } from '../cluster/attach.js';
 import type { Keeper, LocalNode } from '../cluster/types.js';
-import { listOf } from '../names.js';
-import { faultsOf, type ShellOptions } from '../options.js';
+import { formatList } from '../names.js';
+import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { Output } from '../plain/output.js';
 import { table } from '../words/table.js';
 import { answered } from './answered.js';
 
 /** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
-export function up(options: ShellOptions, out: Output): Promise<number> {
+export function up(options: GlobalOptions, out: Output): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
     refuseOthers('up', options);
-    const keeper = await attachKeeper({ config, data, temp, stay: true, faults: faultsOf(options) ?? 'off' });
+    const keeper = await attachKeeper({ config, data, temp, stay: true, faults: faultModeOf(options) ?? 'off' });
     const nodes = await settled(keeper);
     await keeper.leave();
     refuseFailed(nodes);
@@ -41,12 +41,12 @@ export function refuseFailed(nodes: readonly LocalNode[]): void {
   const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
   if (failures.length === 0) return;
   const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
-  const others = `; ${listOf(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
+  const others = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
   throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : others}`);
 }
 
 /** Stops the local cluster, whoever uses it. */
-export function down(options: ShellOptions, out: Output): Promise<number> {
+export function down(options: GlobalOptions, out: Output): Promise<number> {
   const text = ({ stopped }: { stopped: boolean }) =>
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
   const stop = async () => {
@@ -57,7 +57,7 @@ export function down(options: ShellOptions, out: Output): Promise<number> {
 }
 
 /** @throws ConcordError when the options are about something else than the local cluster, which would be started or stopped unasked */
-function refuseOthers(word: string, { connect, temp, readonly }: ShellOptions): void {
+function refuseOthers(word: string, { connect, temp, readonly }: GlobalOptions): void {
   if (connect.length > 0)
     throw new ConcordError(
       'USAGE',

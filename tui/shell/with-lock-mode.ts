@@ -3,7 +3,7 @@ import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { discountClockDrift } from '../../protocol/clock.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { ShellOptions } from '../options.js';
+import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { onInterrupt, terminalOf } from '../plain/line-mode.js';
 import type { Output } from '../plain/output.js';
@@ -21,7 +21,7 @@ import { reportFailure } from './answered.js';
 export async function runWithLock(
   name: string,
   program: readonly string[],
-  options: ShellOptions & WithLockOptions,
+  options: GlobalOptions & WithLockOptions,
 ): Promise<number> {
   const notes = standardError();
   let terminal: Terminal | undefined;
@@ -53,7 +53,7 @@ interface Held {
 async function acquired(
   name: string,
   terminal: Terminal,
-  options: ShellOptions & WithLockOptions,
+  options: GlobalOptions & WithLockOptions,
 ): Promise<Held | null> {
   const { mode, wait, hold, delay, note, timeout } = options;
   const giveUp = new AbortController();
@@ -85,7 +85,7 @@ interface Telling {
 async function guarded(
   { lock, cluster }: Held,
   program: readonly string[],
-  { killAfter, timeout, hold, delay }: ShellOptions & WithLockOptions,
+  { killAfter, timeout, hold, delay }: GlobalOptions & WithLockOptions,
   { notes, tell }: Telling,
 ): Promise<number> {
   const stopNews = cluster.onLockNews((news) => {

@@ -3,7 +3,7 @@
  * node.cc), and once more in every program that it starts itself. So `nohup` is known here by its traces, and what it wanted is done again.
  */
 import { basename } from 'node:path';
-import { procText } from '../proc-text.js';
+import { readProcFile } from '../proc-text.js';
 
 /** Where it leaves traces; '' where there is no such thing. */
 export interface Traces {
@@ -25,8 +25,8 @@ export function isUnderNohup({ startedAs, input, parent }: Traces): boolean {
 export function outlivesTerminal(): boolean {
   known ??= isUnderNohup({
     startedAs: process.env['_'] ?? '',
-    input: procText('self/fdinfo/0'),
-    parent: procText(`${process.ppid}/status`),
+    input: readProcFile('self/fdinfo/0'),
+    parent: readProcFile(`${process.ppid}/status`),
   });
   return known;
 }

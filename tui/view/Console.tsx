@@ -1,5 +1,5 @@
 /** The part one works in: the output, and the prompt under it, in one frame. */
-import { keyLabel, PANEL_KEYS, STAND_KEY } from '../keys.js';
+import { formatKey, PANEL_KEYS, REWIND_KEY } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import { consoleRows } from './console-rows.js';
 import { Lines } from './Lines.js';
@@ -48,7 +48,7 @@ function footer(state: ScreenState, columns: number): ScreenRow {
 /** Corners and blanks around it. */
 const FOOTER_EDGE = 8;
 /** Who knows the screen knows these, and most of all the last ones; but nobody is to look for the way out. */
-const LAST_TO_GO = ['^D', ...Object.values(PANEL_KEYS).map(keyLabel), keyLabel(STAND_KEY)];
+const LAST_TO_GO = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
 
 type Hint = readonly [key: string, does: string];
 
@@ -82,8 +82,8 @@ function hintsOf(state: ScreenState): readonly Hint[] {
   return [
     ...(past !== null ? steps : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
     ...(open === null ? [] : [['Esc', 'close'] as const]),
-    ...panels.map(({ name }) => [keyLabel(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
-    ...(past === null ? [[keyLabel(STAND_KEY), 'rewind'] as const] : []),
+    ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
+    ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),
     ['?', 'help'],
     ['^D', 'quit'],
   ];

@@ -3,7 +3,7 @@ import { faultsOf, isLive, nodesInOrder, titleOf } from '../session/selectors.js
 import type { ScreenState } from '../session/state.js';
 import { type Verdict, verdictOf } from '../session/verdict.js';
 import { totalRates } from '../session/work.js';
-import { momentOfDay, rate, some } from '../spelling.js';
+import { formatRate, formatTimeWithMs, pluralize } from '../spelling.js';
 import { Lines } from './Lines.js';
 import type { Look, Tone } from './look.js';
 import { dim, joinSegments, rowWidth, type ScreenRow, type Segment, span, sparkline, spread } from './row.js';
@@ -61,7 +61,7 @@ function labelsOf({ readonly, past }: ScreenState): string[] {
 /** Whoever looks at what was has to see that. */
 function momentForms(wall: number, look: Look): ScreenRow[] {
   return ['rewound to', 'as of'].map((text) => [
-    span(` ${look.glyphs.paused} ${text} ${momentOfDay(wall)} `, { tone: 'command', inverse: true, bold: true }),
+    span(` ${look.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
   ]);
 }
 
@@ -79,7 +79,7 @@ function faultSegments(state: ScreenState, { texts: [text] }: Verdict): Segment[
   return [
     {
       forms: [
-        [span(`${some(faulty.length, 'node')} with faults`, { tone: 'warn' })],
+        [span(`${pluralize(faulty.length, 'node')} with faults`, { tone: 'warn' })],
         [span('faults', { tone: 'warn' })],
       ],
       yields: 0,
@@ -96,10 +96,13 @@ function workForms(state: ScreenState, look: Look): ScreenRow[] {
     ...nodesInOrder(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),
   );
   if (clients === 0) return [];
-  const speed: ScreenRow = [span(rate(rates.at(-1) ?? 0)), dim(' commands/s')];
+  const speed: ScreenRow = [span(formatRate(rates.at(-1) ?? 0)), dim(' commands/s')];
   const graph = span(` ${sparkline(rates, SPARK_WIDTH, Math.max(...rates), look)}`);
-  const programs: ScreenRow = [dim('   '), span(some(clients, 'client'))];
-  return [[...speed, graph, ...programs], [...speed, graph], speed, [span(rate(rates.at(-1) ?? 0)), dim('/s')]].map(
-    (row) => [...row, dim(' ')],
-  );
+  const programs: ScreenRow = [dim('   '), span(pluralize(clients, 'client'))];
+  return [
+    [...speed, graph, ...programs],
+    [...speed, graph],
+    speed,
+    [span(formatRate(rates.at(-1) ?? 0)), dim('/s')],
+  ].map((row) => [...row, dim(' ')]);
 }

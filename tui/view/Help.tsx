@@ -1,6 +1,6 @@
 /** Help over the whole screen: the keys from the table of keys, the words from the grammar. */
 import type { Candidate } from '../grammar/index.js';
-import { KEYS, keysLabel } from '../keys.js';
+import { formatKeys, KEY_BINDINGS } from '../keys.js';
 import { fitTo, widthOf } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
 import type { Look } from './look.js';
@@ -59,8 +59,8 @@ function helpRows(words: readonly Candidate[], columns: number, look: Look): Scr
 }
 
 function keyPairs(): (readonly [string, string])[] {
-  return KEYS.filter((row) => row.help !== '').map(
-    (row) => [keysLabel(row), row.place === 'past' ? `rewind: ${row.help}` : row.help] as const,
+  return KEY_BINDINGS.filter((row) => row.help !== '').map(
+    (row) => [formatKeys(row), row.scope === 'past' ? `rewind: ${row.help}` : row.help] as const,
   );
 }
 

@@ -1,5 +1,5 @@
 /** A node as a card: its role in the frame; its term and commit index, its work and its cache inside. */
-import { count, countOrDash, rate } from '../spelling.js';
+import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
 import { Lines } from './Lines.js';
 import type { Look, Tone } from './look.js';
 import type { NodeWords } from './node-words.js';
@@ -37,16 +37,16 @@ function portOf(address: string): string {
 function indexRow(node: NodeWords, width: number): ScreenRow {
   const indexes: ScreenRow = [
     dim('term '),
-    span(countOrDash(node.term)),
+    span(formatCountOrDash(node.term)),
     dim('  commit '),
-    span(countOrDash(node.commit)),
+    span(formatCountOrDash(node.commit)),
   ];
   if (node.isStale) return spread(faded(indexes), [dim('last known')], width);
   return spread(indexes, [stepOf(node)], width);
 }
 
 function stepOf({ missing }: NodeWords) {
-  return missing === 0 ? dim('in sync') : span(`${count(missing)} behind`, { tone: 'warn' });
+  return missing === 0 ? dim('in sync') : span(`${formatCount(missing)} behind`, { tone: 'warn' });
 }
 
 const SPARK_WIDTH = 16;
@@ -54,7 +54,7 @@ const SPARK_WIDTH = 16;
 function liveRows(node: NodeWords, top: number, width: number, look: Look): ScreenRow[] {
   const { cache, note, rates } = node;
   const graph = sparkline(rates, Math.min(SPARK_WIDTH, Math.max(0, width - 16)), top, look);
-  const work = spread([dim('load  '), span(graph)], [span(rate(rates.at(-1) ?? 0)), dim('/s')], width);
+  const work = spread([dim('load  '), span(graph)], [span(formatRate(rates.at(-1) ?? 0)), dim('/s')], width);
   const lines = cache === null ? [dim('cache -')] : [dim('cache '), span(cache.lines, { bold: true })];
   return [
     note === '' ? work : [span(`${look.glyphs.flag} ${note}`, { tone: 'warn' })],

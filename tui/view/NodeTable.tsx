@@ -1,5 +1,5 @@
 /** Nodes as one line each, where there is no room for cards or there are many of them. */
-import { count, countOrDash, rate } from '../spelling.js';
+import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
 import { fitTo } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
 import type { Look } from './look.js';
@@ -36,13 +36,14 @@ function nodeRow(node: NodeWords, names: number, words: number, width: number, l
     dim(`  ${termWord}`),
     span(String(term ?? '-').padEnd(isRoomy ? 2 : 1), { dim: isStale }),
     dim(`  ${commitWord}`),
-    span(countOrDash(commit).padEnd(isRoomy ? 8 : 6), { dim: isStale }),
+    span(formatCountOrDash(commit).padEnd(isRoomy ? 8 : 6), { dim: isStale }),
   ];
   if (isStale) return [...head, ...indexes, span('  '), ...mendOf(node), dim(node.taken.at(-1) ?? node.line)];
-  const speed: ScreenRow = [span(`${rate(rates.at(-1) ?? 0).padStart(isRoomy ? 6 : 5)}`), dim('/s  ')];
+  const speed: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(isRoomy ? 6 : 5)}`), dim('/s  ')];
   const lines: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
   if (note !== '') return [...head, ...indexes, ...lines, span(`  ${look.glyphs.flag} ${note}`, { tone: 'warn' })];
-  const step: ScreenRow = missing === 0 ? [dim('  in sync')] : [span(`  ${count(missing)} behind`, { tone: 'warn' })];
+  const step: ScreenRow =
+    missing === 0 ? [dim('  in sync')] : [span(`  ${formatCount(missing)} behind`, { tone: 'warn' })];
   return [...head, ...indexes, ...speed, ...lines, ...(isRoomy || missing > 0 ? step : [])];
 }
 

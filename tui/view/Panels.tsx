@@ -1,6 +1,6 @@
 /** The panels of live rows, side by side where they fit. */
 import { Box } from 'ink';
-import { keyLabel, PANEL_KEYS } from '../keys.js';
+import { formatKey, PANEL_KEYS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import { Lines } from './Lines.js';
 import type { Band, Layout } from './layout.js';
@@ -72,5 +72,5 @@ function cornerOf(state: ScreenState, panel: LivePanel, height: number, width: n
     return rowWidth(both) + panel.name.length + EDGE <= width ? both : [dim('Esc close')];
   }
   const isAll = count <= height - (panel.name === 'events' ? 2 : 3);
-  return legend.length > 0 || isAll ? legend : [dim(`${keyLabel(PANEL_KEYS[panel.name])} all ${count}`)];
+  return legend.length > 0 || isAll ? legend : [dim(`${formatKey(PANEL_KEYS[panel.name])} all ${count}`)];
 }

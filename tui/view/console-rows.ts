@@ -1,5 +1,5 @@
 /** The lower part of the screen put together: output, what is open above the prompt, the prompt, and where the cursor is. */
-import { keysLabel, STEPS } from '../keys.js';
+import { formatKeys, REWIND_BINDINGS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import type { CursorPlace } from '../terminal/frame-out.js';
 import { type Layout, layoutOf } from './layout.js';
@@ -52,7 +52,7 @@ const PAIRS = [
 ] as const;
 
 function welcome(room: number, isPast: boolean): ScreenRow[] {
-  if (isPast) return room < STEPS.length ? [] : stepRows();
+  if (isPast) return room < REWIND_BINDINGS.length ? [] : stepRows();
   if (room < PAIRS.length + 1) return [];
   const typed = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
@@ -66,19 +66,19 @@ const PANEL_FRAME = 3;
 
 /** What leads from one moment to another. */
 function stepRows(): ScreenRow[] {
-  return STEPS.map((row) => [span(keysLabel(row).padEnd(24), { tone: 'command' }), span(row.help)]);
+  return REWIND_BINDINGS.map((row) => [span(formatKeys(row).padEnd(24), { tone: 'command' }), span(row.help)]);
 }
 
 /** How far what is open, or else the output, can be scrolled, and by how much a page is. */
-export function scrollRange(state: ScreenState, look: Look): { readonly page: number; readonly most: number } {
+export function scrollRange(state: ScreenState, look: Look): { readonly page: number; readonly max: number } {
   const layout = layoutOf(state);
   if (state.open !== null) {
     const shown = (layout.bands[0]?.height ?? 0) - PANEL_FRAME;
-    return { page: Math.max(1, shown - 1), most: Math.max(0, PANELS[state.open].count(state) - shown) };
+    return { page: Math.max(1, shown - 1), max: Math.max(0, PANELS[state.open].count(state) - shown) };
   }
   const room = Math.max(1, layout.output - popupRows(state, layout, look).length);
   const all = outputRows(state.output, layout.width, look, state.now).length;
-  return { page: Math.max(1, room - 1), most: Math.max(0, all - room) };
+  return { page: Math.max(1, room - 1), max: Math.max(0, all - room) };
 }
 
 /** How far to scroll up so that a text that has just come begins at the top; 0 where all of it is in sight. */

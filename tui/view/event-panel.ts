@@ -1,6 +1,6 @@
 /** What happened in the cluster, newest first: a sentence for each cause. */
 import type { EventKind, FeedEvent } from '../session/state.js';
-import { timeOfDay } from '../spelling.js';
+import { formatTime } from '../spelling.js';
 import { wrapTo } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
 import type { GlyphName, Look, Tone } from './look.js';
@@ -35,7 +35,7 @@ const ROWS_MAX = 3;
 
 function eventRows(event: FeedEvent, width: number, look: Look): ScreenRow[] {
   const { glyph, tone } = MARKS[event.kind];
-  const head: ScreenRow = [dim(`${timeOfDay(event.wall)}  `), span(`${look.glyphs[glyph]} `, { tone })];
+  const head: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${look.glyphs[glyph]} `, { tone })];
   const [first = '', ...more] = wrapTo(span(event.text).text, Math.max(1, width - HEAD_WIDTH), ROWS_MAX);
   return [[...head, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(HEAD_WIDTH)), span(text)])];
 }

@@ -1,7 +1,7 @@
 /** The files that were put last, and which nodes have them. */
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { type FileRow, filesOf } from '../session/files.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { fittedColumn, listing } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -13,16 +13,16 @@ export const FILES: LivePanel = {
     filesOf,
     (width) => [
       fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
-      { head: 'SIZE', width: 7, align: 'right', cell: (file) => span(size(file.size)) },
+      { head: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
       { head: 'COPIES', width: 0, cell: (file) => [span(file.on.join(' ')), ...lackOf(file)] },
     ],
-    (file) => [span(` ${file.path}`, { bold: true }), span(` ${size(file.size)}`), ...lackOf(file), span(' ')],
+    (file) => [span(` ${file.path}`, { bold: true }), span(` ${formatSize(file.size)}`), ...lackOf(file), span(' ')],
   ),
 };
 
 /** Who does not have it, and why. */
 function lackOf({ away, coming }: FileRow): ScreenRow {
   if (away.length > 0)
-    return [span(`   ${listOf(away)} ${away.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
-  return coming.length > 0 ? [dim(`   copying to ${listOf(coming)}`)] : [];
+    return [span(`   ${formatList(away)} ${away.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
+  return coming.length > 0 ? [dim(`   copying to ${formatList(coming)}`)] : [];
 }

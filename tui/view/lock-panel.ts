@@ -1,6 +1,6 @@
 /** The locks that somebody waits for or got last: who has them, for how long, and who comes next. */
 import { type LockRow, locksOf, YOU } from '../session/locks.js';
-import { spellSlow } from '../spelling.js';
+import { formatAge } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { type Column, fittedColumn, listing } from './live-panel.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
@@ -20,7 +20,7 @@ function columnsOf(width: number): Column<LockRow>[] {
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(lock.name)),
     fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersOf),
-    { head: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(spellSlow(age))) },
+    { head: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(formatAge(age))) },
     { head: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersOf },
   ];
 }

@@ -3,7 +3,7 @@
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { faultWords, waitText } from '../session/faults.js';
 import { groupOf, isCutOff } from '../session/groups.js';
 import { safetyOf } from '../session/safety.js';
@@ -21,7 +21,7 @@ import {
 import type { NodeView, ReplicaView, ScreenState } from '../session/state.js';
 import { mendOf } from '../session/verdict.js';
 import { behindBy } from '../session/work.js';
-import { some, spell, spellSlow } from '../spelling.js';
+import { formatAge, formatDuration, pluralize } from '../spelling.js';
 import type { GlyphName, Look, Tone } from './look.js';
 
 /** How a condition is shown. */
@@ -115,7 +115,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     tone: face.tone,
     line: stateLine(state, node, condition),
     since:
-      stale === null || condition === 'connecting' ? '' : `${spellSlow(stale)}${GONE.has(condition) ? ' ago' : ''}`,
+      stale === null || condition === 'connecting' ? '' : `${formatAge(stale)}${GONE.has(condition) ? ' ago' : ''}`,
     isStale: stale !== null,
     term: replica?.term ?? null,
     commit: replica?.commit ?? null,
@@ -131,7 +131,7 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     note: stale === null ? noteOf(state, node, condition) : '',
     taken: stale === null ? [] : takenOf(state, node),
     mend: stale === null ? '' : mendOf(state, node),
-    up: stale === null && node.started !== null ? spellSlow(state.now - node.started) : null,
+    up: stale === null && node.started !== null ? formatAge(state.now - node.started) : null,
     pid: node.process ? node.process.pid : (node.told.pid ?? null),
   };
 }
@@ -151,7 +151,7 @@ function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condit
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'cut-off') return 'no contact with any leader';
   if (condition === 'repairing' || condition === 'installing') return stateLine(state, node, condition);
-  if (isLeaving(state, node.id)) return `leaving: ${some(Object.keys(node.groups).length, 'group')} to move`;
+  if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
   const { space = 'ok' } = node.told;
   return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
 }
@@ -164,7 +164,7 @@ function takenOf(state: ScreenState, { id }: NodeView): string[] {
   const { taken } = outage;
   if (taken === null) return ['electing new leaders'];
   if (taken.by.length === 0) return ['no failover was needed'];
-  const over = `${listOf(taken.by)} took over`;
+  const over = `${formatList(taken.by)} took over`;
   return outage.alone ? [`${over}: no data lost`, over] : [over];
 }
 
@@ -175,7 +175,7 @@ function lagOf(state: ScreenState, replica: ReplicaView): number {
 function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
   const group = focusGroup(state);
   const replica = node.groups[group];
-  const held = replica ? spellSlow(state.now - replica.since) : '';
+  const held = replica ? formatAge(state.now - replica.since) : '';
   const term = replica?.term ?? 0;
   switch (condition) {
     case 'leader':
@@ -199,7 +199,7 @@ function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['con
     case 'connecting':
       return 'no status received yet';
     case 'silent':
-      return `no response for ${spell(state.now - (node.heard ?? state.now))}`;
+      return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
     case 'down':
       return `${node.reason || 'no connection'}${isHeardByOthers(state, node.id) ? ', but peers reach it' : ''}`;
     default:
@@ -217,7 +217,7 @@ function repaired(node: NodeView, replica: ReplicaView | undefined): string {
 function followed(state: ScreenState, leader: string): string {
   if (leader === '') return 'no known leader';
   const { leader: present, since = null } = groupOf(state, focusGroup(state)) ?? {};
-  if (present === leader && since !== null) return `following ${leader} for ${spellSlow(state.now - since)}`;
+  if (present === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
   // One that is there has just won or lost, and may not have said so itself yet.
   const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
@@ -225,7 +225,7 @@ function followed(state: ScreenState, leader: string): string {
 
 function processLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
   const { process } = node;
-  const age = process ? spell(state.now - process.since) : '';
+  const age = process ? formatDuration(state.now - process.since) : '';
   switch (condition) {
     case 'starting':
       return `starting for ${age}`;

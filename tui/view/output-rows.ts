@@ -4,7 +4,7 @@ import type { Reply } from '../session/reply.js';
 import { hasRows, isBare, isGivenUp, isOnlyCopy, pictureOf, sentenceOf } from '../session/sentences.js';
 import type { OutputEntry } from '../session/state.js';
 import { traceLines } from '../session/trace-lines.js';
-import { latency, size, spell } from '../spelling.js';
+import { formatDuration, formatLatency, formatSize } from '../spelling.js';
 import { cutTo, linesIn, wrapTo } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
 import type { Look, Tone } from './look.js';
@@ -100,7 +100,7 @@ function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, look: Look
   const picture = look.glyphs.spin[Math.floor(age / SPIN_MS) % look.glyphs.spin.length] ?? '';
   const how = entry.givenUp ? 'cancelling, waiting for the outcome' : '^C to cancel';
   const progress = entry.progress === '' ? [] : [span(`   ${entry.progress}`)];
-  return [span(`  ${picture} `), span(spell(age)), ...progress, dim(`   ${how}`)];
+  return [span(`  ${picture} `), span(formatDuration(age)), ...progress, dim(`   ${how}`)];
 }
 
 /** The rows of a reply: mark and value at the left; at the right, or below when there is no room, who answered; and the notes last. */
@@ -210,7 +210,7 @@ function plainRows(line: string, width: number): ScreenRow[] {
 
 /** Who answered, and how fast: `n1 2.1ms`. */
 function proofText(reply: Reply): string {
-  return [reply.node, reply.ms === null ? null : latency(reply.ms)].filter((part) => part !== null).join(' ');
+  return [reply.node, reply.ms === null ? null : formatLatency(reply.ms)].filter((part) => part !== null).join(' ');
 }
 
 function withProof(row: ScreenRow, proof: ScreenRow, width: number, look: Look): ScreenRow[] {
@@ -285,8 +285,8 @@ function isLongValue(value: unknown, width: number): boolean {
 
 /** How much there is of a value. */
 function sizeOfValue(value: unknown): string {
-  if (value instanceof Uint8Array) return size(value.length);
-  return size(Buffer.byteLength(typeof value === 'string' ? value : write(value)));
+  if (value instanceof Uint8Array) return formatSize(value.length);
+  return formatSize(Buffer.byteLength(typeof value === 'string' ? value : write(value)));
 }
 
 /** The whole value, as it can be typed. It is never truncated: a dequeued message may exist nowhere else. */

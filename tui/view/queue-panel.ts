@@ -1,6 +1,6 @@
 /** The queues where most happens: what is in them, how fast they fill and empty, and who works on them. */
 import { type QueueRow, queuesOf } from '../session/queues.js';
-import { brief, rate } from '../spelling.js';
+import { formatCompact, formatRate } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { type Column, fittedColumn, listing } from './live-panel.js';
 import { dim, type Span, span } from './row.js';
@@ -10,12 +10,12 @@ export const QUEUES: LivePanel = {
   example: 'enqueue 5',
   ...listing(queuesOf, columnsOf, (queue) => [
     span(` ${queue.name}`, { bold: true }),
-    span(` ${brief(queue.ready)} ready`),
-    ...(delayedOf(queue) > 0 ? [span(` ${brief(delayedOf(queue))} delayed`)] : []),
-    ...(blockedOf(queue) > 0 ? [span(` ${brief(blockedOf(queue))} blocked`)] : []),
-    ...(queue.taken > 0 ? [span(` ${brief(queue.taken)} taken`)] : []),
-    ...(queue.dead > 0 ? [span(` ${brief(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
-    dim(` ${rate(queue.out)}/s `),
+    span(` ${formatCompact(queue.ready)} ready`),
+    ...(delayedOf(queue) > 0 ? [span(` ${formatCompact(delayedOf(queue))} delayed`)] : []),
+    ...(blockedOf(queue) > 0 ? [span(` ${formatCompact(blockedOf(queue))} blocked`)] : []),
+    ...(queue.taken > 0 ? [span(` ${formatCompact(queue.taken)} taken`)] : []),
+    ...(queue.dead > 0 ? [span(` ${formatCompact(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
+    dim(` ${formatRate(queue.out)}/s `),
   ]),
 };
 
@@ -38,12 +38,12 @@ function columnsOf(width: number, shown: readonly QueueRow[]): Column<QueueRow>[
   });
   return [
     fittedColumn('QUEUE', width - extra < 50 ? 10 : 24, (queue) => span(queue.name)),
-    number('READY', 5, ({ ready }) => brief(ready)),
-    ...waiting.map(([head, count]) => number(head, head.length, (queue) => brief(count(queue)))),
-    number('TAKEN', 5, ({ taken }) => brief(taken)),
+    number('READY', 5, ({ ready }) => formatCompact(ready)),
+    ...waiting.map(([head, count]) => number(head, head.length, (queue) => formatCompact(count(queue)))),
+    number('TAKEN', 5, ({ taken }) => formatCompact(taken)),
     { head: 'DEAD', width: 4, align: 'right', cell: deadOf },
-    number('IN/S', 5, (queue) => rate(queue.in), 46 + extra),
-    number('OUT/S', 5, ({ out }) => rate(out), extra === 0 ? 0 : 38 + extra),
+    number('IN/S', 5, (queue) => formatRate(queue.in), 46 + extra),
+    number('OUT/S', 5, ({ out }) => formatRate(out), extra === 0 ? 0 : 38 + extra),
     { head: 'WORKERS', width: 0, from: 54 + extra, cell: (queue) => span(workersOf(queue)) },
   ];
 }
@@ -63,7 +63,7 @@ function numberOf(text: string): Span {
 
 /** Dead letters wait for a person. */
 function deadOf({ dead }: QueueRow): Span {
-  return dead === 0 ? dim('0') : span(`${brief(dead)}!`, { tone: 'warn', bold: true });
+  return dead === 0 ? dim('0') : span(`${formatCompact(dead)}!`, { tone: 'warn', bold: true });
 }
 
 /** Who works, and how far the jobs are that tell it. */

@@ -2,7 +2,7 @@
 import { groupOf } from '../session/groups.js';
 import { focusGroup, nodesInOrder } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
-import { countOrDash, size } from '../spelling.js';
+import { formatCountOrDash, formatSize } from '../spelling.js';
 import { fitTo } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
 import type { Look } from './look.js';
@@ -17,18 +17,18 @@ function fact(label: string, means: string, of: (node: NodeWords) => string) {
 
 /** Of a node without a replica of the group nothing is told. */
 const ofGroup = (index: 'term' | 'commit' | 'applied') => (node: NodeWords) =>
-  countOrDash(node.condition === 'no-replica' ? null : node[index]);
+  formatCountOrDash(node.condition === 'no-replica' ? null : node[index]);
 const roleOf = ({ condition, mark, word }: NodeWords) =>
   condition === 'no-replica' ? 'no replica' : `${mark} ${word}`;
 const leadsOf = ({ leads, holds }: NodeWords) => (leads === null ? '-' : `${leads} of ${holds}`);
-const logSizeOf = ({ log_bytes }: NodeWords) => (log_bytes === null ? '-' : size(log_bytes));
+const logSizeOf = ({ log_bytes }: NodeWords) => (log_bytes === null ? '-' : formatSize(log_bytes));
 
 const FACTS = [
   fact('role', 'the leader orders entries; followers replicate them', roleOf),
   fact('term', 'election number; a higher term supersedes a lower one', ofGroup('term')),
   fact('commit', 'last entry known to be on disk on a majority', ofGroup('commit')),
   fact('applied', 'last entry that this node has applied to its state', ofGroup('applied')),
-  fact('lag', 'entries behind the highest known commit index', ({ lag }) => countOrDash(lag)),
+  fact('lag', 'entries behind the highest known commit index', ({ lag }) => formatCountOrDash(lag)),
   fact('leads', 'Raft groups that this node leads, of all that it hosts', leadsOf),
   fact('log', 'size of the write-ahead log, shared by all groups', logSizeOf),
   fact('uptime', 'time since the process started', ({ up }) => up ?? '-'),

@@ -2,7 +2,7 @@
 import type { SlowState } from '../../protocol/node-state.js';
 import { slowestOf, waitedFor } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';
-import { latency } from '../spelling.js';
+import { formatLatency } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { fittedColumn, listing } from './live-panel.js';
 import { dim, span } from './row.js';
@@ -13,12 +13,12 @@ export const SLOWEST: LivePanel = {
   ...listing(
     slowestOn,
     (width) => [
-      { head: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(latency(ms), { bold: true }) },
+      { head: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
       fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(slow.command)),
       { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), from: 80 },
       { head: 'WAITED FOR', width: 0, cell: (slow) => span(waitedFor(slow)) },
     ],
-    (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${latency(slow.ms)} `)],
+    (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
   ),
 };
 

@@ -1,7 +1,7 @@
 /** Tables: arrays of objects with a column for each key, fitted to a width. */
 
 import { ownValue } from '../../protocol/records.js';
-import { isVoid, spell } from '../spelling.js';
+import { formatDuration, isEmptyValue } from '../spelling.js';
 import { cutTo, fitTo, widthOf } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -68,7 +68,7 @@ function layoutOf(list: readonly Readonly<Record<string, unknown>>[], width: num
 function column(key: string, list: readonly Readonly<Record<string, unknown>>[]): Column {
   const values = list.map((each) => ownValue(each, key));
   const cells = values.map((value) => span(cellText(key, value)).text);
-  const filled = values.filter((value) => !isVoid(value));
+  const filled = values.filter((value) => !isEmptyValue(value));
   const empty = filled.length === 0;
   const numeric = !empty && filled.every((value) => typeof value === 'number');
   const content = Math.max(...cells.map(widthOf));
@@ -76,8 +76,8 @@ function column(key: string, list: readonly Readonly<Record<string, unknown>>[])
 }
 
 function cellText(key: string, value: unknown): string {
-  if (isVoid(value)) return '-';
-  return isDuration(key, value) ? spell(value) : valueText(value);
+  if (isEmptyValue(value)) return '-';
+  return isDuration(key, value) ? formatDuration(value) : valueText(value);
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Values as people read them: JSON with the quotes only where they are needed, in one row of coloured pieces. */
 
-import { count, spell } from '../spelling.js';
+import { formatCount, formatDuration } from '../spelling.js';
 import type { Style } from './row.js';
 import { type ScreenRow, type Span, span } from './row.js';
 
@@ -128,7 +128,7 @@ function writeEntries(
     if (budget.left <= 0) break;
     if (nth > 0) put(pieces, budget, between, MARK);
     put(pieces, budget, `${/^[\w.-]+$/.test(key) ? key : JSON.stringify(key)}: `, MARK);
-    if (isRecord && isDuration(key, each)) put(pieces, budget, spell(each), PLAIN);
+    if (isRecord && isDuration(key, each)) put(pieces, budget, formatDuration(each), PLAIN);
     else write(each, pieces, budget, depth + 1);
   }
 }
@@ -140,5 +140,5 @@ function numberText(number: number): string {
 
 function bytesText(bytes: Uint8Array): string {
   const head = Buffer.from(bytes.subarray(0, BYTES_SHOWN_MAX)).toString('hex');
-  return bytes.length > BYTES_SHOWN_MAX ? `hex:${head}… (${count(bytes.length)} bytes)` : `hex:${head}`;
+  return bytes.length > BYTES_SHOWN_MAX ? `hex:${head}… (${formatCount(bytes.length)} bytes)` : `hex:${head}`;
 }

@@ -5,7 +5,7 @@ import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { MODES } from '../grammar/locks.js';
 import { durationOf, waitOf } from '../grammar/value.js';
-import { addOptions } from '../options.js';
+import { addGlobalOptions } from '../options.js';
 
 const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
@@ -52,7 +52,7 @@ export function withLockCommand(): Command {
     .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
     .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting)
     .addHelpText('after', `\n${HELP}`);
-  return addOptions(command);
+  return addGlobalOptions(command);
 }
 
 const HELP = [

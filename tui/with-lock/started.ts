@@ -9,7 +9,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { tryOr } from '../control-flow.js';
-import { parseProcStat, procText } from '../proc-text.js';
+import { parseProcStat, readProcFile } from '../proc-text.js';
 
 /** Time between two looks at which processes are left, ms. */
 const LOOK_MS = 50;
@@ -42,7 +42,7 @@ export function startedBy(known: readonly ProcessIdentity[], listed: readonly Li
 
 /** The identity of a child of this process whose exit has not been handled yet, so that its pid is still its own. */
 export function identify(pid: number): ProcessIdentity {
-  if (process.platform === 'linux') return { pid, start: parseProcStat(procText(`${pid}/stat`)).start };
+  if (process.platform === 'linux') return { pid, start: parseProcStat(readProcFile(`${pid}/stat`)).start };
   return { pid, start: runPs('-o', 'lstart=', '-p', `${pid}`).trim() };
 }
 
@@ -113,9 +113,9 @@ function send(pid: number, signal: NodeJS.Signals | 0): boolean {
 function listProc(mark: string): Listed[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.flatMap((pid) => {
-    const { state, parent, start } = parseProcStat(procText(`${pid}/stat`));
+    const { state, parent, start } = parseProcStat(readProcFile(`${pid}/stat`));
     if ('ZX'.includes(state)) return [];
-    return [{ pid: Number(pid), parent, start, marked: procText(`${pid}/environ`).includes(mark) }];
+    return [{ pid: Number(pid), parent, start, marked: readProcFile(`${pid}/environ`).includes(mark) }];
   });
 }
 

@@ -7,9 +7,9 @@ import { ArchiveError, type BackupContents } from '../../protocol/backup.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import type { Answer, Call } from '../session/call.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import { BackupReader } from './backup-reader.js';
 import { verifyBackup } from './backup-verify.js';
 import { destinationOf } from './local-file.js';
@@ -83,9 +83,9 @@ export const BACKUP_WORDS = {
     said(result: Written | Verified) {
       const { file, bytes, missing_shards } = result;
       if ('date' in result)
-        return `${file} can be restored: ${size(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
+        return `${file} can be restored: ${formatSize(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
       const lacks = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
-      return `backed up ${lacks === '' ? 'all data' : `everything except the missing ${lacks}`} to ${file} (${size(bytes)})`;
+      return `backed up ${lacks === '' ? 'all data' : `everything except the missing ${lacks}`} to ${file} (${formatSize(bytes)})`;
     },
   }),
 } as const;
@@ -102,7 +102,7 @@ async function backUp(target: Target, allowsMissingShards: boolean, call: Call):
   const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushed } = reader;
   const notes = describeMissingShards(missingShards);
   if (unflushed.length > 0)
-    notes.push(`the cache of ${listOf(unflushed)} could not be flushed: its last writes may not be in the backup`);
+    notes.push(`the cache of ${formatList(unflushed)} could not be flushed: its last writes may not be in the backup`);
   if (missing > 0)
     notes.push(
       `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: run \`verify\` to list the affected files`,

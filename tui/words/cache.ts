@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { routeOperation } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { nodeOfCache } from '../../protocol/services/cache.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { answerOf, receipted } from '../session/call.js';
 import { clientsBySession } from '../session/sessions.js';
 import { type Asked, askMembers, telling } from '../session/survey.js';
@@ -240,7 +240,7 @@ export const CACHE_WORDS = {
     },
     said({ key, states }) {
       const copies = Object.entries(states).map(([node, letter]) => `${letter} on ${node}`);
-      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${listOf(copies)}`;
+      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
     },
     nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),

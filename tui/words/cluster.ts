@@ -10,7 +10,7 @@ import { settledSurvey } from '../session/settled-survey.js';
 import { leaderIdIn, leaderIn, type Survey, survey } from '../session/survey.js';
 import { groupRows, type NodeRow, nodeRows, quorumOf } from '../session/survey-rows.js';
 import { type Tolerance, toleranceOf } from '../session/tolerance.js';
-import { some } from '../spelling.js';
+import { pluralize } from '../spelling.js';
 import { add, remove } from './members.js';
 import { metricsOf, metricTable } from './metric-table.js';
 import { row } from './row.js';
@@ -52,7 +52,7 @@ export const CLUSTER_WORDS = {
     said(result) {
       const { quorum, groups } = statusPage(result);
       const led = typeof groups === 'string' ? groups : groups.length;
-      return `${quorum.up} of ${some(quorum.of, 'node')} up; groups: ${led}`;
+      return `${quorum.up} of ${pluralize(quorum.of, 'node')} up; groups: ${led}`;
     },
     listed: true,
     screen: (result) => ({
@@ -239,7 +239,7 @@ export const CLUSTER_WORDS = {
     run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
     said: (result, { arguments: { node } }) =>
       Array.isArray(result)
-        ? `transferred the leadership of ${some(result.length, 'group')} to ${node}`
+        ? `transferred the leadership of ${pluralize(result.length, 'group')} to ${node}`
         : `${result.to} is now the leader of ${result.group}`,
   }),
   add: row({
@@ -262,7 +262,7 @@ export const CLUSTER_WORDS = {
     examples: ['add', 'add n5', 'add 127.0.0.1:7110'],
     shown: 'record',
     run: ({ arguments: { node = '' } }, call) => add(node, call),
-    said: ({ node, moved }) => `${node} joined the cluster and has ${some(moved, 'shard')} so far`,
+    said: ({ node, moved }) => `${node} joined the cluster and has ${pluralize(moved, 'shard')} so far`,
   }),
   remove: row({
     section: 'cluster',
@@ -282,7 +282,7 @@ export const CLUSTER_WORDS = {
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => remove(node, flags.force === true, call),
-    said: ({ node, moved }) => `removed ${node}; its ${some(moved, 'shard')} moved to other nodes`,
+    said: ({ node, moved }) => `removed ${node}; its ${pluralize(moved, 'shard')} moved to other nodes`,
   }),
   sessions: row({
     section: 'cluster',

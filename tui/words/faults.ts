@@ -1,10 +1,10 @@
 /** The words that break nodes and links on order, and mend them. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { type Answer, type Call, requireNode } from '../session/call.js';
 import { type Survey, type Surveyed, survey } from '../session/survey.js';
-import { some } from '../spelling.js';
+import { pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { table } from './table.js';
 
@@ -50,7 +50,7 @@ export const FAULT_WORDS = {
       ]);
     },
     said(_, { arguments: { sides }, flags }) {
-      const [left, right] = [listOf(sides.left), listOf(sides.right)];
+      const [left, right] = [formatList(sides.left), formatList(sides.right)];
       const cut = flags['one-way']
         ? `messages from ${left} to ${right} are dropped`
         : `${left} partitioned from ${right}`;
@@ -202,7 +202,7 @@ function faultsText({ faults }: InForce): string {
 function inForceText({ faults }: InForce): string {
   return faults.length === 0
     ? 'no active faults'
-    : `${some(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
+    : `${pluralize(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
 }
 
 /** Ends faults, and answers with those that are left. A node that is down has none; a node that is there and does not answer keeps its faults. */

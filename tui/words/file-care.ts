@@ -1,9 +1,9 @@
 /** The words that check and repair files on the disks of nodes, and `rot`, which damages one to test them. */
 import { ConcordError } from '../../protocol/errors.js';
-import { inOrder, listOf } from '../names.js';
+import { compareNames, formatList } from '../names.js';
 import { type Answer, answerOf, type Call, requireNode } from '../session/call.js';
 import { isSilent } from '../session/survey.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import { row } from './row.js';
 
 const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
@@ -94,11 +94,12 @@ export const FILE_CARE_WORDS = {
 /** Has all nodes, or the one that the command names, check their files, and waits until they are through. */
 async function cared(word: string, argument: object, call: Call): Promise<Answer<object[]>> {
   const cluster = await call.cluster();
-  const nodes = call.namedNode === undefined ? cluster.members.map(({ id }) => id).sort(inOrder) : [call.namedNode];
+  const nodes =
+    call.namedNode === undefined ? cluster.members.map(({ id }) => id).sort(compareNames) : [call.namedNode];
   const found = new Map<string, Found>();
   const tell = () => {
     const sum = (of: (one: Found) => number) => [...found.values()].reduce((all, one) => all + of(one), 0);
-    call.meter(`${sum(({ checked }) => checked)} chunks, ${size(sum(({ bytes }) => bytes))}`);
+    call.meter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
   };
   // The keeper knows which local nodes are stopped. Any other node is asked even when it is not connected: the command may be faster than the connection.
   const local = (await call.keeper())?.nodes ?? [];
@@ -133,7 +134,9 @@ async function cared(word: string, argument: object, call: Call): Promise<Answer
   return {
     result: rows,
     ...(isWell ? {} : { unwell: true }),
-    ...(away.length === 0 ? {} : { notes: [`${listOf(away)} could not be reached: the files there were not checked`] }),
+    ...(away.length === 0
+      ? {}
+      : { notes: [`${formatList(away)} could not be reached: the files there were not checked`] }),
   };
 }
 

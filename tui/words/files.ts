@@ -13,9 +13,9 @@ import type {
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
 import { write } from '../grammar/write.js';
-import { inOrder, listOf } from '../names.js';
+import { compareNames, formatList } from '../names.js';
 import { type Answer, type Call, receipted } from '../session/call.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import { destinationOf, save } from './local-file.js';
 import { Meter } from './meter.js';
 import { row } from './row.js';
@@ -150,7 +150,7 @@ export const FILE_WORDS = {
     },
     values: contentIn,
     said: ({ size: bytes, from, to }) =>
-      to === undefined ? '' : `downloaded ${size(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
+      to === undefined ? '' : `downloaded ${formatSize(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
   }),
   cat: row({
     section: 'files',
@@ -293,8 +293,8 @@ export const FILE_WORDS = {
 } as const;
 
 function storedText({ path, size: bytes, on, missing }: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
-  const there = `stored ${path} (${size(bytes)}) on ${listOf(on)}`;
-  return missing.length === 0 ? there : `${there}; not yet on ${listOf(missing)}`;
+  const there = `stored ${path} (${formatSize(bytes)}) on ${formatList(on)}`;
+  return missing.length === 0 ? there : `${there}; not yet on ${formatList(missing)}`;
 }
 
 /** Stores a file of this machine, or the bytes of standard input. */
@@ -315,7 +315,7 @@ async function emptied({ path, version, size: bytes }: StoredFile, call: Call): 
   const before = versions.find((one) => one.version < version && (one.size > 0 || one.sha256 === null));
   if (before === undefined || before.sha256 === null) return null;
   const name = write(path);
-  const what = `version ${before.version} of ${name}, ${size(before.size)}, was replaced by an empty file`;
+  const what = `version ${before.version} of ${name}, ${formatSize(before.size)}, was replaced by an empty file`;
   return `${what}: \`revert ${name} ${before.version}\` restores it`;
 }
 
@@ -383,7 +383,7 @@ async function withContent(stream: FileStream): Promise<Got> {
     stream.destroy();
     throw new ConcordError(
       'TOO_BIG',
-      `${file.path} is too large to display (${size(file.size)}, maximum: 1 MB): download it with \`get\``,
+      `${file.path} is too large to display (${formatSize(file.size)}, maximum: 1 MB): download it with \`get\``,
     );
   }
   const parts: Buffer[] = [];
@@ -422,8 +422,8 @@ function rowOf({ path, version, size, sha256, on, missing, age_ms }: FileState) 
     path,
     version,
     size,
-    on: [...on].sort(inOrder),
-    missing: [...missing].sort(inOrder),
+    on: [...on].sort(compareNames),
+    missing: [...missing].sort(compareNames),
     at: timeOf(age_ms),
     sha256,
   };

@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { type Answer, answerOf, type Call, groupNamed } from '../session/call.js';
 import { replicasIn, survey } from '../session/survey.js';
-import { some } from '../spelling.js';
+import { pluralize } from '../spelling.js';
 import { markPartial } from './partial.js';
 import { row } from './row.js';
 import { table } from './table.js';
@@ -77,7 +77,7 @@ export const INTEGRITY_WORDS = {
     shown: 'record',
     run: ({ arguments: { group, index }, flags }, call) => skip(group, index, flags.force === true, call),
     said: ({ group, index, operation, resumed }) =>
-      `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${listOf(resumed)}` : ''}: check \`health\``,
+      `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${formatList(resumed)}` : ''}: check \`health\``,
   }),
 } as const;
 
@@ -118,8 +118,8 @@ function comparisonText(results: readonly Compared[]): string {
   const equal = results.filter(({ result }) => result === 'equal').length;
   const absent = [...new Set(results.flatMap((one) => (one.result === 'equal' ? one.absent : [])))];
   const [only] = results;
-  const where = equal === 1 && results.length === 1 ? only?.group : `${equal} of ${some(results.length, 'group')}`;
-  const summary = `replicas are equal in ${where}${absent.length > 0 ? `, not counting ${listOf(absent)}` : ''}`;
+  const where = equal === 1 && results.length === 1 ? only?.group : `${equal} of ${pluralize(results.length, 'group')}`;
+  const summary = `replicas are equal in ${where}${absent.length > 0 ? `, not counting ${formatList(absent)}` : ''}`;
   return results.every(isClean) ? summary : `${table(results.filter((one) => !isClean(one)))}\n${summary}`;
 }
 

@@ -5,12 +5,12 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { write } from '../grammar/write.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { type Answer, answerOf, type Call, withReceipt } from '../session/call.js';
 import { findLock, type LockRow, listLocks, listWaits, modeOf, spelled } from '../session/lock-pages.js';
 import { tellingPlace } from '../session/lock-place.js';
 import { clientsBySession } from '../session/sessions.js';
-import { some, spell } from '../spelling.js';
+import { formatDuration, pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { record, type TableRow, table } from './table.js';
 import { chainLines, type Edge, type Party } from './wait-chains.js';
@@ -107,7 +107,7 @@ export const LOCK_WORDS = {
       });
     },
     said: ({ lock, held }) =>
-      held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${some(held, 'more time')}`,
+      held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${pluralize(held, 'more time')}`,
   }),
   convert: row({
     section: 'locks',
@@ -217,7 +217,7 @@ export const LOCK_WORDS = {
     },
     said({ lock, holders, queue, lastToken }) {
       if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${write(lock)}\` takes it`;
-      const wait = queue.length === 0 ? '' : `, and has ${some(queue.length, 'waiter')}`;
+      const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held with token ${lastToken}${wait}`;
     },
     listed: true,
@@ -273,7 +273,9 @@ export const LOCK_WORDS = {
     },
     said({ lock, holders }, { flags: { after } }) {
       if (holders === 0) return `lock ${lock} was not held`;
-      return after ? `asked the holders to release ${lock}; it will be revoked in ${spell(after)}` : `revoked ${lock}`;
+      return after
+        ? `asked the holders to release ${lock}; it will be revoked in ${formatDuration(after)}`
+        : `revoked ${lock}`;
     },
   }),
   fence: row({
@@ -321,7 +323,7 @@ async function take(
   if (modes.length > 1 && modes.length !== locks.length)
     throw new ConcordError(
       'USAGE',
-      `got ${modes.length} modes for ${some(locks.length, 'lock')}: specify one mode for all locks, or one per lock`,
+      `got ${modes.length} modes for ${pluralize(locks.length, 'lock')}: specify one mode for all locks, or one per lock`,
     );
   const wanted = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
   const cluster = await call.cluster();
@@ -354,9 +356,9 @@ function heldText(
 ): string {
   const [first = ''] = locks;
   const [what, release] = Array.isArray(held)
-    ? [`you hold ${listOf(locks)}`, 'you release them']
+    ? [`you hold ${formatList(locks)}`, 'you release them']
     : [modeText(first, held.mode), `\`release ${write(first)}\``];
-  if (flags.hold) return `${what} for ${spell(flags.hold)}, or until ${release}`;
+  if (flags.hold) return `${what} for ${formatDuration(flags.hold)}, or until ${release}`;
   return `${what} until ${release} or exit`;
 }
 

@@ -1,6 +1,6 @@
 /** How far bytes have come, in words: `128 MB of 1.2 GB  54 MB/s  20s left`. Pure. */
 import type { FileProgress } from '../../protocol/client/types.js';
-import { size, spell } from '../spelling.js';
+import { formatDuration, formatSize } from '../spelling.js';
 
 /** Time between two texts, ms: more cannot be read. */
 const PAUSE_MS = 100;
@@ -27,9 +27,12 @@ export class Meter {
     const { at_ms: since = now_ms, bytes: before = 0 } = this.#marks[0] ?? {};
     const span_ms = now_ms - since;
     const rate = span_ms === 0 ? 0 : ((bytes - before) / span_ms) * 1000;
-    const parts = [total === null ? size(bytes) : `${size(Math.min(bytes, total))} of ${size(total)}`];
-    if (rate > 0) parts.push(`${size(rate)}/s`);
-    if (rate > 0 && total !== null && span_ms >= GUESS_MS) parts.push(`${spell(((total - bytes) / rate) * 1000)} left`);
+    const parts = [
+      total === null ? formatSize(bytes) : `${formatSize(Math.min(bytes, total))} of ${formatSize(total)}`,
+    ];
+    if (rate > 0) parts.push(`${formatSize(rate)}/s`);
+    if (rate > 0 && total !== null && span_ms >= GUESS_MS)
+      parts.push(`${formatDuration(((total - bytes) / rate) * 1000)} left`);
     return parts.join('  ');
   }
 }

@@ -1,7 +1,7 @@
 /** Listings that span shards or nodes return the part that is available, and name the rest. */
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { inOrder, someOf } from '../names.js';
+import { compareNames, formatNames } from '../names.js';
 import type { Answer, Call, Unavailable } from '../session/call.js';
 import type { Asked } from '../session/survey.js';
 
@@ -36,14 +36,16 @@ export class ShardListing {
     const [error] = this.#errors.values();
     if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0)
       throw this.#explain(error);
-    return markPartial(answer, { groups: [...this.#errors.keys()].sort(inOrder), nodes: [] });
+    return markPartial(answer, { groups: [...this.#errors.keys()].sort(compareNames), nodes: [] });
   }
 
   /** A longer timeout does not help a read that waited for a leader. */
   #explain(error: ConcordError): ConcordError {
-    const leaderless = [...this.#errors.keys()].filter((shard) => this.#cluster.leaderOf(shard) === '').sort(inOrder);
+    const leaderless = [...this.#errors.keys()]
+      .filter((shard) => this.#cluster.leaderOf(shard) === '')
+      .sort(compareNames);
     if (error.code !== 'DEADLINE' || leaderless.length === 0) return error;
-    return new ConcordError('NO_LEADER', `no shard answered, and no leader is known for ${someOf(leaderless)}`);
+    return new ConcordError('NO_LEADER', `no shard answered, and no leader is known for ${formatNames(leaderless)}`);
   }
 }
 

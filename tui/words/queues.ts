@@ -6,9 +6,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../protocol/operations.js';
 import { type MessageState, PRIORITY } from '../../protocol/services/queues.js';
 import { write } from '../grammar/write.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { answerOf } from '../session/call.js';
-import { some, spell } from '../spelling.js';
+import { formatDuration, pluralize } from '../spelling.js';
 import { bytesOfFile, tooBig } from './file.js';
 import { acknowledge, changed, changeMessage, consumed, deadIn, looked } from './messages.js';
 import { PARTIAL_HELP } from './partial.js';
@@ -201,9 +201,9 @@ export const QUEUE_WORDS = {
     values: bodiesIn,
     said([first, ...others], { arguments: { queue }, flags }) {
       if (first === undefined) return `no message is available in queue ${queue}`;
-      const count = some(others.length + 1, 'message');
+      const count = pluralize(others.length + 1, 'message');
       if (flags['auto-ack']) return count;
-      const until = flags.visibility ? ` within ${spell(flags.visibility)}` : '';
+      const until = flags.visibility ? ` within ${formatDuration(flags.visibility)}` : '';
       return `${count}: when done, \`ack ${first.receipt}\`${until}`;
     },
     listed: true,
@@ -263,7 +263,9 @@ export const QUEUE_WORDS = {
       }),
     said({ id, state, until }) {
       if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
-      return until ? `message ${id} will be retried in ${spell(until)}` : `message ${id} is ready for redelivery`;
+      return until
+        ? `message ${id} will be retried in ${formatDuration(until)}`
+        : `message ${id} is ready for redelivery`;
     },
     settled: ({ arguments: { receipt } }) => [receipt],
   }),
@@ -292,7 +294,7 @@ export const QUEUE_WORDS = {
         state: 'taken',
         until,
       })),
-    said: ({ id, until }) => `extended the visibility timeout of message ${id}: ${spell(until)} left`,
+    said: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
   }),
   reject: row({
     section: 'queue',
@@ -383,7 +385,7 @@ export const QUEUE_WORDS = {
     shown: 'record',
     run: ({ arguments: { queue, n } }, call) =>
       changed(queue, call, (jobs, options) => jobs.redrive(typeof n === 'number' ? { ...options, n } : options)),
-    said: ({ queue, count }) => `requeued ${some(count, 'dead letter')} in queue ${queue}`,
+    said: ({ queue, count }) => `requeued ${pluralize(count, 'dead letter')} in queue ${queue}`,
   }),
   purge: row({
     section: 'queue',
@@ -408,7 +410,7 @@ export const QUEUE_WORDS = {
       changed(queue, call, (jobs, options) =>
         jobs.purge(state === undefined ? options : { ...options, state: state as MessageState }),
       ),
-    said: ({ queue, count }) => `deleted ${some(count, 'message')} from queue ${queue}`,
+    said: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
   }),
   queues: row({
     section: 'queue',
@@ -482,10 +484,10 @@ export const QUEUE_WORDS = {
       if (action === 'pause')
         return `paused queue ${queue}: no messages are delivered until \`queue ${write(queue)} resume\``;
       if (action === 'resume') return `resumed queue ${queue}`;
-      if (action === 'set') return `set ${listOf(what)} on queue ${queue}`;
+      if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;
       if (deletedSchedules)
-        return `deleted queue ${queue} with its messages, settings and ${some(deletedSchedules, 'schedule')}`;
+        return `deleted queue ${queue} with its messages, settings and ${pluralize(deletedSchedules, 'schedule')}`;
       return action === 'delete' ? `deleted queue ${queue} with its messages and settings` : '';
     },
   }),

@@ -1,7 +1,7 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { fileQuorumOf, isFileQuorum, majorityOf, REPLICAS_DEFAULT } from '../../protocol/replication.js';
-import { listOf, someOf } from '../names.js';
+import { formatList, formatNames } from '../names.js';
 import { clusterMapIn, isUp, type Survey } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 
@@ -42,16 +42,16 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   if (lost.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
-      reason: `there is no quorum in ${someOf(lost)} because ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} unavailable, and a Raft group cannot change its members without a quorum`,
-      nextStep: `Bring back ${listOf(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
+      reason: `there is no quorum in ${formatNames(lost)} because ${formatList(down)} ${down.length === 1 ? 'is' : 'are'} unavailable, and a Raft group cannot change its members without a quorum`,
+      nextStep: `Bring back ${formatList(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
       groups: lost,
     };
 
   if (unchecked.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
-      reason: `cannot check for a quorum in ${someOf(unchecked)}: ${listOf(down)} did not respond, and no other node has a replica`,
-      nextStep: `Retry when this client can reach ${listOf(unreachable)}`,
+      reason: `cannot check for a quorum in ${formatNames(unchecked)}: ${formatList(down)} did not respond, and no other node has a replica`,
+      nextStep: `Retry when this client can reach ${formatList(unreachable)}`,
       groups: unchecked,
     };
 
@@ -61,14 +61,14 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   if (stopped.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
-      reason: `--force kills ${node}, which would leave ${someOf(stopped)} without a quorum`,
+      reason: `--force kills ${node}, which would leave ${formatNames(stopped)} without a quorum`,
       nextStep: 'Remove it without --force',
       groups: stopped,
     };
 
   const stuck = hosted.filter((row) => !canMove(row, remaining)).map(({ group }) => group);
   if (stuck.length === 0) return null;
-  const reason = `too few nodes can take over its replicas of ${someOf(stuck)}: ${describeUnusable(remaining)}`;
+  const reason = `too few nodes can take over its replicas of ${formatNames(stuck)}: ${describeUnusable(remaining)}`;
   const isMutual = down.includes(node) && hosted.every((row) => canMove(row, { ...remaining, all: remaining.up }));
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: stuck, isMutual };
 }
@@ -118,13 +118,13 @@ function remainingAfter(found: Survey, node: string): Remaining {
 function describeUnusable({ all, up, writable }: Remaining): string {
   const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
   const full = up.filter((id) => !writable.includes(id)).map((id) => `the disk of ${id} is full`);
-  return listOf([...down, ...full]);
+  return formatList([...down, ...full]);
 }
 
 function nextStepFor({ all, up }: Remaining): string {
   const down = all.filter((id) => !up.includes(id));
   if (down.length === 0) return 'Free disk space, or add a node';
-  return `Bring back ${listOf(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
+  return `Bring back ${formatList(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
 }
 
 function hasMajority(voters: readonly string[], up: readonly string[]): boolean {

@@ -4,7 +4,7 @@ import { listMembers } from '../../protocol/client/listings.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import type { Call } from '../session/call.js';
 import { askMembers, replicasIn, type Survey, surveyNow, telling } from '../session/survey.js';
 import { isLeaving } from '../session/survey-rows.js';
@@ -186,7 +186,7 @@ async function findBlockingFile(found: Survey, node: string, call: Call): Promis
 
 function describeDown(cluster: Cluster, node: string): string {
   const down = cluster.members.filter(({ id, connected }) => id !== node && !connected).map(({ id }) => id);
-  return down.length === 0 ? '' : `, and ${listOf(down)} ${down.length === 1 ? 'is' : 'are'} down`;
+  return down.length === 0 ? '' : `, and ${formatList(down)} ${down.length === 1 ? 'is' : 'are'} down`;
 }
 
 /** @throws ConcordError CANCELLED */

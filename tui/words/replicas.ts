@@ -1,11 +1,11 @@
 /** The command that shows and changes the replication factor. */
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../protocol/replication.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import type { Call } from '../session/call.js';
 import { clusterMapIn, isUp, survey } from '../session/survey.js';
 import { placedShards, stayingIn, type Tolerance, toleranceOf } from '../session/tolerance.js';
-import { some } from '../spelling.js';
+import { pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { type PlacedNode, toleranceLines } from './tolerance-text.js';
 
@@ -90,11 +90,11 @@ function warningsFor(replicas: number): string[] {
 function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
   const change = previous === null || previous === replicas ? '' : ` (was ${previous})`;
   const wanted = Math.min(replicas, nodes.length);
-  const progress = `${placed} of ${some(shards, 'shard')} in place, on ${some(wanted, 'node')} each`;
+  const progress = `${placed} of ${pluralize(shards, 'shard')} in place, on ${pluralize(wanted, 'node')} each`;
   const down = nodes.filter(({ up }) => !up).map(({ id }) => id);
   const blocked =
     placed < shards && down.length > 0
-      ? [`some shards may not move until the nodes that are down return: ${listOf(down)}`]
+      ? [`some shards may not move until the nodes that are down return: ${formatList(down)}`]
       : [];
   const next =
     placed < shards

@@ -3,7 +3,7 @@
 import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { receipted } from '../session/call.js';
-import { spell } from '../spelling.js';
+import { formatDuration } from '../spelling.js';
 import { bytesOfFile } from './file.js';
 import { row } from './row.js';
 
@@ -106,7 +106,7 @@ export const SCHEDULE_WORDS = {
       return answer({ queue, schedule, next });
     },
     said: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
-      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${spell(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
+      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
   }),
   unschedule: row({
     section: 'queue',

@@ -1,6 +1,6 @@
 /** The answer of `status` for people. Many groups are summed up, and only those with something unusual are listed. */
 import { isAddress, parseAddress } from '../../protocol/address.js';
-import { inOrder } from '../names.js';
+import { compareNames } from '../names.js';
 import type { GroupRow, NodeRow } from '../session/survey-rows.js';
 
 /** Up to this many groups are all listed. */
@@ -46,7 +46,7 @@ function groupsPage<S extends StatusResult>(result: S): StatusPage<S> {
   const leaders = new Map<string, number>();
   for (const { leader } of groups) if (leader !== null) leaders.set(leader, (leaders.get(leader) ?? 0) + 1);
   if (leaders.size === 0) return { ...result, groups: `${groups.length}, none has a leader` };
-  const led = [...leaders].sort(([a], [b]) => inOrder(a, b)).map(([id, count]) => `${id} ${count}`);
+  const led = [...leaders].sort(([a], [b]) => compareNames(a, b)).map(([id, count]) => `${id} ${count}`);
   const odd = groups.filter(({ leader, doing }) => leader === null || doing !== null);
   return { ...result, groups: `${groups.length}, led by ${led.join(', ')}`, ...(odd.length > 0 ? { odd } : {}) };
 }

@@ -1,6 +1,6 @@
 /** Rows as an aligned table, or as single lines. */
 import { escapeHidden, write } from '../grammar/write.js';
-import { isVoid, truncate } from '../spelling.js';
+import { isEmptyValue, truncate } from '../spelling.js';
 import { fitTo, widthOf } from '../terminal/cells.js';
 
 /** Longest cell that is never cut, in letters. */
@@ -55,7 +55,7 @@ export function record(row: TableRow, most = Number.POSITIVE_INFINITY): string {
 
 /** A value as the text of a cell; `-` for a void one. */
 function cellText(column: string, value: unknown): string {
-  if (isVoid(value)) return '-';
+  if (isEmptyValue(value)) return '-';
   if (typeof value === 'number' && DURATIONS.has(column)) return duration(value);
   if (typeof value === 'string') return escapeHidden(value);
   if (Array.isArray(value)) return value.map((one) => cellText(column, one)).join(',');

@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import { groupNamed, groupShown, requireNode } from '../session/call.js';
 import { AUTO } from '../session/view.js';
-import { size } from '../spelling.js';
+import { formatSize } from '../spelling.js';
 import { destinationOf } from './local-file.js';
 import { RECORDING_FILE, savePrivate } from './private-file.js';
 import { row } from './row.js';
@@ -74,7 +74,7 @@ export const TERMINAL_WORDS = {
       return { result: { file: destination.file, bytes: bytes.length } };
     },
     said: ({ file, bytes }) =>
-      `saved the recording to ${file} (${size(bytes)}): view it with \`concord replay ${file}\``,
+      `saved the recording to ${file} (${formatSize(bytes)}): view it with \`concord replay ${file}\``,
   }),
   help: row({
     section: 'terminal',

@@ -1,8 +1,8 @@
 /** States in words which failures the cluster survives, and how to survive more. */
 import { domainFailureTolerance, domainSizes, REPLICAS_MAX, spreadEvenly } from '../../protocol/replication.js';
-import { listOf, someOf } from '../names.js';
+import { formatList, formatNames } from '../names.js';
 import type { Tolerance } from '../session/tolerance.js';
-import { some } from '../spelling.js';
+import { pluralize } from '../spelling.js';
 
 export interface PlacedNode {
   readonly id: string;
@@ -31,7 +31,7 @@ function currentLine({ node_failures, node_failures_left, zone_failures, zone_fa
 
 function nodeLine({ replicas, node_failures }: Tolerance, members: number): string {
   const factor = replicas === null ? '' : `, replication factor ${replicas}`;
-  const fact = `survives ${failures(node_failures, 'node')} (${some(members, 'node')}${factor})`;
+  const fact = `survives ${failures(node_failures, 'node')} (${pluralize(members, 'node')}${factor})`;
   if (replicas === null) return fact;
   const goal = node_failures + 1;
   const needed = 2 * goal + 1;
@@ -39,7 +39,7 @@ function nodeLine({ replicas, node_failures }: Tolerance, members: number): stri
     return `${fact}; it will survive more once the replicas have moved: see \`groups\``;
   if (members >= needed && needed <= REPLICAS_MAX)
     return `${fact}; to survive ${goal}, run \`concord replicas ${needed}\``;
-  if (replicas >= needed) return `${fact}; to survive ${goal}, add ${some(needed - members, 'node')}`;
+  if (replicas >= needed) return `${fact}; to survive ${goal}, add ${pluralize(needed - members, 'node')}`;
   return fact;
 }
 
@@ -47,8 +47,8 @@ function zoneLine({ replicas, zone_failures }: Tolerance, nodes: readonly Placed
   if (zone_failures === null) return 'zone failures are not covered: no node has the `zone` setting';
   const zones = [...new Set(nodes.flatMap(({ zone }) => zone ?? []))].sort();
   const unzoned = nodes.filter(({ zone }) => zone === null).map(({ id }) => id);
-  const rest = unzoned.length === 0 ? '' : `; no zone is set on ${someOf(unzoned)}: each counts as its own zone`;
-  const fact = `survives ${failures(zone_failures, 'zone')} (${zones.length === 1 ? 'zone' : 'zones'} ${listOf(zones)}${rest})`;
+  const rest = unzoned.length === 0 ? '' : `; no zone is set on ${formatNames(unzoned)}: each counts as its own zone`;
+  const fact = `survives ${failures(zone_failures, 'zone')} (${zones.length === 1 ? 'zone' : 'zones'} ${formatList(zones)}${rest})`;
   if (replicas === null) return fact;
   const sizes = domainSizes(
     nodes.map(({ id }) => id),
@@ -62,5 +62,5 @@ function zoneLine({ replicas, zone_failures }: Tolerance, nodes: readonly Placed
 }
 
 function failures(count: number, of: string): string {
-  return count === 0 ? `no ${of} failure` : some(count, `${of} failure`);
+  return count === 0 ? `no ${of} failure` : pluralize(count, `${of} failure`);
 }

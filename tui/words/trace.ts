@@ -4,10 +4,10 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState, SlowState } from '../../protocol/node-state.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { listOf } from '../names.js';
+import { formatList } from '../names.js';
 import { slowestOf, waitedFor } from '../session/slowest.js';
 import { askMembers, telling } from '../session/survey.js';
-import { latency } from '../spelling.js';
+import { formatLatency } from '../spelling.js';
 import { otlpOf } from './otlp.js';
 import { row } from './row.js';
 
@@ -74,13 +74,13 @@ export const TRACE_WORDS = {
         }),
         ...(silent.length === 0
           ? {}
-          : { notes: [`no data from ${listOf(silent)}: unreachable, or running an earlier release`] }),
+          : { notes: [`no data from ${formatList(silent)}: unreachable, or running an earlier release`] }),
       };
     },
     said: (rows) =>
       rows.length === 0
         ? 'no commands in the last hour'
-        : `the slowest command of the last hour took ${latency(rows[0]?.ms ?? 0)}`,
+        : `the slowest command of the last hour took ${formatLatency(rows[0]?.ms ?? 0)}`,
   }),
 } as const;
 
