@@ -1,6 +1,6 @@
 /** Names such as `constructor` and `__proto__` work like any other, from a node's status to the screen and recordings. */
 import { expect } from 'chai';
-import { fieldOf } from '../../tui/batch/fields.js';
+import { getReplyField } from '../../tui/batch/fields.js';
 import { pictureOf } from '../../tui/dashboard/dashboard.js';
 import { LogView } from '../../tui/dashboard/log-view.js';
 import { queuesOf } from '../../tui/session/queues.js';
@@ -89,7 +89,7 @@ describe('resources named like Object.prototype members', () => {
 
   it('finds a row by a batch file field path if another row has a toString key', () => {
     const result = [{ body: { toString: 1 } }, { body: 'b', id: 2 }];
-    expect(fieldOf(reply('peek', result), 'result.b.id')).to.equal(2);
+    expect(getReplyField(reply('peek', result), 'result.b.id')).to.equal(2);
   });
 });
 

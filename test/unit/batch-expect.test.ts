@@ -1,17 +1,24 @@
 /** What a batch's steps are made of: variables in text, expectations and what is different where they do not hold. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { type DiffLine, diffLines } from '../../tui/batch/diff.js';
-import { differenceOf, type Expectation, fillExpectation, Phrase } from '../../tui/batch/expectation.js';
-import { fieldOf, fieldProblem } from '../../tui/batch/fields.js';
-import { BadTemplate, fillCommand, fillText, NoValue, template, typedValue } from '../../tui/batch/template.js';
+import { type DiffLine, formatDiff } from '../../tui/batch/diff.js';
+import { type Expectation, fillExpectation, findDifference, Phrase } from '../../tui/batch/expectation.js';
+import { findFieldPathError, getReplyField } from '../../tui/batch/fields.js';
+import {
+  fillCommand,
+  fillText,
+  MissingVariableError,
+  parseTemplate,
+  parseTypedValue,
+  TemplateSyntaxError,
+} from '../../tui/batch/template.js';
 import { parse } from '../../tui/grammar/index.js';
 import { failed, succeeded } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
 /** A command with its variables filled in. */
 function filled(text: string, values: Record<string, unknown>): string {
-  return fillCommand(template(text), (name) => values[name]).text;
+  return fillCommand(parseTemplate(text), (name) => values[name]).text;
 }
 
 /** A reply with this result. */
@@ -72,28 +79,29 @@ describe('variable substitution in batch files', () => {
   });
 
   it('maps positions in the substituted command back to the template', () => {
-    const { text, origin } = fillCommand(template(`log \${n} --timeot 5s`), () => 12345);
+    const { text, toSourcePosition } = fillCommand(parseTemplate(`log \${n} --timeot 5s`), () => 12345);
     expect(text).to.equal('log 12345 --timeot 5s');
-    expect([0, 4, 8, text.indexOf('--')].map(origin)).to.deep.equal([0, 4, 4, 9]);
+    expect([0, 4, 8, text.indexOf('--')].map(toSourcePosition)).to.deep.equal([0, 4, 4, 9]);
   });
 
   it('rejects a malformed variable name and a variable without a value', () => {
-    for (const text of [`\${}`, `\${a b}`, `\${1}`, `x \${a`]) expect(() => template(text)).to.throw(BadTemplate);
-    expect(() => filled(`enqueue(\${x})`, {})).to.throw(NoValue, `variable \${x} has no value`);
+    for (const text of [`\${}`, `\${a b}`, `\${1}`, `x \${a`])
+      expect(() => parseTemplate(text)).to.throw(TemplateSyntaxError);
+    expect(() => filled(`enqueue(\${x})`, {})).to.throw(MissingVariableError, `variable \${x} has no value`);
   });
 
   it('preserves the type of the value if the string consists only of the variable', () => {
-    const fill = (text: string) => fillText(template(text), () => 5);
+    const fill = (text: string) => fillText(parseTemplate(text), () => 5);
     expect(fill(`\${n}`)).to.equal(5);
     expect(fill(`job-\${n}`)).to.equal('job-5');
   });
 
   it('parses a value from the command line by the same rules as the prompt', () => {
-    expect(typedValue('5')).to.equal(5);
-    expect(typedValue('{a: 1}')).to.deep.equal({ a: 1 });
-    expect(typedValue('"5"')).to.equal('5');
-    expect(typedValue('hello world')).to.equal('hello world');
-    expect(typedValue('')).to.equal('');
+    expect(parseTypedValue('5')).to.equal(5);
+    expect(parseTypedValue('{a: 1}')).to.deep.equal({ a: 1 });
+    expect(parseTypedValue('"5"')).to.equal('5');
+    expect(parseTypedValue('hello world')).to.equal('hello world');
+    expect(parseTypedValue('')).to.equal('');
   });
 });
 
@@ -104,21 +112,21 @@ describe('field paths into a reply', () => {
   ]);
 
   it('resolves keys, indexes, the first column of a row, and `length`', () => {
-    expect(fieldOf(groups, 'result.s0.leader')).to.equal('n2');
-    expect(fieldOf(groups, 'result.0.leader')).to.equal('n1');
-    expect(fieldOf(groups, 'result.length')).to.equal(2);
-    expect(fieldOf(failure, 'error.details.group')).to.equal('s0');
-    expect(fieldOf(reply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
-    expect(fieldOf(groups, 'node')).to.equal(null);
+    expect(getReplyField(groups, 'result.s0.leader')).to.equal('n2');
+    expect(getReplyField(groups, 'result.0.leader')).to.equal('n1');
+    expect(getReplyField(groups, 'result.length')).to.equal(2);
+    expect(getReplyField(failure, 'error.details.group')).to.equal('s0');
+    expect(getReplyField(reply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
+    expect(getReplyField(groups, 'node')).to.equal(null);
     for (const path of ['result.s1.leader', 'result.s0.leader.x', 'result.constructor', 'found'])
-      expect(fieldOf(groups, path)).to.equal(undefined);
+      expect(getReplyField(groups, path)).to.equal(undefined);
   });
 
   it('rejects a path that does not start with a top-level field of the reply, and suggests a correction', () => {
-    expect(fieldProblem('result.s0.leader')).to.equal(null);
-    expect(fieldProblem('leader')).to.contain('did you mean result.leader?');
-    expect(fieldProblem('reslt.id')).to.contain('did you mean result?');
-    expect(fieldProblem('result..id')).to.be.a('string');
+    expect(findFieldPathError('result.s0.leader')).to.equal(null);
+    expect(findFieldPathError('leader')).to.contain('did you mean result.leader?');
+    expect(findFieldPathError('reslt.id')).to.contain('did you mean result?');
+    expect(findFieldPathError('result..id')).to.be.a('string');
   });
 });
 
@@ -197,8 +205,8 @@ describe('step expectations in batch files', () => {
   for (const [what, expectation, holds, misses] of TABLE)
     it(`distinguishes matching from non-matching replies for an expectation ${what}`, () => {
       const full = expectation && fillExpectation(expectation, () => undefined);
-      expect(differenceOf(full, holds)).to.equal(null);
-      expect(differenceOf(full, misses)).not.to.equal(null);
+      expect(findDifference(full, holds)).to.equal(null);
+      expect(findDifference(full, misses)).not.to.equal(null);
     });
 
   it('substitutes variables with their type when used alone, and as literal text in patterns', () => {
@@ -209,15 +217,15 @@ describe('step expectations in batch files', () => {
     });
     expect(fillExpectation({ above: `\${n}`, in: [`\${name}`] }, lookup)).to.deep.equal({ above: 5, in: ['a.b'] });
     const pattern = fillExpectation({ all: [{ match: `/^\${name}$/` }] }, lookup);
-    expect(differenceOf(pattern, reply('a.b'))).to.equal(null);
-    expect(differenceOf(pattern, reply('axb'))).not.to.equal(null);
+    expect(findDifference(pattern, reply('a.b'))).to.equal(null);
+    expect(findDifference(pattern, reply('axb'))).not.to.equal(null);
   });
 });
 
 describe('the diff between an expectation and a reply', () => {
   const told = (expectation: Expectation | null, given: Reply) => {
-    const difference = differenceOf(expectation, given);
-    return difference === null ? [] : diffLines(difference).map(({ mark, text }) => `${mark} ${text}`);
+    const difference = findDifference(expectation, given);
+    return difference === null ? [] : formatDiff(difference).map(({ mark, text }) => `${mark} ${text}`);
   };
 
   it('shows one line for each side if the values are short', () => {
@@ -273,7 +281,7 @@ describe('the diff between an expectation and a reply', () => {
 
   it('limits the number and length of lines for very large values', () => {
     const lines = (expectation: Expectation, given: Reply): DiffLine[] =>
-      diffLines(differenceOf(expectation, given) ?? { field: '', expected: 0, got: 0 });
+      formatDiff(findDifference(expectation, given) ?? { field: '', expected: 0, actual: 0 });
     const many = lines(
       { equals: Array.from({ length: 5000 }, (_, i) => i) },
       reply(Array.from({ length: 5000 }, (_, i) => -i - 1)),
@@ -285,6 +293,6 @@ describe('the diff between an expectation and a reply', () => {
 
   it('escapes control characters that could move the cursor', () => {
     expect(told({ equals: 'a' }, reply('\u001b[2J\u202e'))).to.deep.equal(['- "a"', '+ "\\u001b[2J\\u202e"']);
-    expect(diffLines({ field: '', expected: new Phrase('\u001b'), got: 1 })[0]?.text).to.equal('\\u001b');
+    expect(formatDiff({ field: '', expected: new Phrase('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
   });
 });

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Batch, leavesOf } from '../../tui/batch/batch.js';
+import { type Batch, flattenSteps } from '../../tui/batch/batch.js';
 import { BATCH_LIMITS } from '../../tui/batch/limits.js';
 import { parseBatch, readBatch } from '../../tui/batch/read.js';
 
@@ -33,14 +33,14 @@ const steps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) =>
 describe('batch file parsing', () => {
   it('reads the steps of a single client in short and long form', () => {
     const batch = read(steps('- enqueue(5)', '- run: dequeue', '  expect: 5', '- sleep: 200ms'));
-    expect(batch).to.include({ file: 'b.yaml', name: 'b', goesOn: false });
+    expect(batch).to.include({ file: 'b.yaml', name: 'b', continueOnFailure: false });
     expect(batch.target).to.deep.equal({ kind: 'local' });
     const [client, ...more] = batch.clients;
     expect(more).to.be.empty;
     expect(client?.name).to.equal('main');
     expect(client?.steps.map((step) => step.kind)).to.deep.equal(['run', 'run', 'sleep']);
-    expect(client?.steps[0]).to.deep.include({ number: 1, place: { line: 3, column: 5 }, expect: null });
-    expect(client?.steps[1]).to.deep.include({ number: 2, place: { line: 4, column: 5 }, expect: { equals: 5 } });
+    expect(client?.steps[0]).to.deep.include({ number: 1, location: { line: 3, column: 5 }, expect: null });
+    expect(client?.steps[1]).to.deep.include({ number: 2, location: { line: 4, column: 5 }, expect: { equals: 5 } });
     expect(client?.steps[2]).to.include({ number: 3, ms: 200 });
   });
 
@@ -110,13 +110,13 @@ steps:
 
   it('accepts plain text with one command per line, and stops at `exit`', () => {
     const batch = read(`# a comment\n\n  enqueue(5)\r\nenqueue(\${x})\nexit\nsize\n`, 'b.txt');
-    expect(batch.goesOn).to.equal(true);
+    expect(batch.continueOnFailure).to.equal(true);
     const [client] = batch.clients;
     expect(client?.steps.map((step) => step.kind === 'run' && step.command.source)).to.deep.equal([
       'enqueue(5)',
       `enqueue(\${x})`,
     ]);
-    expect(client?.steps[0]).to.deep.include({ place: { line: 3, column: 3 } });
+    expect(client?.steps[0]).to.deep.include({ location: { line: 3, column: 3 } });
     expect(mistakes('size\n  log x\nenqueu 5\n', 'b.txt')).to.deep.equal([
       '2:7 n must be an integer from 1 to 500, got "x"',
       '3:1 unknown command "enqueu"; did you mean enqueue?',
@@ -136,9 +136,13 @@ steps:
     const batch = read(
       `temp: true\nfaults: hold-writes\ndrill: {outage: 5s, durability: quorum, size: 100}\n${steps('- size')}`,
     );
-    expect(batch.drill).to.deep.equal({ outage_ms: 5000, durability: 'quorum', size: 100 });
+    expect(batch.drill).to.deep.equal({ allowedOutage_ms: 5000, cacheDurability: 'quorum', messageBytes: 100 });
     expect(batch.target).to.deep.equal({ kind: 'temp', nodes: 3, faults: 'hold-writes' });
-    expect(read(steps('- size')).drill).to.deep.equal({ outage_ms: 10_000, durability: 'memory', size: 0 });
+    expect(read(steps('- size')).drill).to.deep.equal({
+      allowedOutage_ms: 10_000,
+      cacheDurability: 'memory',
+      messageBytes: 0,
+    });
     expect(mistakes(`faults: hold-writes\n${steps('- size')}`)).to.deep.equal([
       '1:1 `faults` applies only to a temporary cluster: add `temp: true`',
     ]);
@@ -194,7 +198,7 @@ steps:
   it('makes every earlier capture available to the steps in `finally`', () => {
     const text = `${steps('- run: enqueue(1)', '  capture: {id: result.id}')}finally:\n  - enqueue(\${id})\n`;
     expect(mistakes(text)).to.be.empty;
-    expect(leavesOf(read(text).clients[0]?.finally ?? [])).to.have.length(1);
+    expect(flattenSteps(read(text).clients[0]?.finally ?? [])).to.have.length(1);
   });
 
   it('rejects a file that is missing, is not valid text, or is too large', () => {
@@ -506,9 +510,9 @@ describe('batch file errors', () => {
   });
 
   it('lists errors up to a limit, and counts the rest', () => {
-    const many = BATCH_LIMITS.mistakes_max + 5;
+    const many = BATCH_LIMITS.reported_errors_max + 5;
     const text = steps(...Array<string>(many).fill('- sise'));
-    expect(mistakes(text)).to.have.length(BATCH_LIMITS.mistakes_max);
+    expect(mistakes(text)).to.have.length(BATCH_LIMITS.reported_errors_max);
     expect(() => read(text)).to.throw(
       ConcordError,
       `b.yaml:3:5: unknown command "sise"; did you mean size? (and ${many - 1} more)`,

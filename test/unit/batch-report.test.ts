@@ -1,13 +1,20 @@
 /** What a batch tells: lines for people, objects for programs. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Totals } from '../../tui/batch/ended.js';
-import { endJson, stepJson } from '../../tui/batch/report-json.js';
-import { endText, headText, mistakesText, notesOn, type Style, stepText } from '../../tui/batch/report-text.js';
+import type { BatchTotals } from '../../tui/batch/ended.js';
+import { formatStepJson, formatSummaryJson } from '../../tui/batch/report-json.js';
+import {
+  formatBatchErrors,
+  formatBatchHeader,
+  formatBatchSummary,
+  formatStep,
+  formatStepNotes,
+  type ReportStyle,
+} from '../../tui/batch/report-text.js';
 import { failed } from '../../tui/session/execute.js';
 import { type Played, play, queueCluster } from './batch-world.js';
 
-const PLAIN: Style = { colour: false, glyphs: false, columns: 80 };
+const PLAIN: ReportStyle = { colour: false, glyphs: false, columns: 80 };
 const ESCAPE = '\u001b[';
 
 /** A batch with everything a report can show. */
@@ -34,7 +41,7 @@ clients:
 
 /** The lines of a played batch, with times that are always the same. */
 function text({ ended, batch }: Played, style = PLAIN): string[] {
-  return ended.flatMap((one) => stepText({ ...one, ms: 3 }, batch, style).split('\n'));
+  return ended.flatMap((one) => formatStep({ ...one, ms: 3 }, batch, style).split('\n'));
 }
 
 describe('the text report of a batch run', () => {
@@ -78,7 +85,7 @@ describe('the text report of a batch run', () => {
 
   it('prints notes about a reply with the location of the step', async () => {
     const { ended, batch } = await play('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
-    expect(ended.flatMap((one) => notesOn(one, batch))).to.deep.equal([
+    expect(ended.flatMap((one) => formatStepNotes(one, batch))).to.deep.equal([
       'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
   });
@@ -105,21 +112,21 @@ describe('the text report of a batch run', () => {
 
   it('prints a header and a summary with the totals', async () => {
     const played = await play(TEXT, { cluster: cluster() });
-    const totals: Totals = { ...played.totals, ms: 1234 };
-    expect(headText(played.batch, 'a temporary cluster of 3 nodes')).to.equal(
+    const totals: BatchTotals = { ...played.totals, ms: 1234 };
+    expect(formatBatchHeader(played.batch, 'a temporary cluster of 3 nodes')).to.equal(
       'b: b.yaml on a temporary cluster of 3 nodes',
     );
-    expect(endText(played.batch, totals, PLAIN)).to.equal(
+    expect(formatBatchSummary(played.batch, totals, PLAIN)).to.equal(
       'b: 5 of 8 steps in 2 clients passed, 2 failed, 1 not run; 8 commands, 1.2 s',
     );
     const good = { ...totals, clients: 1, steps: 3, held: 3, missed: 0, skipped: 0 };
-    expect(endText(played.batch, good, PLAIN)).to.equal('b: all 3 steps passed; 8 commands, 1.2 s');
+    expect(formatBatchSummary(played.batch, good, PLAIN)).to.equal('b: all 3 steps passed; 8 commands, 1.2 s');
   });
 
   it('formats batch file errors as file:line:column, like a compiler', () => {
     const mistakes = [{ line: 3, column: 5, message: 'no\u001b[2J' }];
-    expect(mistakesText('b.yaml', mistakes, 1)).to.equal('b.yaml:3:5: no\\u001b[2J\n1 error; nothing was run');
-    expect(mistakesText('b.yaml', mistakes, 9)).to.contain('and 8 more\n9 errors');
+    expect(formatBatchErrors('b.yaml', mistakes, 1)).to.equal('b.yaml:3:5: no\\u001b[2J\n1 error; nothing was run');
+    expect(formatBatchErrors('b.yaml', mistakes, 9)).to.contain('and 8 more\n9 errors');
   });
 });
 
@@ -129,7 +136,7 @@ describe('the JSON report of a batch run', () => {
 
   it('emits one object per step, always with the same keys', async () => {
     const played = await play(TEXT, { cluster: queueCluster({ sessions: [] }) });
-    const objects = played.ended.map((ended) => JSON.parse(stepJson(ended, played.batch)));
+    const objects = played.ended.map((ended) => JSON.parse(formatStepJson(ended, played.batch)));
     expect(objects).to.have.length(7);
     for (const object of objects) expect(Object.keys(object)).to.deep.equal(KEYS);
     const missed = objects.find(({ command }) => command === 'dequeue');
@@ -158,7 +165,7 @@ describe('the JSON report of a batch run', () => {
   it('ends with the totals, or with the error that prevented the run', async () => {
     const { totals } = await play('version: 1\nsteps: [size]\n');
     const reply = { ...failed('run b.yaml', new Error(''), 1), ok: true, error: null };
-    const end = JSON.parse(endJson(reply, totals));
+    const end = JSON.parse(formatSummaryJson(reply, totals));
     expect(Object.keys(end)).to.deep.equal([...KEYS, 'end']);
     expect(end).to.deep.include({ command: 'run b.yaml', ok: true, error: null, step: null, end: true });
     expect(end.result).to.deep.equal({
@@ -172,8 +179,8 @@ describe('the JSON report of a batch run', () => {
       ms: 0,
       code: 0,
     });
-    expect(JSON.parse(endJson(reply, { ...totals, code: 1 }))).to.include({ ok: false });
-    const refused = JSON.parse(endJson(failed('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
+    expect(JSON.parse(formatSummaryJson(reply, { ...totals, code: 1 }))).to.include({ ok: false });
+    const refused = JSON.parse(formatSummaryJson(failed('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
     expect(refused).to.deep.include({ ok: false, result: null, end: true });
   });
 });

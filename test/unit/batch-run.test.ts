@@ -21,7 +21,7 @@ describe('step execution in batch files', () => {
   it('runs steps in order and stops at the first failed step', async () => {
     const played = await play(steps('- enqueue(5)', '- run: dequeue', '  expect: 6', '- size'));
     expect(played.lines).to.deep.equal(['main enqueue(5) held', 'main dequeue missed']);
-    expect(miss(played).difference).to.deep.equal({ field: 'result', expected: 6, got: 5 });
+    expect(miss(played).difference).to.deep.equal({ field: 'result', expected: 6, actual: 5 });
     expect(played.totals).to.include({
       clients: 1,
       steps: 3,
@@ -97,13 +97,13 @@ describe('step execution in batch files', () => {
 
   it('fails a step if the field to capture is missing or the captures exceed the size limit', async () => {
     const nothing = await play(steps('- run: size', '  capture: {x: result.id}'));
-    expect(miss(nothing).why).to.equal('cannot capture x: the reply has no field result.id');
+    expect(miss(nothing).reason).to.equal('cannot capture x: the reply has no field result.id');
     const large = 'x'.repeat(900_000);
     const cluster = queueCluster({ 'queue.size': large });
     const captures = ['a', 'b', 'c'].map((name) => `- {run: size, capture: {${name}: result}}`);
     const much = await play(steps(...captures), { cluster });
     expect(much.totals).to.include({ held: 2, missed: 1, code: EXIT.failed });
-    expect(miss(much).why).to.contain(String(BATCH_LIMITS.captured_bytes_max));
+    expect(miss(much).reason).to.contain(String(BATCH_LIMITS.captured_bytes_max));
   });
 
   it('repeats a step with a counter and a delay, and reports it once', async () => {
@@ -163,10 +163,10 @@ describe('step execution in batch files', () => {
     let size = 0;
     const cluster = queueCluster({ 'queue.size': () => ++size });
     const played = await play(steps('- {run: size, within: 5s, expect: 4}'), { cluster });
-    expect(played.ended[0]).to.include({ outcome: 'held', tries: 4, runs: 1 });
+    expect(played.ended[0]).to.include({ outcome: 'held', lastRunAttempts: 4, runs: 1 });
     const never = await play(steps('- {run: size, within: 100ms, expect: a}'), { cluster: queueCluster() });
-    expect(miss(never).tries).to.be.within(2, 5);
-    expect(miss(never).difference).to.include({ expected: 'a', got: 0 });
+    expect(miss(never).lastRunAttempts).to.be.within(2, 5);
+    expect(miss(never).difference).to.include({ expected: 'a', actual: 0 });
     expect(never.totals.ms).to.be.at.most(100);
   });
 
@@ -180,8 +180,8 @@ describe('step execution in batch files', () => {
     });
     const missed = miss(await play(steps('- {run: size, within: 100ms, expect: 9}'), { cluster }));
     expect(missed.reply.result).to.equal(7);
-    expect(missed.difference).to.deep.include({ expected: 9, got: 7 });
-    expect(missed.tries).to.equal(asked);
+    expect(missed.difference).to.deep.include({ expected: 9, actual: 7 });
+    expect(missed.lastRunAttempts).to.equal(asked);
   });
 
   it('limits the timeout of a command to the remaining `within` time', async () => {
@@ -202,17 +202,19 @@ describe('step execution in batch files', () => {
       pass = way;
     };
     const played = await play(steps('- {run: size, within: 1s}'), { cluster, clock });
-    expect(miss(played).why).to.equal('the expectation was met only after 2.0 s, later than `within` allows');
+    expect(miss(played).reason).to.equal('the expectation was met only after 2.0 s, later than `within` allows');
     expect(played.totals.code).to.equal(EXIT.failed);
   });
 
   it('does not retry a command after an indefinite error', async () => {
     const cluster = queueCluster({ 'queue.enqueue': new ConcordError('TIMEOUT') });
     const played = await play(steps('- {run: enqueue 5, within: 5s}'), { cluster });
-    expect(miss(played).tries).to.equal(1);
+    expect(miss(played).lastRunAttempts).to.equal(1);
     expect(played.totals.code).to.equal(EXIT.unknown);
     const definite = queueCluster({ 'queue.enqueue': new ConcordError('NO_LEADER') });
-    expect(miss(await play(steps('- {run: enqueue 5, within: 1s}'), { cluster: definite })).tries).to.be.greaterThan(5);
+    expect(
+      miss(await play(steps('- {run: enqueue 5, within: 1s}'), { cluster: definite })).lastRunAttempts,
+    ).to.be.greaterThan(5);
   });
 
   it('runs commands that control nodes, such as `kill`', async () => {
@@ -349,12 +351,12 @@ describe('multiple clients in a batch file', () => {
     );
     const played = await play(text);
     expect(played.lines).to.deep.equal(['a size missed', 'b barrier x missed']);
-    expect(played.ended[1]?.why).to.equal('client a ended before it reached barrier x');
+    expect(played.ended[1]?.reason).to.equal('client a ended before it reached barrier x');
     const early = clients(
       '- {name: a, steps: [{barrier: x}]}',
       '- {name: b, steps: [{repeat: 2, do: [{barrier: x}]}]}',
     );
-    expect((await play(early)).ended.at(-1)?.why).to.equal('client a ended before it reached barrier x');
+    expect((await play(early)).ended.at(-1)?.reason).to.equal('client a ended before it reached barrier x');
   });
 
   it('reports a deadlock if clients wait for each other at different barriers', async () => {
@@ -364,7 +366,7 @@ describe('multiple clients in a batch file', () => {
     );
     const played = await play(text);
     expect(played.totals).to.include({ missed: 2, code: EXIT.failed });
-    expect(played.ended[0]?.why).to.equal('deadlock: the clients are waiting for each other at different barriers');
+    expect(played.ended[0]?.reason).to.equal('deadlock: the clients are waiting for each other at different barriers');
   });
 
   it('releases clients from barriers on an interrupt', async () => {

@@ -2,9 +2,9 @@
 
 import { encode } from '../../protocol/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import type { Clock } from '../../tui/batch/attempt.js';
+import type { BatchClock } from '../../tui/batch/attempt.js';
 import type { Batch } from '../../tui/batch/batch.js';
-import type { Ended, Totals } from '../../tui/batch/ended.js';
+import type { BatchTotals, StepResult } from '../../tui/batch/ended.js';
 import { parseBatch } from '../../tui/batch/read.js';
 import { runBatch } from '../../tui/batch/run-batch.js';
 import type { Context } from '../../tui/session/call.js';
@@ -13,8 +13,8 @@ import { type Answers, type Asked, bodyOf, contextOf, FakeCluster, FakeKeeper, s
 /** What a played batch came to. */
 export interface Played {
   readonly batch: Batch;
-  readonly ended: readonly Ended[];
-  readonly totals: Totals;
+  readonly ended: readonly StepResult[];
+  readonly totals: BatchTotals;
   /** Each step as `client command outcome`. */
   readonly lines: readonly string[];
 }
@@ -46,7 +46,7 @@ export async function play(text: string, options: PlayOptions = {}): Promise<Pla
   options.clock?.((ms) => time.pass(ms));
   const shared = contextOf(options.cluster ?? queueCluster(), new FakeKeeper());
   const contexts = new Map<string, Context>();
-  const ended: Ended[] = [];
+  const ended: StepResult[] = [];
   const totals = await runBatch(batch, {
     context: (client) => {
       options.onContext?.(client);
@@ -63,7 +63,7 @@ export async function play(text: string, options: PlayOptions = {}): Promise<Pla
     },
     clock: time,
     interrupt: interrupt.signal,
-    hurry: hurry.signal,
+    forceStop: hurry.signal,
   });
   const lines = ended.map(({ client, reply, outcome }) => `${client} ${reply.command} ${outcome}`);
   return { batch, ended, totals, lines };
@@ -82,7 +82,7 @@ export function queueCluster(more: Answers = {}): FakeCluster {
 }
 
 /** A clock that jumps to the end of every pause. */
-class JumpingClock implements Clock {
+class JumpingClock implements BatchClock {
   #now = 0;
 
   now(): number {

@@ -155,7 +155,7 @@ describe('drill workload', () => {
       lock: () => ({ acquire: () => answered({ token: 1, release: () => answered(null) }) }),
     } as unknown as Cluster;
     const clock = { now: () => 0, sleep: () => new Promise<void>((resolve) => setImmediate(resolve)) };
-    const load = new Load([cluster], { outage_ms: 1000, durability: 'memory', size: 0 }, clock);
+    const load = new Load([cluster], { allowedOutage_ms: 1000, cacheDurability: 'memory', messageBytes: 0 }, clock);
     await load.begin();
     serves = false;
     expect(await load.stop(new AbortController().signal)).to.equal(false);

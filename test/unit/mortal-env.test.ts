@@ -1,7 +1,7 @@
 /** A world that can be taken from a client: what it had is cut, and nothing comes up again. */
 import { expect } from 'chai';
 import type { SocketHandlers } from '../../protocol/env.js';
-import { mortalEnv } from '../../tui/batch/mortal-env.js';
+import { createKillableEnv } from '../../tui/batch/mortal-env.js';
 
 /** An environment whose sockets are noted; destroying one closes it a moment later. */
 function recorded() {
@@ -39,7 +39,7 @@ describe('killable client environment', () => {
 
   it('closes every connection when killed, and calls the close handler of each', async () => {
     const { env, open } = recorded();
-    const world = mortalEnv(env);
+    const world = createKillableEnv(env);
     world.env.network.connect('a:1', handlers('a'));
     world.env.network.connect('b:1', handlers('b')).end();
     expect([...open]).to.deep.equal(['a:1']);
@@ -51,7 +51,7 @@ describe('killable client environment', () => {
 
   it('closes a connection that is opened after the kill', async () => {
     const { env, open } = recorded();
-    const world = mortalEnv(env);
+    const world = createKillableEnv(env);
     world.kill();
     world.env.network.connect('a:1', handlers('a'));
     expect([...open]).to.deep.equal([]);

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { decodePlainBody } from '../../protocol/body-value.js';
 import { formatEncoded as logText } from '../../protocol/services/text.js';
 import { encodeValue } from '../../protocol/user-value.js';
-import { differenceOf } from '../../tui/batch/expectation.js';
+import { findDifference } from '../../tui/batch/expectation.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import type { Reply } from '../../tui/session/reply.js';
 import type { OutputEntry } from '../../tui/session/state.js';
@@ -34,8 +34,8 @@ describe('a Date value in the CLI and TUI', () => {
   });
 
   it('is compared by its time in the expectations of a batch file', () => {
-    expect(differenceOf({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
-    expect(differenceOf({ equals: { at: {} } }, reply)).not.to.equal(null);
+    expect(findDifference({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
+    expect(findDifference({ equals: { at: {} } }, reply)).not.to.equal(null);
   });
 });
 

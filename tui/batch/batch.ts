@@ -2,7 +2,7 @@
 import type { Durability } from '../../protocol/client/types.js';
 import type { FaultsTaken } from '../cluster/types.js';
 import type { Expectation } from './expectation.js';
-import type { SourcePlace } from './source.js';
+import type { SourceLocation } from './source.js';
 import type { Template } from './template.js';
 
 /** A batch. */
@@ -10,57 +10,61 @@ export interface Batch {
   /** The file as it was named. */
   readonly file: string;
   readonly name: string;
-  readonly target: Target;
-  readonly drill: DrillTerms;
-  readonly clients: readonly Client[];
+  readonly target: BatchTarget;
+  readonly drill: DrillSettings;
+  readonly clients: readonly BatchClient[];
   /** Commands are independent of each other: a client goes on after a miss. */
-  readonly goesOn: boolean;
+  readonly continueOnFailure: boolean;
   /** What is said of the file before it is run. */
   readonly notes?: readonly string[];
 }
 
 /** What `concord drill` goes by when it plays the batch. */
-export interface DrillTerms {
+export interface DrillSettings {
   /** The longest time without service that it allows, ms. */
-  readonly outage_ms: number;
+  readonly allowedOutage_ms: number;
   /** Where a write of the load beside it is when it is acknowledged. */
-  readonly durability: Durability;
+  readonly cacheDurability: Durability;
   /** Bytes of each of its messages. */
-  readonly size: number;
+  readonly messageBytes: number;
 }
 
 /** The terms of a batch that says none. */
-export const DRILL_TERMS: DrillTerms = { outage_ms: 10_000, durability: 'memory', size: 0 };
+export const DEFAULT_DRILL_SETTINGS: DrillSettings = {
+  allowedOutage_ms: 10_000,
+  cacheDurability: 'memory',
+  messageBytes: 0,
+};
 
 /** The cluster a batch wants: one made for it, one by its addresses, or the local one. */
-export type Target =
+export type BatchTarget =
   | { readonly kind: 'temp'; readonly nodes: number; readonly faults?: FaultsTaken }
   | { readonly kind: 'connect'; readonly addresses: readonly string[] }
   | { readonly kind: 'local' };
 
 /** A client: a session and what it does. Clients run in parallel. */
-export interface Client {
+export interface BatchClient {
   readonly name: string;
   readonly variables: ReadonlyMap<string, unknown>;
   /** TTL of its session, ms; null for what the client library gives it. */
   readonly ttl_ms: number | null;
-  readonly steps: readonly Step[];
+  readonly steps: readonly BatchStep[];
   /** Run at its end, whatever came of its steps. */
-  readonly finally: readonly Step[];
+  readonly finally: readonly BatchStep[];
 }
 
 /** One thing a client does. */
-export type Step = RunStep | DoStep | BarrierStep | SleepStep | VanishStep;
+export type BatchStep = RunStep | DoStep | BarrierStep | SleepStep | VanishStep;
 
 /** A step that does something by itself and is reported. */
-export type Leaf = Exclude<Step, DoStep>;
+export type LeafStep = Exclude<BatchStep, DoStep>;
 
 /** Runs a command. */
 export interface RunStep {
   readonly kind: 'run';
   /** Counted from 1 through all steps of its client. */
   readonly number: number;
-  readonly place: SourcePlace;
+  readonly location: SourceLocation;
   readonly command: Template;
   readonly expect: Expectation | null;
   /** Variables and the fields of the reply that they take. */
@@ -69,21 +73,21 @@ export interface RunStep {
   readonly within_ms: number | null;
   /** The client whose session runs it; null for its own. */
   readonly as: string | null;
-  readonly repeat: Repeat | null;
+  readonly repeat: Repetition | null;
 }
 
 /** Runs steps one after another, as often as it is told. */
 export interface DoStep {
   readonly kind: 'do';
-  readonly steps: readonly Step[];
-  readonly repeat: Repeat | null;
+  readonly steps: readonly BatchStep[];
+  readonly repeat: Repetition | null;
 }
 
 /** Waits until every client that has this barrier has come to it. */
 export interface BarrierStep {
   readonly kind: 'barrier';
   readonly number: number;
-  readonly place: SourcePlace;
+  readonly location: SourceLocation;
   readonly name: string;
 }
 
@@ -91,7 +95,7 @@ export interface BarrierStep {
 export interface SleepStep {
   readonly kind: 'sleep';
   readonly number: number;
-  readonly place: SourcePlace;
+  readonly location: SourceLocation;
   readonly ms: number;
 }
 
@@ -99,21 +103,21 @@ export interface SleepStep {
 export interface VanishStep {
   readonly kind: 'vanish';
   readonly number: number;
-  readonly place: SourcePlace;
+  readonly location: SourceLocation;
   readonly client: string;
 }
 
 /** How often, and how long to wait in between. `${i}` counts from 1. */
-export interface Repeat {
+export interface Repetition {
   readonly times: number;
   readonly pace_ms: number;
 }
 
 /** The steps that are reported, those inside `do` included. */
-export function leavesOf(steps: readonly Step[]): Leaf[] {
-  return steps.flatMap((step) => (step.kind === 'do' ? leavesOf(step.steps) : [step]));
+export function flattenSteps(steps: readonly BatchStep[]): LeafStep[] {
+  return steps.flatMap((step) => (step.kind === 'do' ? flattenSteps(step.steps) : [step]));
 }
 
 export function countSteps({ clients }: Batch): number {
-  return clients.flatMap((client) => leavesOf([...client.steps, ...client.finally])).length;
+  return clients.flatMap((client) => flattenSteps([...client.steps, ...client.finally])).length;
 }

@@ -1,227 +1,251 @@
 /** The steps of one client, compiled in the order in which they run: so it is known which variables each of them has. */
-import type { Client, Repeat, RunStep, Step } from './batch.js';
+import type { BatchClient, BatchStep, Repetition, RunStep } from './batch.js';
 import type { Expectation } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
 import { type CommandProblem, checkCommand } from './lines-batch.js';
-import { GIVEN_NAMES, type Quantities } from './quantities.js';
+import { BUILT_IN_VARIABLES, type QuantityReader } from './quantities.js';
 import type { RawClient, RawRunStep, RawStep } from './schema.js';
-import type { Mistakes, Path, Source } from './source.js';
+import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { didYouMean } from './source.js';
-import { BadTemplate, fillCommand, literally, type Template, template, variablesOf } from './template.js';
+import {
+  createLiteralTemplate,
+  fillCommand,
+  listVariables,
+  parseTemplate,
+  type Template,
+  TemplateSyntaxError,
+} from './template.js';
 
 /** What a client's steps are compiled in. */
-export interface Surroundings {
-  readonly reader: Quantities;
+export interface StepCompilerContext {
+  readonly quantities: QuantityReader;
   /** All clients. */
-  readonly names: readonly string[];
+  readonly clientNames: readonly string[];
   /** The client, the first of its copies. */
-  readonly clientOf: string;
-  readonly source: Source;
-  readonly mistakes: Mistakes;
+  readonly clientName: string;
+  readonly source: BatchSource;
+  readonly errors: BatchErrors;
   /** Steps are missing, and with them what they captured. */
-  readonly lacksSteps: boolean;
+  readonly hasDroppedSteps: boolean;
 }
 
 /** The steps of a client and those at its end. */
-export function compileSteps(raw: RawClient, path: Path, around: Surroundings): Pick<Client, 'steps' | 'finally'> {
-  const compiler = new Compiler(around);
-  const steps = compiler.list(raw.steps ?? [], [...path, 'steps'], OUTSIDE);
-  return { steps, finally: compiler.list(raw.finally ?? [], [...path, 'finally'], { ...OUTSIDE, atEnd: true }) };
+export function compileSteps(
+  raw: RawClient,
+  path: ValuePath,
+  context: StepCompilerContext,
+): Pick<BatchClient, 'steps' | 'finally'> {
+  const compiler = new StepCompiler(context);
+  const steps = compiler.compileList(raw.steps ?? [], [...path, 'steps'], TOP_LEVEL_SCOPE);
+  return {
+    steps,
+    finally: compiler.compileList(raw.finally ?? [], [...path, 'finally'], { ...TOP_LEVEL_SCOPE, inFinally: true }),
+  };
 }
 
 /** Where a step stands. */
-interface Position {
+interface StepScope {
   readonly depth: number;
   /** Inside a repeat: `${i}` is known. */
-  readonly repeated: boolean;
+  readonly inRepeat: boolean;
   readonly as: string | null;
   /** Among the steps of `finally`. */
-  readonly atEnd: boolean;
+  readonly inFinally: boolean;
 }
 
-const OUTSIDE: Position = { depth: 0, repeated: false, as: null, atEnd: false };
+const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, as: null, inFinally: false };
 
 /** Texts that stand in for a captured value while a command is checked: one of them fits wherever a captured value may. */
-const STAND_INS: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
+const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
 
-class Compiler {
-  readonly #around: Surroundings;
+class StepCompiler {
+  readonly #context: StepCompilerContext;
   readonly #captured = new Set<string>();
-  #number = 0;
+  #stepNumber = 0;
 
-  constructor(around: Surroundings) {
-    this.#around = around;
+  constructor(context: StepCompilerContext) {
+    this.#context = context;
   }
 
-  list(raw: readonly RawStep[], path: Path, position: Position): Step[] {
-    return raw.map((step, i) => this.#step(step, [...path, i], position));
+  compileList(raw: readonly RawStep[], path: ValuePath, scope: StepScope): BatchStep[] {
+    return raw.map((step, i) => this.#compileStep(step, [...path, i], scope));
   }
 
-  #step(raw: RawStep, path: Path, position: Position): Step {
-    const { reader, source, mistakes } = this.#around;
-    if ('run' in raw) return this.#run(raw, path, position);
+  #compileStep(raw: RawStep, path: ValuePath, scope: StepScope): BatchStep {
+    const { quantities, source, errors } = this.#context;
+    if ('run' in raw) return this.#compileRun(raw, path, scope);
     if ('do' in raw) {
-      if (position.depth === BATCH_LIMITS.depth_max)
-        mistakes.add(source.of(path), `\`do\` steps can be nested at most ${BATCH_LIMITS.depth_max} levels deep`);
-      const repeat = this.#repeat(raw, path);
-      const as = this.#client(raw.as, [...path, 'as']) ?? position.as;
-      const inner = { ...position, depth: position.depth + 1, repeated: position.repeated || repeat !== null, as };
-      return { kind: 'do', steps: this.list(raw.do, [...path, 'do'], inner), repeat };
+      if (scope.depth === BATCH_LIMITS.nesting_depth_max)
+        errors.add(
+          source.locate(path),
+          `\`do\` steps can be nested at most ${BATCH_LIMITS.nesting_depth_max} levels deep`,
+        );
+      const repeat = this.#compileRepeat(raw, path);
+      const as = this.#checkClient(raw.as, [...path, 'as']) ?? scope.as;
+      const inner = { ...scope, depth: scope.depth + 1, inRepeat: scope.inRepeat || repeat !== null, as };
+      return { kind: 'do', steps: this.compileList(raw.do, [...path, 'do'], inner), repeat };
     }
-    const place = source.of(path);
-    this.#number++;
+    const location = source.locate(path);
+    this.#stepNumber++;
     if ('sleep' in raw)
-      return { kind: 'sleep', number: this.#number, place, ms: reader.duration(raw.sleep, [...path, 'sleep']) };
+      return {
+        kind: 'sleep',
+        number: this.#stepNumber,
+        location,
+        ms: quantities.readDuration_ms(raw.sleep, [...path, 'sleep']),
+      };
     if ('vanish' in raw) {
-      const client = this.#client(raw.vanish, [...path, 'vanish']) ?? '';
-      return { kind: 'vanish', number: this.#number, place, client };
+      const client = this.#checkClient(raw.vanish, [...path, 'vanish']) ?? '';
+      return { kind: 'vanish', number: this.#stepNumber, location, client };
     }
-    if (position.atEnd)
-      mistakes.add(place, 'a barrier is not allowed in `finally`, because another client may already have stopped');
-    return { kind: 'barrier', number: this.#number, place, name: raw.barrier };
+    if (scope.inFinally)
+      errors.add(location, 'a barrier is not allowed in `finally`, because another client may already have stopped');
+    return { kind: 'barrier', number: this.#stepNumber, location, name: raw.barrier };
   }
 
-  #run(raw: RawRunStep, path: Path, position: Position): RunStep {
-    const { reader, source } = this.#around;
-    this.#number++;
-    const repeat = this.#repeat(raw, path);
-    const repeated = position.repeated || repeat !== null;
+  #compileRun(raw: RawRunStep, path: ValuePath, scope: StepScope): RunStep {
+    const { quantities, source } = this.#context;
+    this.#stepNumber++;
+    const repeat = this.#compileRepeat(raw, path);
+    const inRepeat = scope.inRepeat || repeat !== null;
     const expect: Expectation | null = raw.expect === undefined ? null : (raw.expect as Expectation);
     // A plain text is a step by itself: it has no key `run`.
-    const at = source.has([...path, 'run']) ? [...path, 'run'] : path;
+    const commandPath = source.has([...path, 'run']) ? [...path, 'run'] : path;
     const step: RunStep = {
       kind: 'run',
-      number: this.#number,
-      place: source.of(path),
-      command: this.#command(raw.run, at, repeated, expect),
+      number: this.#stepNumber,
+      location: source.locate(path),
+      command: this.#compileCommand(raw.run, commandPath, inRepeat, expect),
       expect,
       capture: [...(raw.capture ?? [])],
-      within_ms: raw.within === undefined ? null : reader.duration(raw.within, [...path, 'within']),
-      as: this.#client(raw.as, [...path, 'as']) ?? position.as,
+      within_ms: raw.within === undefined ? null : quantities.readDuration_ms(raw.within, [...path, 'within']),
+      as: this.#checkClient(raw.as, [...path, 'as']) ?? scope.as,
       repeat,
     };
-    if (expect !== null) this.#texts(expect, [...path, 'expect'], repeated);
+    if (expect !== null) this.#checkNestedTemplates(expect, [...path, 'expect'], inRepeat);
     // All fields first: none of them can be found by what is captured beside it.
-    for (const [name, field] of step.capture) this.#template(field, [...path, 'capture', name], repeated);
-    for (const [name] of step.capture) this.#capture(name, [...path, 'capture', name]);
+    for (const [name, field] of step.capture) this.#compileTemplate(field, [...path, 'capture', name], inRepeat);
+    for (const [name] of step.capture) this.#declareCapture(name, [...path, 'capture', name]);
     return step;
   }
 
-  #repeat(raw: { repeat?: unknown; pace?: unknown }, path: Path): Repeat | null {
-    const { reader, source, mistakes } = this.#around;
+  #compileRepeat(raw: { repeat?: unknown; pace?: unknown }, path: ValuePath): Repetition | null {
+    const { quantities, source, errors } = this.#context;
     if (raw.repeat === undefined) {
       if (raw.pace !== undefined)
-        mistakes.add(
-          source.ofKey([...path, 'pace']),
+        errors.add(
+          source.locateKey([...path, 'pace']),
           '`pace` is the delay between repetitions, so it requires `repeat`',
         );
       return null;
     }
-    const times = reader.count(raw.repeat, [...path, 'repeat'], BATCH_LIMITS.runs_max);
-    return { times, pace_ms: raw.pace === undefined ? 0 : reader.duration(raw.pace, [...path, 'pace']) };
+    const times = quantities.readCount(raw.repeat, [...path, 'repeat'], BATCH_LIMITS.runs_max);
+    return { times, pace_ms: raw.pace === undefined ? 0 : quantities.readDuration_ms(raw.pace, [...path, 'pace']) };
   }
 
   /** The name of a client; null when none is given. */
-  #client(name: string | undefined, path: Path): string | null {
-    const { names, source, mistakes } = this.#around;
-    if (name !== undefined && !names.includes(name)) {
-      const advice = didYouMean(name, names) || `; the clients are ${names.slice(0, 8).join(', ')}`;
-      mistakes.add(source.of(path), `unknown client ${name}${advice}`);
+  #checkClient(name: string | undefined, path: ValuePath): string | null {
+    const { clientNames, source, errors } = this.#context;
+    if (name !== undefined && !clientNames.includes(name)) {
+      const advice = didYouMean(name, clientNames) || `; the clients are ${clientNames.slice(0, 8).join(', ')}`;
+      errors.add(source.locate(path), `unknown client ${name}${advice}`);
     }
     return name ?? null;
   }
 
-  #capture(name: string, path: Path): void {
-    const { reader, source, mistakes } = this.#around;
-    if (GIVEN_NAMES.includes(name))
-      mistakes.add(source.ofKey(path), `${name} is a built-in variable: use another name`);
-    if (reader.variables.has(name))
-      mistakes.add(source.ofKey(path), `${name} is already defined in \`vars\`: use another name`);
+  #declareCapture(name: string, path: ValuePath): void {
+    const { quantities, source, errors } = this.#context;
+    if (BUILT_IN_VARIABLES.includes(name))
+      errors.add(source.locateKey(path), `${name} is a built-in variable: use another name`);
+    if (quantities.variables.has(name))
+      errors.add(source.locateKey(path), `${name} is already defined in \`vars\`: use another name`);
     this.#captured.add(name);
   }
 
-  #command(text: string, path: Path, repeated: boolean, expect: Expectation | null): Template {
-    const { source, mistakes } = this.#around;
-    const command = this.#template(text, path, repeated);
-    if (command === null) return literally(text);
-    const problem = this.#problem(command);
+  #compileCommand(text: string, path: ValuePath, inRepeat: boolean, expect: Expectation | null): Template {
+    const { source, errors } = this.#context;
+    const command = this.#compileTemplate(text, path, inRepeat);
+    if (command === null) return createLiteralTemplate(text);
+    const problem = this.#findProblem(command);
     const expected: readonly string[] = expect?.error === undefined ? [] : [expect.error].flat();
     if (problem !== null && !expected.includes(problem.code))
-      mistakes.add(
-        problem.position === null ? source.of(path) : source.within(path, problem.position),
+      errors.add(
+        problem.position === null ? source.locate(path) : source.locateInString(path, problem.position),
         problem.message,
       );
     return command;
   }
 
   /** What is wrong with a command, whatever the values that are captured; its position is one in the template. */
-  #problem(command: Template): CommandProblem | null {
-    const { reader, clientOf } = this.#around;
-    const values = new Map<string, unknown>([...reader.variables, ['i', 1], ['client', clientOf], ['index', 1]]);
-    const open = new Set(variablesOf(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
+  #findProblem(command: Template): CommandProblem | null {
+    const { quantities, clientName } = this.#context;
+    const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
+    const unbound = new Set(listVariables(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
     let first: CommandProblem | null = null;
-    for (const standIns of assignments([...open])) {
-      const filled = fillCommand(command, (name) => values.get(name) ?? standIns.get(name) ?? null);
+    for (const samples of combineSamples([...unbound])) {
+      const filled = fillCommand(command, (name) => values.get(name) ?? samples.get(name) ?? null);
       const checked = checkCommand(filled.text);
-      if (!('message' in checked)) return checked.word === 'exit' ? EXIT_PROBLEM : null;
-      first ??= { ...checked, position: checked.position === null ? null : filled.origin(checked.position) };
+      if (!('message' in checked)) return checked.commandName === 'exit' ? EXIT_NOT_ALLOWED : null;
+      first ??= { ...checked, position: checked.position === null ? null : filled.toSourcePosition(checked.position) };
     }
     return first;
   }
 
   /** The template in a text, all of its variables known; null after a mistake. */
-  #template(text: string, path: Path, repeated: boolean): Template | null {
-    const { reader, source, mistakes, lacksSteps } = this.#around;
-    let read: Template;
+  #compileTemplate(text: string, path: ValuePath, inRepeat: boolean): Template | null {
+    const { quantities, source, errors, hasDroppedSteps } = this.#context;
+    let parsed: Template;
     try {
-      read = template(text);
+      parsed = parseTemplate(text);
     } catch (error) {
-      if (!(error instanceof BadTemplate)) throw error;
-      mistakes.add(source.within(path, error.position), error.message);
+      if (!(error instanceof TemplateSyntaxError)) throw error;
+      errors.add(source.locateInString(path, error.position), error.message);
       return null;
     }
-    const given = GIVEN_NAMES.filter((name) => name !== 'i' || repeated);
-    const known = new Set([...reader.variables.keys(), ...this.#captured, ...given]);
-    const unknown = variablesOf(read).filter(({ name }) => !known.has(name));
-    for (const { name, at } of unknown) {
-      if (lacksSteps && name !== 'i') continue;
+    const builtIn = BUILT_IN_VARIABLES.filter((name) => name !== 'i' || inRepeat);
+    const known = new Set([...quantities.variables.keys(), ...this.#captured, ...builtIn]);
+    const unknown = listVariables(parsed).filter(({ name }) => !known.has(name));
+    for (const { name, offset } of unknown) {
+      if (hasDroppedSteps && name !== 'i') continue;
       const advice =
         name === 'i'
           ? '; it is defined only inside a step with `repeat`'
-          : didYouMean(name, [...known], (one) => `\${${one}}`);
-      mistakes.add(
-        source.within(path, at),
+          : didYouMean(name, [...known], (match) => `\${${match}}`);
+      errors.add(
+        source.locateInString(path, offset),
         `variable \${${name}} is not defined in \`vars\` or captured by an earlier step${advice}`,
       );
     }
-    return unknown.length === 0 ? read : null;
+    return unknown.length === 0 ? parsed : null;
   }
 
   /** Checks the variables of every text in a value. */
-  #texts(value: unknown, path: Path, repeated: boolean): void {
-    if (typeof value === 'string') this.#template(value, path, repeated);
+  #checkNestedTemplates(value: unknown, path: ValuePath, inRepeat: boolean): void {
+    if (typeof value === 'string') this.#compileTemplate(value, path, inRepeat);
     else if (value instanceof Object)
-      for (const [key, inside] of Object.entries(value)) {
+      for (const [key, child] of Object.entries(value)) {
         // The short forms of an expectation, a value or a pattern by itself, have no key of their own.
-        const deeper = [...path, Array.isArray(value) ? Number(key) : key];
-        this.#texts(inside, this.#around.source.has(deeper) ? deeper : path, repeated);
+        const childPath = [...path, Array.isArray(value) ? Number(key) : key];
+        this.#checkNestedTemplates(child, this.#context.source.has(childPath) ? childPath : path, inRepeat);
       }
   }
 }
 
-const EXIT_PROBLEM: CommandProblem = {
+const EXIT_NOT_ALLOWED: CommandProblem = {
   code: 'USAGE',
   message: '`exit` is not allowed here: a batch ends after its last step',
   position: 0,
 };
 
 /** Every way to give these variables one of the stand-ins each; of many variables, the first ways. */
-function assignments(names: readonly string[]): Map<string, unknown>[] {
-  let ways = [new Map<string, unknown>()];
+function combineSamples(names: readonly string[]): Map<string, unknown>[] {
+  let combinations = [new Map<string, unknown>()];
   for (const name of names)
-    ways = ways.flatMap((way) => STAND_INS.map((standIn) => new Map([...way, [name, standIn]]))).slice(0, WAYS_MAX);
-  return ways;
+    combinations = combinations
+      .flatMap((combination) => SAMPLE_VALUES.map((sample) => new Map([...combination, [name, sample]])))
+      .slice(0, COMBINATIONS_MAX);
+  return combinations;
 }
 
 /** Ways that are tried: all that five variables have. */
-const WAYS_MAX = STAND_INS.length ** 5;
+const COMBINATIONS_MAX = SAMPLE_VALUES.length ** 5;

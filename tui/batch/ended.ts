@@ -2,13 +2,13 @@
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { succeeded } from '../session/execute.js';
 import type { Reply } from '../session/reply.js';
-import type { Leaf } from './batch.js';
-import type { Difference, Expectation } from './expectation.js';
+import type { LeafStep } from './batch.js';
+import type { Expectation, ReplyDifference } from './expectation.js';
 
 /** A step that ended. */
-export interface Ended {
+export interface StepResult {
   readonly client: string;
-  readonly step: Leaf;
+  readonly step: LeafStep;
   /** `stopped`: the batch was interrupted, or another client's miss ended it. */
   readonly outcome: 'held' | 'missed' | 'stopped';
   /** The last reply; one made up for steps that run no command. */
@@ -16,18 +16,18 @@ export interface Ended {
   /** With its variables filled in. */
   readonly expected: Expectation | null;
   /** Why it missed, where a difference does not say it. */
-  readonly why: string | null;
-  readonly difference: Difference | null;
+  readonly reason: string | null;
+  readonly difference: ReplyDifference | null;
   /** How often it ran, tries of `within` not counted. */
   readonly runs: number;
   /** How often its last run was tried. */
-  readonly tries: number;
+  readonly lastRunAttempts: number;
   /** All its runs together, tries and all, ms. */
   readonly ms: number;
 }
 
 /** What a batch came to. */
-export interface Totals {
+export interface BatchTotals {
   readonly clients: number;
   /** Steps of all clients, as written. */
   readonly steps: number;
@@ -43,12 +43,12 @@ export interface Totals {
 }
 
 /** The exit code of a step. */
-export function codeOf({ outcome, reply, why }: Ended): number {
+export function stepExitCode({ outcome, reply, reason }: StepResult): number {
   if (outcome !== 'missed') return EXIT.ok;
-  return why !== null ? EXIT.failed : Math.max(EXIT.failed, exitCodeOf(reply));
+  return reason !== null ? EXIT.failed : Math.max(EXIT.failed, exitCodeOf(reply));
 }
 
 /** The reply of a step that runs no command: what it did, and how it went. */
-export function replyOf(command: string, ms: number): Reply {
+export function createSyntheticReply(command: string, ms: number): Reply {
   return succeeded(command, { result: null, ms }, null);
 }

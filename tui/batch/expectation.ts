@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ErrorCode } from '../../protocol/errors.js';
 import { write } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
-import { fieldOf, resultOf } from './fields.js';
-import { fillText, type Lookup, template, typedValue } from './template.js';
-import { wantedNumber } from './yaml-numbers.js';
+import { getReplyField, resultToJson } from './fields.js';
+import { fillText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
+import { coerceToNumber } from './yaml-numbers.js';
 
 /** Conditions on one reply: all that are given have to hold. Without `error` the command has to succeed. */
 export interface Expectation {
@@ -27,10 +27,10 @@ export interface Expectation {
 }
 
 /** How a reply differs: two values to be compared. `field` is what they are the values of. */
-export interface Difference {
+export interface ReplyDifference {
   readonly field: string;
   readonly expected: unknown;
-  readonly got: unknown;
+  readonly actual: unknown;
 }
 
 /** A condition in words, where there is no single value to expect. */
@@ -43,32 +43,32 @@ export class Phrase {
 }
 
 /** The expectation with its variables filled in. @throws NoValue */
-export function fillExpectation(expectation: Expectation, lookup: Lookup): Expectation {
+export function fillExpectation(expectation: Expectation, lookup: VariableLookup): Expectation {
   const fill = (value: unknown) => fillValue(value, lookup);
   const filled = Object.entries(expectation).map(([name, value]) => {
-    if (name === 'all') return [name, (value as Expectation[]).map((one) => fillExpectation(one, lookup))];
-    if (name === 'match') return [name, String(fillText(template(String(value)), lookup, escapePattern))];
+    if (name === 'all') return [name, (value as Expectation[]).map((item) => fillExpectation(item, lookup))];
+    if (name === 'match') return [name, String(fillText(parseTemplate(String(value)), lookup, escapePattern))];
     return [name, fill(value)];
   });
   return Object.fromEntries(filled) as Expectation;
 }
 
 /** The first difference between what is expected (null: success) and the reply, or null. */
-export function differenceOf(expectation: Expectation | null, reply: Reply): Difference | null {
+export function findDifference(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
   const { error } = expectation ?? {};
   if (error !== undefined) {
     const codes: readonly string[] = typeof error === 'string' ? [error] : error;
     const expected = new Phrase(codes.map((code) => `error ${code}`).join(' or '));
-    if (reply.error === null) return { field: '', expected, got: new Phrase(`success: ${write(reply.result)}`) };
-    if (!codes.includes(reply.error.code)) return { field: '', expected, got: failure(reply) };
+    if (reply.error === null) return { field: '', expected, actual: new Phrase(`success: ${write(reply.result)}`) };
+    if (!codes.includes(reply.error.code)) return { field: '', expected, actual: describeError(reply) };
   } else if (reply.error !== null) {
-    return { field: '', expected: inWords(expectation), got: failure(reply) };
+    return { field: '', expected: describeExpectation(expectation), actual: describeError(reply) };
   }
-  return expectation === null ? unhealthy(reply) : conditions(expectation, reply);
+  return expectation === null ? checkHealth(reply) : checkConditions(expectation, reply);
 }
 
 /** The pattern that a text `/.../flags` is. @throws SyntaxError */
-export function patternOf(text: string): RegExp {
+export function parsePattern(text: string): RegExp {
   const [, source, flags] = PATTERN.exec(text) ?? [];
   if (source === undefined) throw new SyntaxError('expected a regular expression between slashes, such as /^job-/');
   return new RegExp(source, flags);
@@ -82,27 +82,27 @@ export function isPattern(text: string): boolean {
 const PATTERN = /^\/(.+)\/([imsu]*)$/s;
 
 /** `health` answers, and its answer may be that nothing is well: from the shell that is a failure, so here, too. */
-function unhealthy(reply: Reply): Difference | null {
+function checkHealth(reply: Reply): ReplyDifference | null {
   const { result } = reply;
   if (!(result instanceof Object && 'healthy' in result && result.healthy === false)) return null;
-  return { field: 'result', expected: { healthy: true, problems: [] }, got: result };
+  return { field: 'result', expected: { healthy: true, problems: [] }, actual: result };
 }
 
-function conditions(expectation: Expectation, reply: Reply): Difference | null {
+function checkConditions(expectation: Expectation, reply: Reply): ReplyDifference | null {
   const { empty, field = 'result', all = [] } = expectation;
   const isEmpty = reply.found === false || (Array.isArray(reply.result) && reply.result.length === 0);
   if (empty !== undefined && empty !== isEmpty)
-    return { field: 'result', expected: new Phrase(empty ? 'nothing' : 'something'), got: foundIn(reply) };
-  const got = field === 'result' ? resultOf(reply) : fieldOf(reply, field);
+    return { field: 'result', expected: new Phrase(empty ? 'nothing' : 'something'), actual: describeResult(reply) };
+  const actual = field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
   for (const name of OPERATORS) {
     if (!Object.hasOwn(expectation, name)) continue;
-    const wanted = expectation[name];
-    if (HOLDS[name](got, wanted)) continue;
-    const expected = name === 'equals' ? wanted : new Phrase(phrase(name, wanted));
-    return { field, expected, got: got === undefined ? new Phrase('(no such field)') : got };
+    const operand = expectation[name];
+    if (PREDICATES[name](actual, operand)) continue;
+    const expected = name === 'equals' ? operand : new Phrase(describeCondition(name, operand));
+    return { field, expected, actual: actual === undefined ? new Phrase('(no such field)') : actual };
   }
-  for (const one of all) {
-    const difference = differenceOf({ ...one, error: one.error ?? expectation.error }, reply);
+  for (const item of all) {
+    const difference = findDifference({ ...item, error: item.error ?? expectation.error }, reply);
     if (difference !== null) return difference;
   }
   return null;
@@ -110,72 +110,74 @@ function conditions(expectation: Expectation, reply: Reply): Difference | null {
 
 const OPERATORS = ['equals', 'not', 'match', 'in', 'above', 'below'] as const;
 
-const HOLDS: { readonly [O in (typeof OPERATORS)[number]]: (got: unknown, wanted: unknown) => boolean } = {
-  equals: isSame,
-  not: (got, wanted) => got !== undefined && !isSame(got, wanted),
+const PREDICATES: { readonly [O in (typeof OPERATORS)[number]]: (actual: unknown, operand: unknown) => boolean } = {
+  equals: isEqual,
+  not: (actual, operand) => actual !== undefined && !isEqual(actual, operand),
   // No value is no text: `/^n/` is not to find a leader where there is none, for `null` begins with an n.
-  match: (got, wanted) =>
-    got !== undefined && got !== null && patternOf(String(wanted)).test(typeof got === 'string' ? got : write(got)),
-  in: (got, wanted) => (wanted as readonly unknown[]).some((one) => isSame(got, one)),
-  above: (got, wanted) => isOrdered(wantedNumber(wanted), got),
-  below: (got, wanted) => isOrdered(got, wantedNumber(wanted)),
+  match: (actual, operand) =>
+    actual !== undefined &&
+    actual !== null &&
+    parsePattern(String(operand)).test(typeof actual === 'string' ? actual : write(actual)),
+  in: (actual, operand) => (operand as readonly unknown[]).some((item) => isEqual(actual, item)),
+  above: (actual, operand) => isLessThan(coerceToNumber(operand), actual),
+  below: (actual, operand) => isLessThan(actual, coerceToNumber(operand)),
 };
 
-function isSame(got: unknown, wanted: unknown): boolean {
-  if (typeof got === 'number') return got === wantedNumber(wanted);
-  if (typeof got !== 'object' || typeof wanted !== 'object' || got === null || wanted === null)
-    return isDeepStrictEqual(got, wanted);
-  const [some, others] = [Object.entries(got), new Map(Object.entries(wanted))];
+function isEqual(actual: unknown, operand: unknown): boolean {
+  if (typeof actual === 'number') return actual === coerceToNumber(operand);
+  if (typeof actual !== 'object' || typeof operand !== 'object' || actual === null || operand === null)
+    return isDeepStrictEqual(actual, operand);
+  const [entries, expectedEntries] = [Object.entries(actual), new Map(Object.entries(operand))];
   return (
-    Array.isArray(got) === Array.isArray(wanted) &&
-    some.length === others.size &&
-    some.every(([key, one]) => others.has(key) && isSame(one, others.get(key)))
+    Array.isArray(actual) === Array.isArray(operand) &&
+    entries.length === expectedEntries.size &&
+    entries.every(([key, item]) => expectedEntries.has(key) && isEqual(item, expectedEntries.get(key)))
   );
 }
 
-function isOrdered(less: unknown, more: unknown): boolean {
-  return typeof less === 'number' && typeof more === 'number' && less < more;
+function isLessThan(lower: unknown, upper: unknown): boolean {
+  return typeof lower === 'number' && typeof upper === 'number' && lower < upper;
 }
 
-function phrase(name: (typeof OPERATORS)[number], wanted: unknown): string {
-  if (name === 'match') return `match ${wanted}`;
-  if (name === 'in') return `one of ${(wanted as readonly unknown[]).map(write).join(', ')}`;
-  return `${name} ${write(wanted)}`;
+function describeCondition(name: (typeof OPERATORS)[number], operand: unknown): string {
+  if (name === 'match') return `match ${operand}`;
+  if (name === 'in') return `one of ${(operand as readonly unknown[]).map(write).join(', ')}`;
+  return `${name} ${write(operand)}`;
 }
 
 /** What is expected, for a reply that failed. */
-function inWords(expectation: Expectation | null): unknown {
+function describeExpectation(expectation: Expectation | null): unknown {
   if (expectation === null) return new Phrase('success');
   if (Object.hasOwn(expectation, 'equals') && expectation.field === undefined) return expectation.equals;
   const parts = OPERATORS.filter((name) => Object.hasOwn(expectation, name)).map((name) =>
-    phrase(name, expectation[name]),
+    describeCondition(name, expectation[name]),
   );
   if (parts.length === 0) return new Phrase('success');
   return new Phrase(`${expectation.field ?? 'result'} ${parts.join(', ')}`);
 }
 
-function failure({ error }: Reply): Phrase {
+function describeError({ error }: Reply): Phrase {
   return new Phrase(`error ${error?.code}: ${error?.message.replace(/\.$/, '')}. ${error?.hint}`);
 }
 
-function foundIn(reply: Reply): unknown {
-  return reply.found === false ? new Phrase('nothing') : resultOf(reply);
+function describeResult(reply: Reply): unknown {
+  return reply.found === false ? new Phrase('nothing') : resultToJson(reply);
 }
 
 /** Variables filled in wherever texts stand in a value; bytes typed as `hex:` as the JSON of replies has them. */
-function fillValue(value: unknown, lookup: Lookup): unknown {
+function fillValue(value: unknown, lookup: VariableLookup): unknown {
   if (typeof value === 'string') {
-    const filled = fillText(template(value), lookup);
-    return typeof filled === 'string' ? bytesOrText(filled) : filled;
+    const filled = fillText(parseTemplate(value), lookup);
+    return typeof filled === 'string' ? decodeHexString(filled) : filled;
   }
-  if (Array.isArray(value)) return value.map((one) => fillValue(one, lookup));
+  if (Array.isArray(value)) return value.map((item) => fillValue(item, lookup));
   if (value === null || typeof value !== 'object') return value;
-  return Object.fromEntries(Object.entries(value).map(([key, inside]) => [key, fillValue(inside, lookup)]));
+  return Object.fromEntries(Object.entries(value).map(([key, child]) => [key, fillValue(child, lookup)]));
 }
 
-function bytesOrText(text: string): unknown {
+function decodeHexString(text: string): unknown {
   if (!/^hex:(?:[0-9a-fA-F]{2})*$/.test(text)) return text;
-  const bytes = typedValue(text);
+  const bytes = parseTypedValue(text);
   return Buffer.isBuffer(bytes) ? { $bytes: bytes.toString('base64') } : text;
 }
 

@@ -10,15 +10,15 @@ export const BATCH_LIMITS = {
   /** Clients with all copies: each has a connection to every node. */
   clients_max: 64,
   /** `do` inside `do`. */
-  depth_max: 8,
+  nesting_depth_max: 8,
   variables_max: 200,
   /** What one client may hold in variables it captured, bytes as `weigh` counts them. */
   captured_bytes_max: 4 << 20,
   /** Nodes of a temporary cluster. */
-  nodes_max: 9,
+  temp_nodes_max: 9,
   /** Bytes of a message of the load beside a drill. */
-  message_bytes_max: 900_000,
+  drill_message_bytes_max: 900_000,
   name_length_max: 64,
   /** Mistakes that are told of one file. */
-  mistakes_max: 100,
+  reported_errors_max: 100,
 } as const;

@@ -5,37 +5,43 @@ import { needsYes } from '../grammar/confirm.js';
 import { isBlank } from '../grammar/lex.js';
 import { parse } from '../grammar/parse.js';
 import type { WordName } from '../grammar/words.js';
-import { type Batch, DRILL_TERMS, type RunStep } from './batch.js';
+import { type Batch, DEFAULT_DRILL_SETTINGS, type RunStep } from './batch.js';
 import { BATCH_LIMITS } from './limits.js';
-import type { Mistakes } from './source.js';
-import { literally } from './template.js';
+import type { BatchErrors } from './source.js';
+import { createLiteralTemplate } from './template.js';
 
 /** The name of the only client of a batch that names none. */
-export const ONLY_CLIENT = 'main';
+export const DEFAULT_CLIENT_NAME = 'main';
 
 /** The batch in `text`; up to an `exit` if there is one. */
-export function linesBatch(text: string, file: string, mistakes: Mistakes): Batch {
+export function parsePlainBatch(text: string, file: string, errors: BatchErrors): Batch {
   const steps: RunStep[] = [];
   for (const [i, line] of text.split(/\r?\n/).entries()) {
     if (isBlank(line)) continue;
-    const place = { line: i + 1, column: line.search(/\S/) + 1 };
+    const location = { line: i + 1, column: line.search(/\S/) + 1 };
     const checked = checkCommand(line);
     if ('message' in checked)
-      mistakes.add({ ...place, column: (checked.position ?? place.column - 1) + 1 }, checked.message);
-    else if (checked.word === 'exit') break;
-    const more = { expect: null, capture: [], within_ms: null, as: null, repeat: null };
-    steps.push({ kind: 'run', number: steps.length + 1, place, command: literally(line.trim()), ...more });
+      errors.add({ ...location, column: (checked.position ?? location.column - 1) + 1 }, checked.message);
+    else if (checked.commandName === 'exit') break;
+    const defaults = { expect: null, capture: [], within_ms: null, as: null, repeat: null };
+    steps.push({
+      kind: 'run',
+      number: steps.length + 1,
+      location,
+      command: createLiteralTemplate(line.trim()),
+      ...defaults,
+    });
   }
-  if (steps.length === 0) mistakes.add({ line: 1, column: 1 }, 'the file contains no commands');
+  if (steps.length === 0) errors.add({ line: 1, column: 1 }, 'the file contains no commands');
   if (steps.length > BATCH_LIMITS.steps_max)
-    mistakes.add(steps[BATCH_LIMITS.steps_max]?.place ?? { line: 1, column: 1 }, tooManySteps());
-  const client = { name: ONLY_CLIENT, variables: new Map(), ttl_ms: null, steps, finally: [] };
-  const rest = { drill: DRILL_TERMS, clients: [client], goesOn: true };
+    errors.add(steps[BATCH_LIMITS.steps_max]?.location ?? { line: 1, column: 1 }, formatStepLimitError());
+  const client = { name: DEFAULT_CLIENT_NAME, variables: new Map(), ttl_ms: null, steps, finally: [] };
+  const rest = { drill: DEFAULT_DRILL_SETTINGS, clients: [client], continueOnFailure: true };
   return { file, name: basename(file, extname(file)), target: { kind: 'local' }, ...rest };
 }
 
 /** Said of a batch with too many steps. */
-export function tooManySteps(): string {
+export function formatStepLimitError(): string {
   return `a batch can have at most ${BATCH_LIMITS.steps_max} steps: use \`repeat\` for repeated commands`;
 }
 
@@ -47,10 +53,10 @@ export interface CommandProblem {
 }
 
 /** The word that a line runs, or what is wrong with it. */
-export function checkCommand(line: string): { readonly word: WordName } | CommandProblem {
+export function checkCommand(line: string): { readonly commandName: WordName } | CommandProblem {
   try {
     const command = parse(line);
-    if (!needsYes(command)) return { word: command.word };
+    if (!needsYes(command)) return { commandName: command.word };
     return {
       code: 'CONFIRM',
       message: `this ${command.word} command is destructive: add --yes to confirm it`,

@@ -2,16 +2,16 @@
 import type { Env, Socket } from '../../protocol/env.js';
 
 /** A world, and its end. */
-export interface MortalEnv {
+export interface KillableEnv {
   readonly env: Env;
   /** Cuts all connections without another byte, and lets none come up again. */
   kill(): void;
 }
 
 /** `env` until it is killed. */
-export function mortalEnv(env: Env): MortalEnv {
+export function createKillableEnv(env: Env): KillableEnv {
   const sockets = new Set<Socket>();
-  let isDead = false;
+  let isKilled = false;
   const { network } = env;
   return {
     env: {
@@ -29,14 +29,14 @@ export function mortalEnv(env: Env): MortalEnv {
               handlers.close(error);
             },
           });
-          if (isDead) socket.destroy();
+          if (isKilled) socket.destroy();
           else sockets.add(socket);
           return socket;
         },
       },
     },
     kill() {
-      isDead = true;
+      isKilled = true;
       for (const socket of sockets) socket.destroy();
     },
   };

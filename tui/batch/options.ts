@@ -4,7 +4,7 @@ import { valueNotes } from '../grammar/value.js';
 import { addGlobalOptions } from '../options.js';
 import { standardError } from '../plain/standard-streams.js';
 import { BATCH_LIMITS } from './limits.js';
-import { NAME, typedValue } from './template.js';
+import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
 
 /** What `run` is told besides the shell's own options. */
 export interface BatchOptions {
@@ -18,11 +18,11 @@ export interface BatchOptions {
 export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), check: false };
 
 /** The subcommand: `concord run file.yaml...`. */
-export function runCommand(): Command {
+export function createRunCommand(): Command {
   const command = new Command('run')
     .description('run the commands in batch files and check their replies')
     .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
-    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', setting)
+    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', parseSetOption)
     .option('--check', 'validate the files without running them, and report the line and column of each error')
     .addHelpText('after', `\n${HELP}`);
   return addGlobalOptions(command);
@@ -38,20 +38,23 @@ const HELP = [
   'configs/batches/tour.yaml demonstrates the features of the format.',
 ].join('\n');
 
-function setting(text: string, before: ReadonlyMap<string, unknown> | undefined): ReadonlyMap<string, unknown> {
-  const equals = text.indexOf('=');
-  const name = text.slice(0, Math.max(0, equals));
-  if (!NAME.test(name)) throw new InvalidArgumentError('Expected name=value.');
-  if ((before?.size ?? 0) >= BATCH_LIMITS.variables_max)
+function parseSetOption(
+  text: string,
+  previous: ReadonlyMap<string, unknown> | undefined,
+): ReadonlyMap<string, unknown> {
+  const separator = text.indexOf('=');
+  const name = text.slice(0, Math.max(0, separator));
+  if (!VARIABLE_NAME_PATTERN.test(name)) throw new InvalidArgumentError('Expected name=value.');
+  if ((previous?.size ?? 0) >= BATCH_LIMITS.variables_max)
     throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
-  const given = text.slice(equals + 1);
-  for (const note of valueNotes({ form: 'bare', text: given })) void standardError().line(note);
-  return new Map(before).set(name, valueIn(given));
+  const valueText = text.slice(separator + 1);
+  for (const note of valueNotes({ form: 'bare', text: valueText })) void standardError().line(note);
+  return new Map(previous).set(name, parseValue(valueText));
 }
 
-function valueIn(text: string): unknown {
+function parseValue(text: string): unknown {
   try {
-    return typedValue(text);
+    return parseTypedValue(text);
   } catch (error) {
     throw new InvalidArgumentError(`${(error as Error).message}.`);
   }

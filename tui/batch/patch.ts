@@ -6,72 +6,72 @@ import type * as z from 'zod';
 import { batchSchema, type RawBatch } from './schema.js';
 
 /** The patched file; `steps` is true when a whole step had to go, and with it what it may have captured. */
-export interface Patched {
+export interface PatchedBatch {
   readonly raw: RawBatch;
-  readonly steps: boolean;
+  readonly hasDroppedSteps: boolean;
 }
 
 /** Taking out one mistake may bring another to light. */
 const ROUNDS_MAX = 8;
 
 /** Patches `value`, which it changes; null where too much is wrong. */
-export function patched(value: unknown, issues: readonly z.core.$ZodIssue[]): Patched | null {
-  let open = issues;
-  let steps = false;
+export function patchBatch(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
+  let remaining = issues;
+  let hasDroppedSteps = false;
   for (let round = 0; round < ROUNDS_MAX; round++) {
-    for (const issue of open) {
-      const what = patch(value, issue);
-      if (what === 'hopeless') return null;
-      if (what === 'step') steps = true;
+    for (const issue of remaining) {
+      const outcome = patchIssue(value, issue);
+      if (outcome === 'hopeless') return null;
+      if (outcome === 'step') hasDroppedSteps = true;
     }
     const result = batchSchema.safeParse(value);
-    if (result.success) return { raw: result.data, steps };
-    open = result.error.issues;
+    if (result.success) return { raw: result.data, hasDroppedSteps };
+    remaining = result.error.issues;
   }
   return null;
 }
 
-type Bag = Record<PropertyKey, unknown>;
+type AnyObject = Record<PropertyKey, unknown>;
 
-function patch(root: unknown, issue: z.core.$ZodIssue): 'part' | 'step' | 'hopeless' {
+function patchIssue(root: unknown, issue: z.core.$ZodIssue): 'part' | 'step' | 'hopeless' {
   const { path } = issue;
   if (issue.code === 'unrecognized_keys') {
-    const owner = at(root, path);
-    for (const key of issue.keys) if (owner) delete owner[key];
+    const parent = getObjectAt(root, path);
+    for (const key of issue.keys) if (parent) delete parent[key];
     return 'part';
   }
   const last = path.at(-1);
-  const owner = at(root, path.slice(0, -1));
-  if (last === undefined || owner === null) return 'hopeless';
-  if (path.includes('capture') && last !== 'capture') owner[last] = 'result';
-  else if (Array.isArray(owner) && isSteps(path.at(-2))) {
-    owner[Number(last)] = 'help';
+  const parent = getObjectAt(root, path.slice(0, -1));
+  if (last === undefined || parent === null) return 'hopeless';
+  if (path.includes('capture') && last !== 'capture') parent[last] = 'result';
+  else if (Array.isArray(parent) && isStepListKey(path.at(-2))) {
+    parent[Number(last)] = 'help';
     return 'step';
-  } else if (isSteps(last)) {
-    owner[last] = ['help'];
+  } else if (isStepListKey(last)) {
+    parent[last] = ['help'];
     return 'step';
-  } else if (Array.isArray(owner) || last === 'name' || last === 'clients') return 'hopeless';
+  } else if (Array.isArray(parent) || last === 'name' || last === 'clients') return 'hopeless';
   else if (last === 'run' || last === 'barrier' || last === 'sleep' || last === 'vanish')
-    return patchStep(root, path.slice(0, -1));
-  else if (last in owner) delete owner[last];
-  else return patchStep(root, path.slice(0, -1));
+    return replaceStepWithNoOp(root, path.slice(0, -1));
+  else if (last in parent) delete parent[last];
+  else return replaceStepWithNoOp(root, path.slice(0, -1));
   return 'part';
 }
 
 /** Replaces the step at `path`. */
-function patchStep(root: unknown, path: readonly PropertyKey[]): 'step' | 'hopeless' {
-  const owner = at(root, path.slice(0, -1));
-  if (!Array.isArray(owner) || !isSteps(path.at(-2))) return 'hopeless';
-  owner[Number(path.at(-1))] = 'help';
+function replaceStepWithNoOp(root: unknown, path: readonly PropertyKey[]): 'step' | 'hopeless' {
+  const parent = getObjectAt(root, path.slice(0, -1));
+  if (!Array.isArray(parent) || !isStepListKey(path.at(-2))) return 'hopeless';
+  parent[Number(path.at(-1))] = 'help';
   return 'step';
 }
 
-function isSteps(key: PropertyKey | undefined): boolean {
+function isStepListKey(key: PropertyKey | undefined): boolean {
   return key === 'steps' || key === 'finally' || key === 'do';
 }
 
-function at(root: unknown, path: readonly PropertyKey[]): Bag | null {
+function getObjectAt(root: unknown, path: readonly PropertyKey[]): AnyObject | null {
   let value: unknown = root;
-  for (const step of path) value = value instanceof Object ? (value as Bag)[step] : undefined;
-  return value instanceof Object ? (value as Bag) : null;
+  for (const segment of path) value = value instanceof Object ? (value as AnyObject)[segment] : undefined;
+  return value instanceof Object ? (value as AnyObject) : null;
 }

@@ -1,58 +1,58 @@
 /** Variables of a batch, and the quantities that are written with them. */
 
 import { waitOf } from '../grammar/value.js';
-import type { Mistakes, Path, Source } from './source.js';
-import { fillText, NoValue, template } from './template.js';
-import { wantedNumber } from './yaml-numbers.js';
+import type { BatchErrors, BatchSource, ValuePath } from './source.js';
+import { fillText, MissingVariableError, parseTemplate } from './template.js';
+import { coerceToNumber } from './yaml-numbers.js';
 
 /** Names that the runner gives values to: the count of a repeat, the client's name, the number of its copy. */
-export const GIVEN_NAMES: readonly string[] = ['i', 'client', 'index'];
+export const BUILT_IN_VARIABLES: readonly string[] = ['i', 'client', 'index'];
 
 /** Numbers and durations as they are written or as variables of the file have them. */
-export class Quantities {
+export class QuantityReader {
   readonly variables: ReadonlyMap<string, unknown>;
-  readonly #source: Source;
-  readonly #mistakes: Mistakes;
+  readonly #source: BatchSource;
+  readonly #errors: BatchErrors;
 
-  constructor(variables: ReadonlyMap<string, unknown>, source: Source, mistakes: Mistakes) {
+  constructor(variables: ReadonlyMap<string, unknown>, source: BatchSource, errors: BatchErrors) {
     this.variables = variables;
     this.#source = source;
-    this.#mistakes = mistakes;
+    this.#errors = errors;
   }
 
   /** A whole number of 1 to `max`. */
-  count(given: unknown, path: Path, max: number): number {
-    const value = wantedNumber(this.#resolved(given, path));
+  readCount(raw: unknown, path: ValuePath, max: number): number {
+    const value = coerceToNumber(this.#resolve(raw, path));
     if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
     if (value !== undefined)
-      this.#mistakes.add(this.#source.of(path), `expected an integer from 1 to ${max}, got ${JSON.stringify(value)}`);
+      this.#errors.add(this.#source.locate(path), `expected an integer from 1 to ${max}, got ${JSON.stringify(value)}`);
     return 1;
   }
 
   /** Milliseconds. */
-  duration(given: unknown, path: Path): number {
-    const value = this.#resolved(given, path);
+  readDuration_ms(raw: unknown, path: ValuePath): number {
+    const value = this.#resolve(raw, path);
     const ms = typeof value === 'string' ? waitOf(value) : undefined;
     if (ms !== undefined) return ms;
     if (value !== undefined)
-      this.#mistakes.add(
-        this.#source.of(path),
+      this.#errors.add(
+        this.#source.locate(path),
         `expected a duration such as 200ms, 5s or 2m, got ${JSON.stringify(value)}`,
       );
     return 0;
   }
 
   /** undefined after a mistake. */
-  #resolved(given: unknown, path: Path): unknown {
-    if (typeof given !== 'string') return given;
+  #resolve(raw: unknown, path: ValuePath): unknown {
+    if (typeof raw !== 'string') return raw;
     try {
-      return fillText(template(given), (name) => this.variables.get(name));
+      return fillText(parseTemplate(raw), (name) => this.variables.get(name));
     } catch (error) {
-      const why =
-        error instanceof NoValue
+      const message =
+        error instanceof MissingVariableError
           ? `${error.message}: a count or duration can use only variables from \`vars\``
           : (error as Error).message;
-      this.#mistakes.add(this.#source.of(path), why);
+      this.#errors.add(this.#source.locate(path), message);
       return undefined;
     }
   }

@@ -5,50 +5,50 @@ import { nearest } from '../grammar/nearest.js';
 import { BATCH_LIMITS } from './limits.js';
 
 /** A place in a file, both counted from 1. */
-export interface SourcePlace {
+export interface SourceLocation {
   readonly line: number;
   readonly column: number;
 }
 
 /** Something wrong with a file. */
-export interface Mistake extends SourcePlace {
+export interface BatchError extends SourceLocation {
   readonly message: string;
 }
 
 /** The way to a value: keys and indexes from the root. */
-export type Path = readonly PropertyKey[];
+export type ValuePath = readonly PropertyKey[];
 
 /** Collects the mistakes of one file, each place and message once. */
-export class Mistakes {
+export class BatchErrors {
   readonly #file: string;
-  readonly #all = new Map<string, Mistake>();
+  readonly #errors = new Map<string, BatchError>();
 
   constructor(file: string) {
     this.#file = file;
   }
 
-  get none(): boolean {
-    return this.#all.size === 0;
+  get isEmpty(): boolean {
+    return this.#errors.size === 0;
   }
 
-  add({ line, column }: SourcePlace, message: string): void {
-    this.#all.set(`${line}:${column} ${message}`, { line, column, message });
+  add({ line, column }: SourceLocation, message: string): void {
+    this.#errors.set(`${line}:${column} ${message}`, { line, column, message });
   }
 
   /** All of them as one error: BAD_CONFIG, with `mistakes` in its details in the order of the file. */
-  error(): ConcordError {
-    const all = [...this.#all.values()].sort((a, b) => a.line - b.line || a.column - b.column);
+  toError(): ConcordError {
+    const all = [...this.#errors.values()].sort((a, b) => a.line - b.line || a.column - b.column);
     const [first] = all;
-    const place = first === undefined ? this.#file : `${this.#file}:${first.line}:${first.column}`;
+    const location = first === undefined ? this.#file : `${this.#file}:${first.line}:${first.column}`;
     const more = all.length > 1 ? ` (and ${all.length - 1} more)` : '';
-    return new ConcordError('BAD_CONFIG', `${place}: ${first?.message ?? 'invalid batch file'}${more}`, {
-      details: { file: this.#file, count: all.length, mistakes: all.slice(0, BATCH_LIMITS.mistakes_max) },
+    return new ConcordError('BAD_CONFIG', `${location}: ${first?.message ?? 'invalid batch file'}${more}`, {
+      details: { file: this.#file, count: all.length, mistakes: all.slice(0, BATCH_LIMITS.reported_errors_max) },
     });
   }
 }
 
 /** Where the parts of a YAML or JSON document stand. */
-export class Source {
+export class BatchSource {
   readonly #text: string;
   readonly #document: Document;
   readonly #lines: LineCounter;
@@ -60,48 +60,48 @@ export class Source {
   }
 
   /** The place of a character. */
-  at(offset: number): SourcePlace {
+  locateOffset(offset: number): SourceLocation {
     const { line, col } = this.#lines.linePos(offset);
     return { line: Math.max(1, line), column: Math.max(1, col) };
   }
 
   /** The place of the value at `path`, or of the innermost part of the path that exists. */
-  of(path: Path): SourcePlace {
-    return this.at(this.#find(path).offset);
+  locate(path: ValuePath): SourceLocation {
+    return this.locateOffset(this.#find(path).offset);
   }
 
   /** True when something is written at `path`. */
-  has(path: Path): boolean {
+  has(path: ValuePath): boolean {
     return this.#find(path).node !== null;
   }
 
   /** The place of the key that `path` ends with; in a list, of the item. */
-  ofKey(path: Path): SourcePlace {
-    return this.at(this.#find(path, true).offset);
+  locateKey(path: ValuePath): SourceLocation {
+    return this.locateOffset(this.#find(path, true).offset);
   }
 
   /** The place of a character of the text at `path`: of the text itself where it is not written as it reads. */
-  within(path: Path, position: number): SourcePlace {
+  locateInString(path: ValuePath, position: number): SourceLocation {
     const { node, offset } = this.#find(path);
-    if (!isScalar(node) || typeof node.value !== 'string') return this.at(offset);
+    if (!isScalar(node) || typeof node.value !== 'string') return this.locateOffset(offset);
     const quotes = node.type === 'QUOTE_DOUBLE' || node.type === 'QUOTE_SINGLE' ? 1 : 0;
     const start = offset + quotes;
-    const asItReads = this.#text.startsWith(node.value, start);
-    return this.at(asItReads ? start + position : offset);
+    const isVerbatim = this.#text.startsWith(node.value, start);
+    return this.locateOffset(isVerbatim ? start + position : offset);
   }
 
-  #find(path: Path, key = false): { node: Node | null; offset: number } {
+  #find(path: ValuePath, key = false): { node: Node | null; offset: number } {
     let node = this.#document.contents as Node | null;
     let offset = node?.range?.[0] ?? 0;
-    for (const [i, step] of path.entries()) {
+    for (const [i, segment] of path.entries()) {
       let next: unknown;
       if (isMap(node)) {
-        const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(step));
+        const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(segment));
         const wantsKey = key && i === path.length - 1;
         if (pair !== undefined && isScalar(pair.key)) offset = pair.key.range?.[0] ?? offset;
         next = wantsKey ? pair?.key : pair?.value;
       } else if (isSeq(node)) {
-        next = node.items[Number(step)];
+        next = node.items[Number(segment)];
       }
       if (next === undefined || next === null) return { node: null, offset };
       node = next as Node;

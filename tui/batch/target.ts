@@ -10,22 +10,22 @@ import type { Context } from '../session/call.js';
 import { OwnLocks } from '../session/own-locks.js';
 import { Lazy, Terminal } from '../session/terminal.js';
 import { View } from '../session/view.js';
-import type { Target } from './batch.js';
-import { mortalEnv } from './mortal-env.js';
+import type { BatchTarget } from './batch.js';
+import { createKillableEnv } from './mortal-env.js';
 
 /** How long all nodes of a temporary cluster may take to be there, ms. */
-const START_MS_MAX = 30_000;
-const LOOK_MS = 20;
+const STARTUP_TIMEOUT_MS = 30_000;
+const POLL_INTERVAL_MS = 20;
 
 /** Where the batch runs: what the command line says, else what the file does. */
-export function targetOf(target: Target, { temp, connect, config, data }: GlobalOptions): Target {
+export function chooseTarget(target: BatchTarget, { temp, connect, config, data }: GlobalOptions): BatchTarget {
   if (connect.length > 0) return { kind: 'connect', addresses: connect };
   if (temp) return target.kind === 'temp' ? target : { kind: 'temp', nodes: 3 };
   return config === null && data === null ? target : { kind: 'local' };
 }
 
 /** A target in words. */
-export function targetInWords(target: Target): string {
+export function describeTarget(target: BatchTarget): string {
   switch (target.kind) {
     case 'temp':
       return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}`;
@@ -37,28 +37,28 @@ export function targetInWords(target: Target): string {
 }
 
 /** The session of one client. */
-interface OwnSession {
+interface BatchSession {
   readonly context: Context;
   readonly cluster: Lazy<Cluster>;
   /** Ends all that it says and hears. */
-  kill(): void;
+  cutNetwork(): void;
 }
 
 /** The sessions of a batch, each opened when first needed. A terminal beside them finds the cluster and holds the keeper. */
-export class Sessions {
-  readonly #terminal: Terminal;
+export class BatchSessions {
+  readonly #handle: Terminal;
   readonly #options: GlobalOptions;
-  readonly #ttlOf: (client: string) => number | null;
-  readonly #sessions = new Map<string, OwnSession>();
+  readonly #getTtl: (client: string) => number | null;
+  readonly #sessions = new Map<string, BatchSession>();
   readonly #closing: Promise<void>[] = [];
 
   /** `ttlOf`: the TTL of a client's session, ms; null for that of the library. */
-  constructor(target: Target, options: GlobalOptions, ttlOf: (client: string) => number | null) {
+  constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
     this.#options = options;
-    this.#ttlOf = ttlOf;
+    this.#getTtl = getTtl;
     const { cluster, clientId, login, config, data, follow, readonly, timeout } = options;
     const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
-    this.#terminal = new Terminal({
+    this.#handle = new Terminal({
       connect: target.kind === 'connect' ? target.addresses : [],
       temp: target.kind === 'temp',
       ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
@@ -68,22 +68,22 @@ export class Sessions {
   }
 
   /** Opens the cluster; a temporary one is complete then: every node runs and every group has a leader. @throws ConcordError */
-  async open(target: Target, signal: AbortSignal): Promise<void> {
+  async open(target: BatchTarget, signal: AbortSignal): Promise<void> {
     // One after the other: what goes wrong with the keeper goes wrong with the cluster, too, and has to be heard once.
-    const keeper = await this.#terminal.context.keeper();
-    const cluster = await this.#terminal.context.cluster();
-    if (target.kind === 'temp') await complete(cluster, keeper, signal);
+    const supervisor = await this.#handle.context.keeper();
+    const cluster = await this.#handle.context.cluster();
+    if (target.kind === 'temp') await waitUntilReady(cluster, supervisor, signal);
   }
 
   /** What a client's commands run in. */
   context(client: string): Context {
-    const known = this.#sessions.get(client);
-    if (known !== undefined) return known.context;
-    const world = mortalEnv(this.#terminal.world.env);
-    const cluster = new Lazy(() => this.#connect(client, world.env));
-    const shared = this.#terminal.context;
+    const existing = this.#sessions.get(client);
+    if (existing !== undefined) return existing.context;
+    const killable = createKillableEnv(this.#handle.world.env);
+    const cluster = new Lazy(() => this.#connect(client, killable.env));
+    const shared = this.#handle.context;
     const context = { ...shared, view: new View(), locks: new OwnLocks(), cluster: () => cluster.get() };
-    this.#sessions.set(client, { context, cluster, kill: world.kill });
+    this.#sessions.set(client, { context, cluster, cutNetwork: killable.kill });
     return context;
   }
 
@@ -92,22 +92,22 @@ export class Sessions {
     const session = this.#sessions.get(client);
     this.#sessions.delete(client);
     if (session === undefined) return;
-    session.kill();
+    session.cutNetwork();
     // What is left of it in this process goes in its own time: for the cluster it is dead already.
-    this.#closing.push(closed(session));
+    this.#closing.push(closeSession(session));
   }
 
   /** Ends all sessions, and with them the nodes that nobody else holds. */
-  async leave(): Promise<void> {
-    await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closed)]);
-    await this.#terminal.leave();
+  async close(): Promise<void> {
+    await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closeSession)]);
+    await this.#handle.leave();
   }
 
   async #connect(client: string, env: Env): Promise<Cluster> {
-    const first = await this.#terminal.context.cluster();
+    const sharedClient = await this.#handle.context.cluster();
     const { cluster, clientId, follow, timeout } = this.#options;
-    const nodes = first.members.map((member) => member.address);
-    const ttl_ms = this.#ttlOf(client);
+    const nodes = sharedClient.members.map((member) => member.address);
+    const ttl_ms = this.#getTtl(client);
     return connect({
       nodes,
       env,
@@ -120,22 +120,22 @@ export class Sessions {
   }
 }
 
-async function closed({ cluster }: OwnSession): Promise<void> {
+async function closeSession({ cluster }: BatchSession): Promise<void> {
   await cluster.value?.close();
 }
 
-async function complete(cluster: Cluster, keeper: Keeper | null, signal: AbortSignal): Promise<void> {
-  const nodes = () => keeper?.nodes ?? [];
-  const isComplete = () =>
+async function waitUntilReady(cluster: Cluster, supervisor: Keeper | null, signal: AbortSignal): Promise<void> {
+  const nodes = () => supervisor?.nodes ?? [];
+  const isReady = () =>
     cluster.members.filter((member) => member.connected).length === nodes().length &&
     cluster.groups.every((group) => cluster.leaderOf(group) !== '');
-  const end = performance.now() + START_MS_MAX;
-  while (!isComplete() && !signal.aborted) {
+  const deadline = performance.now() + STARTUP_TIMEOUT_MS;
+  while (!isReady() && !signal.aborted) {
     const failed = nodes().find((node) => node.state === 'failed');
-    if (failed !== undefined || performance.now() > end) {
+    if (failed !== undefined || performance.now() > deadline) {
       const reasons = nodes().map(({ id, state, reason }) => `${id} is ${state}${reason === '' ? '' : `: ${reason}`}`);
       throw new ConcordError('START_FAILED', `the temporary cluster failed to start: ${reasons.join('; ')}`);
     }
-    await sleep(LOOK_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
 }

@@ -2,8 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Clock } from '../batch/attempt.js';
-import type { DrillTerms } from '../batch/batch.js';
+import type { BatchClock } from '../batch/attempt.js';
+import type { DrillSettings } from '../batch/batch.js';
 import { type Call, VERBS, type Verb } from './judge.js';
 
 /** The queue, the lock and the key that it works on: a drill can ask who leads or owns them. */
@@ -27,9 +27,9 @@ interface Job {
 export class Load {
   readonly calls: Call[] = [];
   readonly #clients: readonly Cluster[];
-  readonly #durability: DrillTerms['durability'];
+  readonly #durability: DrillSettings['cacheDurability'];
   readonly #filler: Buffer;
-  readonly #clock: Clock;
+  readonly #clock: BatchClock;
   /** Messages of an earlier load are not taken for its own. */
   readonly #run = randomUUID();
   readonly #stop = new AbortController();
@@ -38,10 +38,10 @@ export class Load {
   #running: Promise<unknown> = Promise.resolve();
   #messages = 0;
 
-  constructor(clients: readonly Cluster[], { durability, size }: DrillTerms, clock: Clock) {
+  constructor(clients: readonly Cluster[], { cacheDurability, messageBytes }: DrillSettings, clock: BatchClock) {
     this.#clients = clients;
-    this.#durability = durability;
-    this.#filler = Buffer.alloc(size);
+    this.#durability = cacheDurability;
+    this.#filler = Buffer.alloc(messageBytes);
     this.#clock = clock;
   }
 

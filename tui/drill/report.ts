@@ -1,8 +1,8 @@
 /** The verdict of a drill, for people, programs and machines that collect tests. All of it pure. */
 
-import { seconds } from '../batch/attempt.js';
-import { type Ended, replyOf } from '../batch/ended.js';
-import { counted } from '../batch/report-text.js';
+import { formatElapsed } from '../batch/attempt.js';
+import { createSyntheticReply, type StepResult } from '../batch/ended.js';
+import { formatCountOf } from '../batch/report-text.js';
 import { renderJson } from '../plain/render.js';
 import { type Findings, isKept } from './judge.js';
 
@@ -32,7 +32,7 @@ export function failuresOf({ outages, allowed_ms, promises, missed, missed_ms }:
   return [
     ...unserved.map(({ verb, ms, from_ms }) => ({
       at_ms: from_ms,
-      text: `no ${verb} request succeeded for the next ${seconds(ms)}`,
+      text: `no ${verb} request succeeded for the next ${formatElapsed(ms)}`,
     })),
     ...promises.flatMap(({ broken, broken_ms }) => broken.map((text, i) => ({ at_ms: broken_ms[i] ?? 0, text }))),
     ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `step failed: ${text}` })),
@@ -63,21 +63,25 @@ export function verdictText(result: DrillResult, recording = ''): string {
   const rows = [['background requests', `     ${calls}${how}`], ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
   const lines = rows.map(([name = '', told]) => `  ${name.padEnd(width)}  ${told}`);
-  return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${seconds(ms)}`, ...lines].join('\n');
+  return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
 }
 
 /** The verdict as the reply of a command. */
 export function verdictJson(result: DrillResult): string {
   const passed = hasPassed(result);
   const told = { ...result, promises: result.promises.map((one) => ({ ...one, kept: isKept(one) })) };
-  return renderJson({ ...replyOf(`drill ${result.file}`, result.ms), ok: passed, result: { passed, ...told } });
+  return renderJson({
+    ...createSyntheticReply(`drill ${result.file}`, result.ms),
+    ok: passed,
+    result: { passed, ...told },
+  });
 }
 
 /** What a step that missed had to say. */
-export function missOf({ reply, why, step, expected }: Ended): string {
+export function missOf({ reply, reason, step, expected }: StepResult): string {
   const got = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
   const wanted = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
-  return `line ${step.place.line}: ${reply.command}: ${why ?? `${got}${wanted}`}`;
+  return `line ${step.location.line}: ${reply.command}: ${reason ?? `${got}${wanted}`}`;
 }
 
 /** A drill that could not be played. */
@@ -114,13 +118,13 @@ function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult)
   const [longest] = outages;
   const each = outages.map(({ verb, ms, from_ms }, i) => {
     const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
-    return `${verb} ${seconds(ms)}${from}`;
+    return `${verb} ${formatElapsed(ms)}${from}`;
   });
   return [
     {
       name: 'longest time without service',
       passed: longest !== undefined && longest.ms <= allowed_ms,
-      told: `${each.join(', ')}; ${seconds(allowed_ms)} allowed`,
+      told: `${each.join(', ')}; ${formatElapsed(allowed_ms)} allowed`,
     },
     ...promises.map((one) => ({
       name: one.promise,
@@ -135,7 +139,7 @@ function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult)
     {
       name: 'timeline',
       passed: missed.length === 0,
-      told: missed.length === 0 ? counted(steps, 'step') : missed.join('; '),
+      told: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
     },
   ];
 }

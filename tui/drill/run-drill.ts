@@ -1,9 +1,9 @@
 /** Plays one drill: its timeline as a batch, the load beside it, and the judgement. */
-import type { Clock } from '../batch/attempt.js';
+import type { BatchClock } from '../batch/attempt.js';
 import { type Batch, countSteps } from '../batch/batch.js';
-import type { Ended } from '../batch/ended.js';
+import type { StepResult } from '../batch/ended.js';
 import { runBatch } from '../batch/run-batch.js';
-import type { Sessions } from '../batch/target.js';
+import type { BatchSessions } from '../batch/target.js';
 import { judge } from './judge.js';
 import { Load } from './load.js';
 import { type DrillResult, missOf } from './report.js';
@@ -13,12 +13,12 @@ const CLIENTS = ['load-1', 'load-2'];
 
 /** What a drill is played with. */
 export interface Surroundings {
-  readonly sessions: Sessions;
-  readonly clock: Clock;
+  readonly sessions: BatchSessions;
+  readonly clock: BatchClock;
   readonly interrupt: AbortSignal;
   readonly hurry: AbortSignal;
   /** Hears of each step as it ends, and when that is, from the beginning of the timeline. */
-  report(ended: Ended, at_ms: number): void;
+  report(ended: StepResult, at_ms: number): void;
   /** Hears when the timeline begins. */
   begins?(): void;
 }
@@ -28,12 +28,12 @@ export async function runDrill(
   batch: Batch,
   { sessions, clock, interrupt, hurry, report, begins }: Surroundings,
 ): Promise<DrillResult | null> {
-  const { outage_ms } = batch.drill;
+  const { allowedOutage_ms } = batch.drill;
   const clients = await Promise.all(CLIENTS.map((name) => sessions.context(name).cluster()));
   const load = new Load(clients, batch.drill, clock);
   await load.begin();
   // What a new cluster still has to settle is no outage.
-  await load.served(outage_ms, interrupt);
+  await load.served(allowedOutage_ms, interrupt);
   const from_ms = clock.now();
   begins?.();
   const missed: string[] = [];
@@ -52,14 +52,23 @@ export async function runDrill(
     },
     clock,
     interrupt,
-    hurry,
+    forceStop: hurry,
   });
-  await load.served(outage_ms, interrupt);
+  await load.served(allowedOutage_ms, interrupt);
   const to_ms = clock.now();
   const isEmptied = await load.stop(hurry);
   if (interrupt.aborted) return null;
   const steps = countSteps(batch);
   const { name: drill, file } = batch;
   const findings = judge(load.calls, from_ms, to_ms, isEmptied);
-  return { drill, file, ms: Math.round(totals.ms), allowed_ms: outage_ms, ...findings, steps, missed, missed_ms };
+  return {
+    drill,
+    file,
+    ms: Math.round(totals.ms),
+    allowed_ms: allowedOutage_ms,
+    ...findings,
+    steps,
+    missed,
+    missed_ms,
+  };
 }

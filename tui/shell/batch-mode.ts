@@ -1,16 +1,24 @@
 /** `concord run` from the shell: the file, the cluster, the reports, and what becomes of interruptions. */
 import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Clock } from '../batch/attempt.js';
-import { type Batch, countSteps, type Target } from '../batch/batch.js';
-import { replyOf, type Totals } from '../batch/ended.js';
+import type { BatchClock } from '../batch/attempt.js';
+import { type Batch, type BatchTarget, countSteps } from '../batch/batch.js';
+import { type BatchTotals, createSyntheticReply } from '../batch/ended.js';
 import { BATCH_DEFAULTS, type BatchOptions } from '../batch/options.js';
 import { readBatch } from '../batch/read.js';
-import { endJson, stepJson } from '../batch/report-json.js';
-import { counted, endText, headText, mistakesText, notesOn, type Style, stepText } from '../batch/report-text.js';
+import { formatStepJson, formatSummaryJson } from '../batch/report-json.js';
+import {
+  formatBatchErrors,
+  formatBatchHeader,
+  formatBatchSummary,
+  formatCountOf,
+  formatStep,
+  formatStepNotes,
+  type ReportStyle,
+} from '../batch/report-text.js';
 import { runBatch } from '../batch/run-batch.js';
-import type { Mistake } from '../batch/source.js';
-import { Sessions, targetInWords, targetOf } from '../batch/target.js';
+import type { BatchError } from '../batch/source.js';
+import { BatchSessions, chooseTarget, describeTarget } from '../batch/target.js';
 import { delay } from '../control-flow.js';
 import { type GlobalOptions, resolveAddresses } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
@@ -24,7 +32,7 @@ import { hasColour, hasUnicode } from '../terminal/environment.js';
 const COLUMNS = 100;
 
 /** Time as it passes. */
-export const clock: Clock = { now: () => performance.now(), sleep: delay };
+export const clock: BatchClock = { now: () => performance.now(), sleep: delay };
 
 /** Reads batches and runs them one after the other. Resolves with the exit code. */
 export async function runFiles(
@@ -39,7 +47,7 @@ export async function runFiles(
       return await act();
     } catch (error) {
       const reply = failed(`run ${file}`, error, Math.round(performance.now() - started));
-      await (options.json ? out.line(endJson(reply, null)) : notes.line(errorText(error, file)));
+      await (options.json ? out.line(formatSummaryJson(reply, null)) : notes.line(errorText(error, file)));
       return exitCodeOf(reply);
     }
   };
@@ -64,20 +72,22 @@ async function tellChecked(batch: Batch, options: GlobalOptions): Promise<number
   const [out, notes] = [standardOutput(), standardError()];
   const clients = batch.clients.length;
   const steps = countSteps(batch);
-  const reply = { ...replyOf(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
+  const reply = { ...createSyntheticReply(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
   const who = clients === 1 ? '' : ` in ${clients} clients`;
-  await out.line(options.json ? endJson(reply, null) : `${batch.file}: ${counted(steps, 'step')}${who}, no errors`);
+  await out.line(
+    options.json ? formatSummaryJson(reply, null) : `${batch.file}: ${formatCountOf(steps, 'step')}${who}, no errors`,
+  );
   for (const note of batch.notes ?? []) await notes.line(note);
   return EXIT.ok;
 }
 
 async function run(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, notes] = [standardOutput(), standardError()];
-  const target = targetOf(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
+  const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
   const style = styleOf(process.stdout, options.ascii);
-  const { interrupt, hurry, stopListening } = interruptions();
+  const { interrupt, hurry: forceStop, stopListening } = interruptions();
   const sessions = sessionsOf(batch, target, options);
-  if (!options.json) await out.line(headText(batch, targetInWords(target)));
+  if (!options.json) await out.line(formatBatchHeader(batch, describeTarget(target)));
   for (const note of batch.notes ?? []) await notes.line(note);
   let code: number;
   try {
@@ -86,22 +96,24 @@ async function run(batch: Batch, options: GlobalOptions): Promise<number> {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
       report: (ended) => {
-        void out.line(options.json ? stepJson(ended, batch) : stepText(ended, batch, style));
-        for (const note of notesOn(ended, batch)) void notes.line(note);
+        void out.line(options.json ? formatStepJson(ended, batch) : formatStep(ended, batch, style));
+        for (const note of formatStepNotes(ended, batch)) void notes.line(note);
         // Where nobody reads any more, nobody would see the rest.
         return !out.closed && !(options.stopOnError && ended.outcome === 'missed');
       },
       clock,
       interrupt,
-      hurry,
+      forceStop,
     });
     await out.line(
-      options.json ? endJson(replyOf(`run ${batch.file}`, totals.ms), rounded(totals)) : endText(batch, totals, style),
+      options.json
+        ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), rounded(totals))
+        : formatBatchSummary(batch, totals, style),
     );
     code = totals.code;
   } finally {
     await sessions
-      .leave()
+      .close()
       .catch((error: unknown) => notes.line(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
@@ -120,28 +132,28 @@ export function interruptions(): { interrupt: AbortSignal; hurry: AbortSignal; s
 }
 
 /** Sessions for the clients of a batch, and for others. */
-export function sessionsOf(batch: Batch, target: Target, options: GlobalOptions): Sessions {
+export function sessionsOf(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
   const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
-  return new Sessions(target, options, (client) => ttls.get(client) ?? null);
+  return new BatchSessions(target, options, (client) => ttls.get(client) ?? null);
 }
 
 /** Opens the sessions' cluster, or leaves it when interrupted meanwhile. @throws ConcordError */
-export async function opened(sessions: Sessions, target: Target, signal: AbortSignal): Promise<void> {
+export async function opened(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
   await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
 }
 
-function rounded(totals: Totals): Totals {
+function rounded(totals: BatchTotals): BatchTotals {
   return { ...totals, ms: Math.round(totals.ms) };
 }
 
 /** What is wrong, for people: all mistakes of a file, or the error. */
 export function errorText(error: unknown, file: string): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
-    return mistakesText(file, error.details['mistakes'] as Mistake[], Number(error.details['count']));
+    return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
   return renderText(failed('', error, null), null);
 }
 
-export function styleOf(stream: NodeJS.WriteStream, ascii: boolean): Style {
+export function styleOf(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
   const isTerminal = stream.isTTY === true;
   return {
     colour: isTerminal && hasColour(process.env),

@@ -7,8 +7,8 @@ import { redactSecrets } from '../../protocol/secret-text.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import type { Batch } from '../batch/batch.js';
 import { readBatch } from '../batch/read.js';
-import { counted, headText, stepText } from '../batch/report-text.js';
-import { targetInWords, targetOf } from '../batch/target.js';
+import { formatBatchHeader, formatCountOf, formatStep } from '../batch/report-text.js';
+import { chooseTarget, describeTarget } from '../batch/target.js';
 import type { DrillOptions } from '../drill/options.js';
 import {
   type DrillError,
@@ -86,7 +86,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   if (options.junit !== null) code = Math.max(code, await written(options.junit, junit(results), tell));
   if (!options.json && batches.length > 1) {
     const passed = results.filter((one) => !('error' in one) && hasPassed(one)).length;
-    await out.line(`${passed} of ${counted(batches.length, 'drill')} passed`);
+    await out.line(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
   }
   return interrupt.aborted ? EXIT.interrupted : code;
 }
@@ -99,12 +99,12 @@ async function play(
   hurry: AbortSignal,
 ): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
   const out = standardOutput();
-  const target = targetOf(batch.target, options);
+  const target = chooseTarget(batch.target, options);
   const style = styleOf(process.stdout, options.ascii);
   const narrow = { ...style, columns: style.columns - TIME_WIDTH - 1 };
   const sessions = sessionsOf(batch, target, options);
   const witness = new Witness();
-  if (!options.json) await out.line(headText(batch, targetInWords(target)));
+  if (!options.json) await out.line(formatBatchHeader(batch, describeTarget(target)));
   try {
     await opened(sessions, target, interrupt);
     if (interrupt.aborted) return null;
@@ -119,14 +119,14 @@ async function play(
         if (ended.step.kind === 'sleep' && ended.outcome === 'held') return;
         witness.step(ended.reply.command, ended.outcome === 'missed');
         if (options.json) return;
-        void out.line(`${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${stepText(ended, batch, narrow)}`);
+        void out.line(`${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${formatStep(ended, batch, narrow)}`);
       },
     });
     return result && { result, recording: witness.recording(batch.name, failuresOf(result)) };
   } finally {
     witness.close();
     await sessions
-      .leave()
+      .close()
       .catch((error: unknown) => standardError().line(`cleanup after the drill failed: ${(error as Error).message}`));
   }
 }

@@ -2,7 +2,7 @@
 import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { runCommand } from '../batch/options.js';
+import { createRunCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/options.js';
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
 import { help } from '../grammar/help.js';
@@ -184,7 +184,7 @@ export function createProgram(
   for (const [kind, command] of benchCommands())
     add(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
-  add(runCommand(), (files, options) => actions.batch(files, options), false);
+  add(createRunCommand(), (files, options) => actions.batch(files, options), false);
   add(drillCommand(), (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
   add(withLockCommand(), ([lock = '', ...words], options) =>
     actions.withLock(lock, words, { ...WITH_LOCK_DEFAULTS, ...options }),
