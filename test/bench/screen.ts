@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { cpuOf } from '../../tui/bench/proc.js';
+import { readProcessCpu } from '../../tui/bench/proc.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 
 const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
@@ -15,7 +15,7 @@ const LETTERS = 100;
 const FRAMES = 300;
 /** Processor time that a process has used, ms. */
 function processorTime(pid: number): number {
-  const { user_us, system_us } = cpuOf(pid) ?? { user_us: 0, system_us: 0 };
+  const { user_us, system_us } = readProcessCpu(pid) ?? { user_us: 0, system_us: 0 };
   return (user_us + system_us) / 1000;
 }
 

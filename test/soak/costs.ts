@@ -1,7 +1,7 @@
 /** `costs`: what one more of anything takes when there are ten, a thousand and a hundred thousand: time, processor, memory, disk, and the start of a node. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { cpuOf, rssAnonOf } from '../../tui/bench/proc.js';
+import { readProcessCpu, readRssAnon } from '../../tui/bench/proc.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { counted, inFlight, MIB, percentile } from './figures.js';
@@ -84,7 +84,7 @@ async function* costsOf(kind: Kind, { levels, samples }: CostsPlan): AsyncGenera
     await inFlight(Math.max(0, count - from), WINDOW, async (i) => void (await add(client, from + i, cluster)));
     there = Math.max(there, count);
     await sleep(REST_MS);
-    const memory = Math.max(...[...cluster.nodes.values()].map(({ pid }) => rssAnonOf(pid) ?? 0));
+    const memory = Math.max(...[...cluster.nodes.values()].map(({ pid }) => readRssAnon(pid) ?? 0));
     const disk = sizeOf(cluster.node('n2').plan.data);
     const before = processorOf(cluster);
     const times: number[] = [];
@@ -107,7 +107,7 @@ async function* costsOf(kind: Kind, { levels, samples }: CostsPlan): AsyncGenera
 function processorOf({ nodes }: TestCluster): number {
   let used_us = 0;
   for (const { pid } of nodes.values()) {
-    const { user_us = 0, system_us = 0 } = cpuOf(pid) ?? {};
+    const { user_us = 0, system_us = 0 } = readProcessCpu(pid) ?? {};
     used_us += user_us + system_us;
   }
   return used_us / 1000;

@@ -1,7 +1,7 @@
 /** How much memory of their own nodes take at most, and how much disk. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { rssAnonOf } from '../../tui/bench/proc.js';
+import { readRssAnon } from '../../tui/bench/proc.js';
 import type { TestCluster } from '../integration/cluster.js';
 import { mib } from './figures.js';
 
@@ -22,7 +22,7 @@ export class Peaks implements Disposable {
   /** RssAnon: what a process allocated, without files that are mapped. */
   static ofMemory({ nodes }: TestCluster): Peaks {
     return new Peaks((peaks) => {
-      for (const { id, pid } of nodes.values()) keep(peaks, id, pid === 0 ? 0 : (rssAnonOf(pid) ?? 0));
+      for (const { id, pid } of nodes.values()) keep(peaks, id, pid === 0 ? 0 : (readRssAnon(pid) ?? 0));
     }, MEMORY_LOOK_MS);
   }
 

@@ -2,7 +2,7 @@
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
-import { Histogram } from '../../tui/bench/histogram.js';
+import { LatencyHistogram } from '../../tui/bench/histogram.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { counted, inFlight, MIB, mib, seconds } from './figures.js';
@@ -99,7 +99,7 @@ async function logOf(client: Cluster): Promise<number> {
 /** Calls one thing again and again. */
 class Program {
   readonly name: string;
-  readonly times = new Histogram();
+  readonly times = new LatencyHistogram();
   readonly failures: string[] = [];
   #isOver = false;
   readonly #ended: Promise<void>;

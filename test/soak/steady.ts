@@ -1,6 +1,6 @@
 /** A steady load: so many commands a second, sent when their time has come, whether the ones before are answered or not. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Histogram } from '../../tui/bench/histogram.js';
+import { LatencyHistogram } from '../../tui/bench/histogram.js';
 import type { Stream } from './stream.js';
 
 /** Pairs of commands under way above which none is sent: the window of a session has room for them. */
@@ -9,7 +9,7 @@ const LOOK_MS = 2;
 
 /** What was answered in some time. */
 export class Latencies {
-  readonly times = new Histogram();
+  readonly times = new LatencyHistogram();
   /** That were not sent when their time had come, for too many were under way. */
   skipped = 0;
 

@@ -8,19 +8,19 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { connectEtcd, leaderOfEtcd } from '../../tui/bench/compare/etcd.js';
-import { type HeldServers, holdServers } from '../../tui/bench/compare/held-servers.js';
+import { connectEtcd, findEtcdLeader } from '../../tui/bench/compare/etcd.js';
+import { type HostedServers, startServers } from '../../tui/bench/compare/held-servers.js';
 import { ServerProcesses } from '../../tui/bench/compare/processes.js';
-import { connectRabbitmq, leaderOfRabbitmq } from '../../tui/bench/compare/rabbitmq.js';
+import { connectRabbitmq, declareRabbitmqQueue } from '../../tui/bench/compare/rabbitmq.js';
 import { connectRedis } from '../../tui/bench/compare/redis.js';
-import { OTHER_SERVERS, type Place } from '../../tui/bench/compare/servers.js';
-import { type Contender, inTurns, Runs } from '../../tui/bench/compare/turns.js';
-import { Writes } from '../../tui/bench/compare/writes.js';
-import { connectZookeeper, leaderOfZookeeper } from '../../tui/bench/compare/zookeeper.js';
-import type { LoadFigures } from '../../tui/bench/figures.js';
-import { benchOptions } from '../../tui/bench/options.js';
-import { FAILURES_MAX } from '../../tui/bench/pipeline.js';
-import { reportText } from '../../tui/bench/report.js';
+import { type NodeLayout, OTHER_SERVERS } from '../../tui/bench/compare/servers.js';
+import { ComparisonRuns, type Contender, runInterleaved } from '../../tui/bench/compare/turns.js';
+import { WriteWorkload } from '../../tui/bench/compare/writes.js';
+import { connectZookeeper, findZookeeperLeader } from '../../tui/bench/compare/zookeeper.js';
+import type { LoadResult } from '../../tui/bench/figures.js';
+import { resolveBenchOptions } from '../../tui/bench/options.js';
+import { PIPELINE_FAILURES_MAX } from '../../tui/bench/pipeline.js';
+import { formatBenchReport } from '../../tui/bench/report.js';
 import { DEFAULT_OPTIONS } from '../../tui/options.js';
 
 const FIGURES = {
@@ -36,8 +36,8 @@ function contender(name: string, rates: number[], measured: string[] = []): Cont
       const per_second = rates.shift();
       if (per_second === undefined) throw new Error(`${name} is gone`);
       measured.push(name);
-      tell({ ...FIGURES, in_flight: 1, per_second: 7 } as unknown as LoadFigures);
-      tell({ ...FIGURES, in_flight: 64, per_second } as unknown as LoadFigures);
+      tell({ ...FIGURES, in_flight: 1, per_second: 7 } as unknown as LoadResult);
+      tell({ ...FIGURES, in_flight: 64, per_second } as unknown as LoadResult);
     },
   };
 }
@@ -46,9 +46,9 @@ describe('benchmark comparison of servers', () => {
   it('measures the servers in alternation, and reports the median of their runs', async () => {
     const measured: string[] = [];
     const begun: string[] = [];
-    const runs = new Runs();
+    const runs = new ComparisonRuns();
     const all = [contender('Concord', [900, 100, 200], measured), contender('etcd', [50, 70, 60], measured)];
-    await inTurns(all, 3, runs, ({ name }, turn) => begun.push(`${turn} ${name}`));
+    await runInterleaved(all, 3, runs, ({ name }, turn) => begun.push(`${turn} ${name}`));
     expect(measured).to.deep.equal(['Concord', 'etcd', 'Concord', 'etcd', 'Concord', 'etcd']);
     expect(begun.slice(0, 3)).to.deep.equal(['1 Concord', '1 etcd', '2 Concord']);
     const medians = runs.medians();
@@ -62,11 +62,13 @@ describe('benchmark comparison of servers', () => {
   });
 
   it('keeps earlier measurements if a server fails, and ignores an interrupted run', async () => {
-    const runs = new Runs();
-    const failure = await inTurns([contender('a', [10, 30]), contender('b', [5])], 2, runs, () => {}).catch(String);
+    const runs = new ComparisonRuns();
+    const failure = await runInterleaved([contender('a', [10, 30]), contender('b', [5])], 2, runs, () => {}).catch(
+      String,
+    );
     expect(failure).to.contain('b is gone');
     const last = contender('c', []);
-    runs.add(last, { ...FIGURES, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadFigures);
+    runs.add(last, { ...FIGURES, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadResult);
     const rates = runs.medians().filter(({ in_flight }) => in_flight === 64);
     expect(rates.map(({ server, per_second }) => [server, per_second])).to.deep.equal([
       ['a', 20],
@@ -75,12 +77,12 @@ describe('benchmark comparison of servers', () => {
   });
 
   it('shows the servers side by side in 80 columns, with their durability and any warnings', () => {
-    const runs = new Runs();
+    const runs = new ComparisonRuns();
     const redis: Contender = { ...contender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
     const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
-    runs.add(contender('Concord', []), { ...FIGURES, in_flight: 65_536, per_second: 87_500 } as unknown as LoadFigures);
-    runs.add(redis, { ...FIGURES, in_flight: 65_536, per_second: 1_234_567, ...failed } as unknown as LoadFigures);
-    const text = reportText(runs.medians(), false);
+    runs.add(contender('Concord', []), { ...FIGURES, in_flight: 65_536, per_second: 87_500 } as unknown as LoadResult);
+    runs.add(redis, { ...FIGURES, in_flight: 65_536, per_second: 1_234_567, ...failed } as unknown as LoadResult);
+    const text = formatBenchReport(runs.medians(), false);
     for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(80);
     expect(text).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
     expect(text).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
@@ -92,7 +94,7 @@ describe('benchmark comparison of servers', () => {
   });
 
   it('rejects --connect, because the benchmark starts every server', () => {
-    expect(() => benchOptions('compare', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
+    expect(() => resolveBenchOptions('compare', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');
   });
@@ -112,26 +114,26 @@ describe('the write workload for other servers', () => {
   it('cycles through its keys, and reports the server error once too many writes have failed', async () => {
     const written: string[] = [];
     const write = async (key: string) => void written.push(key);
-    const load = new Writes([{ write, close: () => {} }], 32 << 20);
-    for (let i = 0; i < 3; i++) await load.callsOf()[0]?.();
+    const load = new WriteWorkload([{ write, close: () => {} }], 32 << 20);
+    for (let i = 0; i < 3; i++) await load.createCalls()[0]?.();
     // Two values of this size are as many as it lets a server keep.
     expect(written).to.deep.equal(['bench:1', 'bench:0', 'bench:1']);
-    load.failed(1, new ConcordError('INVALID', 'a hiccup'));
+    load.recordFailures(1, new ConcordError('INVALID', 'a hiccup'));
     await load.check();
-    load.failed(FAILURES_MAX, new ConcordError('INVALID', 'no space'));
+    load.recordFailures(PIPELINE_FAILURES_MAX, new ConcordError('INVALID', 'no space'));
     expect(await load.check().catch(({ message }) => message)).to.equal('no space');
   });
 
   it('empties a server that retains every write before it is full, and cleans up at the end', async () => {
     const done: string[] = [];
     const did = (what: string) => async () => void done.push(what);
-    const keeping = { write: did('write'), empty: did('empty'), leave: did('leave'), close: () => {} };
-    const load = new Writes([keeping, keeping], 4 << 20);
+    const keeping = { write: did('write'), purge: did('empty'), cleanUp: did('leave'), close: () => {} };
+    const load = new WriteWorkload([keeping, keeping], 4 << 20);
     expect(load.calls_max).to.equal(128);
-    await load.makeRoom();
-    await load.leave();
+    await load.drain();
+    await load.cleanUp();
     expect(done).to.deep.equal(['empty', 'leave']);
-    expect(new Writes([{ write: did('write'), close: () => {} }], 4 << 20).calls_max).to.equal(
+    expect(new WriteWorkload([{ write: did('write'), close: () => {} }], 4 << 20).calls_max).to.equal(
       Number.POSITIVE_INFINITY,
     );
   });
@@ -219,7 +221,7 @@ describe('the benchmark client for etcd', () => {
       });
     await listening(metrics(0), (follower) =>
       listening(metrics(1), async (leader) => {
-        expect(await leaderOfEtcd([follower, leader])).to.equal(leader);
+        expect(await findEtcdLeader([follower, leader])).to.equal(leader);
       }),
     );
   });
@@ -255,7 +257,7 @@ describe('the benchmark client for ZooKeeper', () => {
     await listening(server, async (address) => {
       const writer = await connectZookeeper(address, 4);
       // That it is there already is as good.
-      await writer.make?.('a');
+      await writer.createKey?.('a');
       await writer.write('a');
       expect(await writer.write('a').catch(({ message }) => message)).to.contain('error -4');
       writer.close();
@@ -273,7 +275,7 @@ describe('the benchmark client for ZooKeeper', () => {
       );
     await listening(node('follower'), (follower) =>
       listening(node('leader'), async (leader) => {
-        expect(await leaderOfZookeeper([follower, leader])).to.equal(leader);
+        expect(await findZookeeperLeader([follower, leader])).to.equal(leader);
       }),
     );
   });
@@ -338,8 +340,8 @@ describe('the benchmark client for RabbitMQ', () => {
       const outcomes = await Promise.allSettled(writes);
       expect(outcomes.map(({ status }) => status === 'fulfilled')).to.deep.equal([true, false, true, true, true]);
       expect(order).to.deep.equal([2, 3, 1, 4, 5]);
-      await writer.empty?.();
-      await writer.leave?.();
+      await writer.purge?.();
+      await writer.cleanUp?.();
       writer.close();
     });
     const types = frames.slice(-17).map(({ type }) => type);
@@ -361,7 +363,7 @@ describe('the benchmark client for RabbitMQ', () => {
         const writer = await connectRabbitmq(address, 300_000);
         await writer.write('any');
         // Answered when all before it has come.
-        await writer.empty?.();
+        await writer.purge?.();
         writer.close();
       },
     );
@@ -372,7 +374,7 @@ describe('the benchmark client for RabbitMQ', () => {
   it('uses the node that declares the queue as leader, and checks that the other nodes know the queue', async () => {
     const [leader, follower]: [Frame[], Frame[]] = [[], []];
     await listening(node(leader), (one) =>
-      listening(node(follower), async (other) => expect(await leaderOfRabbitmq([one, other])).to.equal(one)),
+      listening(node(follower), async (other) => expect(await declareRabbitmqQueue([one, other])).to.equal(one)),
     );
     const [made, asked] = [leader, follower].map((frames) => called(frames, 50, 10)[0]?.content);
     expect(made?.toString('latin1')).to.contain('x-queue-typeS\0\0\0\x06quorum');
@@ -382,7 +384,7 @@ describe('the benchmark client for RabbitMQ', () => {
     const alone = node([], (method) => (method === '50.10' ? unknown : undefined));
     await listening(node([]), (one) =>
       listening(alone, async (other) =>
-        expect(await leaderOfRabbitmq([one, other]).catch(({ message }) => message)).to.contain('NOT_FOUND'),
+        expect(await declareRabbitmqQueue([one, other]).catch(({ message }) => message)).to.contain('NOT_FOUND'),
       ),
     );
   });
@@ -410,19 +412,19 @@ describe('the benchmark client for RabbitMQ', () => {
 
 describe('server processes for benchmark comparisons', () => {
   const [etcd] = OTHER_SERVERS;
-  const plan = { id: 'redis', name: 'Mock', program: process.execPath, nodes: 1, ports: 1 } as const;
+  const plan = { id: 'redis', name: 'Mock', program: process.execPath, nodes: 1, portsPerNode: 1 } as const;
 
   it('starts a process on the assigned port, and removes the process and its directory at the end', async () => {
     const processes = new ServerProcesses();
     let own = '';
-    const settingsOf = ({ addresses: [[address = ''] = []], folder }: Place) => {
-      own = folder;
-      return { words: ['-e', `net.createServer().listen(${address.split(':')[1]}, '127.0.0.1')`] };
+    const createSettings = ({ addresses: [[address = ''] = []], directory }: NodeLayout) => {
+      own = directory;
+      return { args: ['-e', `net.createServer().listen(${address.split(':')[1]}, '127.0.0.1')`] };
     };
-    const { pids } = await processes.start({ ...plan, settingsOf });
+    const { pids } = await processes.start({ ...plan, createSettings });
     const pid = pids['redis1'] ?? 0;
     expect([process.kill(pid, 0), existsSync(own)]).to.deep.equal([true, true]);
-    await processes.end();
+    await processes.stopAndDeleteData();
     expect(() => process.kill(pid, 0)).to.throw('ESRCH');
     expect(existsSync(own)).to.equal(false);
   });
@@ -431,26 +433,26 @@ describe('server processes for benchmark comparisons', () => {
     const processes = new ServerProcesses();
     const listen = "net.createServer().listen(process.env.OWN, '127.0.0.1')";
     const portOf = (address = '') => address.split(':')[1] ?? '';
-    const settingsOf = ({ addresses, needed }: Place) => ({
+    const createSettings = ({ addresses, dependencyAddress }: NodeLayout) => ({
       // Ends when nobody answers there.
-      words: ['-e', needed === '' ? listen : `net.connect(process.env.OTHER, '127.0.0.1', () => ${listen})`],
-      variables: { OWN: portOf(addresses[0]?.[0]), OTHER: portOf(needed) },
+      args: ['-e', dependencyAddress === '' ? listen : `net.connect(process.env.OTHER, '127.0.0.1', () => ${listen})`],
+      extraEnv: { OWN: portOf(addresses[0]?.[0]), OTHER: portOf(dependencyAddress) },
     });
-    const needs = { ...plan, id: 'first', settingsOf };
-    const { addresses, pids } = await processes.start({ ...plan, needs, settingsOf });
+    const dependency = { ...plan, id: 'first', createSettings };
+    const { addresses, pids } = await processes.start({ ...plan, dependency, createSettings });
     expect([addresses.length, Object.keys(pids)]).to.deep.equal([1, ['redis1']]);
-    await processes.end();
+    await processes.stopAndDeleteData();
   });
 
   it('reports why a process failed to start', async () => {
-    const failure = async (program: string, ...words: string[]) => {
+    const failure = async (program: string, ...args: string[]) => {
       const processes = new ServerProcesses();
-      const start = processes.start({ ...plan, program, settingsOf: () => ({ words }) });
+      const start = processes.start({ ...plan, program, createSettings: () => ({ args }) });
       const { code, message } = await start.then(
         () => expect.fail('it started'),
         (error) => error,
       );
-      await processes.end();
+      await processes.stopAndDeleteData();
       return `${code} ${message}`;
     };
     expect(await failure('sh', '-c', 'echo no such option; exit 1')).to.match(
@@ -462,14 +464,14 @@ describe('server processes for benchmark comparisons', () => {
   /** Has this program be the redis-server that is held. */
   async function holding(
     program: string,
-    work: (hold: (signal: AbortSignal) => Promise<HeldServers>) => Promise<void>,
+    work: (hold: (signal: AbortSignal) => Promise<HostedServers>) => Promise<void>,
   ) {
     const folder = mkdtempSync(join(tmpdir(), 'mock-server-'));
     const usual = process.env['PATH'];
     writeFileSync(join(folder, 'redis-server'), `#!${process.execPath}\n${program};\n`, { mode: 0o755 });
     process.env['PATH'] = `${folder}:${usual}`;
     const redis = OTHER_SERVERS.filter(({ id }) => id === 'redis');
-    await work((signal) => holdServers(redis, signal)).finally(() => {
+    await work((signal) => startServers(redis, signal)).finally(() => {
       process.env['PATH'] = usual;
       rmSync(folder, { recursive: true });
     });
@@ -485,7 +487,7 @@ describe('server processes for benchmark comparisons', () => {
       interruption.abort();
       const pid = held.running.get('redis')?.pids['redis1'] ?? 0;
       expect(process.kill(pid, 0)).to.equal(true);
-      await held.leave();
+      await held.stop();
       expect(() => process.kill(pid, 0)).to.throw('ESRCH');
     });
   });
@@ -510,14 +512,14 @@ describe('server processes for benchmark comparisons', () => {
       ['h:1', 'h:2'],
       ['h:3', 'h:4'],
     ];
-    const place = { index: 1, addresses, folder: '/data', needed: '' };
-    const words = etcd?.settingsOf(place).words ?? [];
+    const place = { index: 1, addresses, directory: '/data', dependencyAddress: '' };
+    const words = etcd?.createSettings(place).args ?? [];
     const value = (option: string) => words[words.indexOf(option) + 1];
     expect(value('--initial-cluster')).to.equal('e1=http://h:2,e2=http://h:4');
     const own = [value('--name'), value('--listen-client-urls'), value('--listen-peer-urls'), value('--data-dir')];
     expect(own).to.deep.equal(['e2', 'http://h:3', 'http://h:4', '/data']);
-    const settingsOf = (wanted: string, given: Place) =>
-      OTHER_SERVERS.find(({ id }) => id === wanted)?.settingsOf(given);
+    const settingsOf = (wanted: string, given: NodeLayout) =>
+      OTHER_SERVERS.find(({ id }) => id === wanted)?.createSettings(given);
     const zookeeper = settingsOf('zookeeper', { ...place, addresses: [addresses.flat(), ['h:5', 'h:6', 'h:7']] });
     expect(zookeeper?.files?.['myid']).to.equal('2');
     expect(zookeeper?.files?.['zoo.cfg']?.split('\n')).to.include.members([
@@ -525,13 +527,13 @@ describe('server processes for benchmark comparisons', () => {
       'server.1=h:2:3',
       'server.2=h:6:7',
     ]);
-    const rabbitmq = settingsOf('rabbitmq', { ...place, needed: '127.0.0.1:9' });
+    const rabbitmq = settingsOf('rabbitmq', { ...place, dependencyAddress: '127.0.0.1:9' });
     expect(rabbitmq?.files?.['rabbitmq.conf']?.split('\n')).to.include.members([
       'listeners.tcp.1 = h:3',
       'cluster_formation.classic_config.nodes.1 = rabbitmq1@localhost',
       'cluster_formation.classic_config.nodes.2 = rabbitmq2@localhost',
     ]);
-    expect(rabbitmq?.variables).to.include({
+    expect(rabbitmq?.extraEnv).to.include({
       ...{ HOME: '/data', ERL_EPMD_ADDRESS: '127.0.0.1', ERL_EPMD_PORT: '9' },
       ...{ RABBITMQ_NODENAME: 'rabbitmq2@localhost', RABBITMQ_DIST_PORT: '4' },
     });

@@ -1,14 +1,29 @@
 /** What `concord bench` makes of what it saw: what processes used between two marks, figures, tables in 80 columns. */
 import { expect } from 'chai';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/metrics.js';
-import { failoverFigures } from '../../tui/bench/failover.js';
-import { type IdleFigures, type LoadFigures, loadFigures } from '../../tui/bench/figures.js';
-import { Histogram } from '../../tui/bench/histogram.js';
-import { electionsBetween, type Mark, spentBetween, type Told, together, toldIn } from '../../tui/bench/marks.js';
-import type { Sample } from '../../tui/bench/measure.js';
-import { cpuIn, cpuOf, isLocal, machineCpu_us, machineCpuIn, ownCpu, rssAnonOf } from '../../tui/bench/proc.js';
-import { reportText } from '../../tui/bench/report.js';
-import { agreed } from '../../tui/bench/target.js';
+import { summarizeFailover } from '../../tui/bench/failover.js';
+import { type IdleResult, type LoadResult, summarizeLoad } from '../../tui/bench/figures.js';
+import { LatencyHistogram } from '../../tui/bench/histogram.js';
+import {
+  addUsage,
+  countElections,
+  type NodeCounters,
+  parseCounters,
+  type UsageSample,
+  usageBetween,
+} from '../../tui/bench/marks.js';
+import type { LoadSample } from '../../tui/bench/measure.js';
+import {
+  isLocalNode,
+  parseMachineCpu,
+  parseProcessStatCpu,
+  readMachineCpu_us,
+  readOwnCpu,
+  readProcessCpu,
+  readRssAnon,
+} from '../../tui/bench/proc.js';
+import { formatBenchReport } from '../../tui/bench/report.js';
+import { hasConverged } from '../../tui/bench/target.js';
 
 const COLUMNS = 80;
 
@@ -16,84 +31,88 @@ describe('process statistics from /proc', () => {
   it('parses CPU times even if the process name contains spaces or parentheses', () => {
     const rest = '1 2 3 4 5 6 7 8 9 10 150 25 0 0 20';
     const time = { user_us: 1_500_000, system_us: 250_000 };
-    expect(cpuIn(`77 (node) S ${rest}`)).to.deep.equal(time);
-    expect(cpuIn(`77 (a) b (c d) S ${rest}`)).to.deep.equal(time);
-    expect(machineCpuIn('cpu  100 20 3 9999 5 6 7 8\ncpu0 50 10 1 5000 2 3 3 4\n')).to.equal(1_230_000);
+    expect(parseProcessStatCpu(`77 (node) S ${rest}`)).to.deep.equal(time);
+    expect(parseProcessStatCpu(`77 (a) b (c d) S ${rest}`)).to.deep.equal(time);
+    expect(parseMachineCpu('cpu  100 20 3 9999 5 6 7 8\ncpu0 50 10 1 5000 2 3 3 4\n')).to.equal(1_230_000);
   });
 
   it('reports more CPU time after the process has done work', () => {
     if (process.platform !== 'linux') return;
-    const machine = machineCpu_us() ?? Number.NaN;
-    const before = cpuOf(process.pid)?.user_us ?? Number.NaN;
-    const own = ownCpu().user_us;
-    while (ownCpu().user_us - own < 100_000);
-    expect((cpuOf(process.pid)?.user_us ?? Number.NaN) - before).to.be.greaterThan(50_000);
-    expect((machineCpu_us() ?? Number.NaN) - machine).to.be.greaterThan(50_000);
-    expect(rssAnonOf(process.pid)).to.be.within(1 << 20, process.memoryUsage().rss);
+    const machine = readMachineCpu_us() ?? Number.NaN;
+    const before = readProcessCpu(process.pid)?.user_us ?? Number.NaN;
+    const own = readOwnCpu().user_us;
+    while (readOwnCpu().user_us - own < 100_000);
+    expect((readProcessCpu(process.pid)?.user_us ?? Number.NaN) - before).to.be.greaterThan(50_000);
+    expect((readMachineCpu_us() ?? Number.NaN) - machine).to.be.greaterThan(50_000);
+    expect(readRssAnon(process.pid)).to.be.within(1 << 20, process.memoryUsage().rss);
   });
 
   it('returns null for a process that does not exist', () => {
-    expect([cpuOf(2 ** 30), rssAnonOf(2 ** 30)]).to.deep.equal([null, null]);
+    expect([readProcessCpu(2 ** 30), readRssAnon(2 ** 30)]).to.deep.equal([null, null]);
   });
 
   it('treats only loopback addresses as local', () => {
     const local = ['127.0.0.1:7101', '127.1.2.3:1', '[::1]:7101', 'localhost:7101'];
     const remote = ['10.0.0.1:7101', '127.evil.org:1', 'host:1', '[::2]:1'];
-    expect(local.map((address) => isLocal({ address }))).to.not.include(false);
-    expect(remote.map((address) => isLocal({ address }))).to.not.include(true);
+    expect(local.map((address) => isLocalNode({ address }))).to.not.include(false);
+    expect(remote.map((address) => isLocalNode({ address }))).to.not.include(true);
   });
 });
 
 const cpu = (user_us: number, system_us = 0) => ({ user_us, system_us });
-const told = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): Told => ({
+const told = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
   uptime_ms,
   cpu: cpu(user_us),
   syncs,
   elections,
 });
 
-function mark(at_ms: number, parts: Partial<Mark>): Mark {
-  return { at_ms, client: cpu(0), nodes: new Map(), machine_us: null, told: new Map(), ...parts };
+function mark(at_ms: number, parts: Partial<UsageSample>): UsageSample {
+  return { at_ms, clientCpu: cpu(0), cpuByLocalNode: new Map(), machine_us: null, countersByNode: new Map(), ...parts };
 }
 
 describe('resource usage between two samples', () => {
   it('reports CPU time per process and for the rest of the machine', () => {
-    const from = mark(1000, { client: cpu(10, 1), nodes: new Map([['n1', cpu(100, 50)]]), machine_us: 1000 });
-    const to = mark(3000, { client: cpu(40, 3), nodes: new Map([['n1', cpu(160, 90)]]), machine_us: 1500 });
-    const { ms, client, nodes, others_us } = spentBetween(from, to);
-    expect([ms, client, nodes.get('n1')]).to.deep.equal([2000, cpu(30, 2), cpu(60, 40)]);
+    const from = mark(1000, {
+      clientCpu: cpu(10, 1),
+      cpuByLocalNode: new Map([['n1', cpu(100, 50)]]),
+      machine_us: 1000,
+    });
+    const to = mark(3000, { clientCpu: cpu(40, 3), cpuByLocalNode: new Map([['n1', cpu(160, 90)]]), machine_us: 1500 });
+    const { ms, clientCpu, cpuByNode, others_us } = usageBetween(from, to);
+    expect([ms, clientCpu, cpuByNode.get('n1')]).to.deep.equal([2000, cpu(30, 2), cpu(60, 40)]);
     expect(others_us).to.equal(500 - 32 - 100);
   });
 
   it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
-    const from = mark(0, { told: new Map([['n1', told(5000, 100, 1, 1000)]]), machine_us: 0 });
-    const to = mark(1000, { told: new Map([['n1', told(7000, 300, 1, 5000)]]), machine_us: 700 });
-    const { nodes, syncs, others_us } = spentBetween(from, to);
-    expect([nodes.get('n1'), syncs.get('n1')]).to.deep.equal([cpu(2000), 100]);
+    const from = mark(0, { countersByNode: new Map([['n1', told(5000, 100, 1, 1000)]]), machine_us: 0 });
+    const to = mark(1000, { countersByNode: new Map([['n1', told(7000, 300, 1, 5000)]]), machine_us: 700 });
+    const { cpuByNode, syncs, others_us } = usageBetween(from, to);
+    expect([cpuByNode.get('n1'), syncs.get('n1')]).to.deep.equal([cpu(2000), 100]);
     expect(others_us).to.equal(700);
   });
 
   it('omits a node that restarted or did not respond, but counts its elections', () => {
-    const from = mark(0, { told: new Map([['n1', told(9000, 50, 4)]]) });
+    const from = mark(0, { countersByNode: new Map([['n1', told(9000, 50, 4)]]) });
     const to = mark(1000, {
-      told: new Map([
+      countersByNode: new Map([
         ['n1', told(500, 10, 2)],
         ['n2', told(9000, 10, 1)],
       ]),
     });
-    expect([...spentBetween(from, to).syncs]).to.deep.equal([]);
-    expect(electionsBetween(from, to)).to.equal(3);
-    const calm = mark(0, { told: new Map([['n1', told(9000, 50, 4)]]) });
-    expect(electionsBetween(calm, mark(1, { told: new Map([['n1', told(9001, 50, 4)]]) }))).to.equal(0);
+    expect([...usageBetween(from, to).syncs]).to.deep.equal([]);
+    expect(countElections(from, to)).to.equal(3);
+    const calm = mark(0, { countersByNode: new Map([['n1', told(9000, 50, 4)]]) });
+    expect(countElections(calm, mark(1, { countersByNode: new Map([['n1', told(9001, 50, 4)]]) }))).to.equal(0);
   });
 
   it('sums the usage of two intervals', () => {
-    const part = spentBetween(
-      mark(0, { told: new Map([['n1', told(1, 0)]]), machine_us: 0 }),
-      mark(100, { client: cpu(5), told: new Map([['n1', told(101, 7)]]), machine_us: 50 }),
+    const part = usageBetween(
+      mark(0, { countersByNode: new Map([['n1', told(1, 0)]]), machine_us: 0 }),
+      mark(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', told(101, 7)]]), machine_us: 50 }),
     );
-    const sum = together(part, part);
-    expect([sum.ms, sum.client, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
+    const sum = addUsage(part, part);
+    expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
   });
 
   it('reads uptime, CPU time, syncs and elections from metric rows', () => {
@@ -110,19 +129,19 @@ describe('resource usage between two samples', () => {
       row('elections_started_total', 1, { group: 'c' }),
       row('elections_started_total', 2, { group: 's0' }),
     ];
-    expect(toldIn(rows)).to.deep.equal({ uptime_ms: 2500, cpu: cpu(500_000, 250_000), syncs: 12, elections: 3 });
+    expect(parseCounters(rows)).to.deep.equal({ uptime_ms: 2500, cpu: cpu(500_000, 250_000), syncs: 12, elections: 3 });
   });
 });
 
-const LATENCIES = new Histogram();
+const LATENCIES = new LatencyHistogram();
 for (let i = 1; i <= 1000; i++) LATENCIES.record(i / 100);
-const SAMPLE: Sample = {
+const SAMPLE: LoadSample = {
   latencies: LATENCIES,
   handOvers: null,
-  spent: {
+  usage: {
     ms: 500,
-    client: cpu(4000, 2000),
-    nodes: new Map([
+    clientCpu: cpu(4000, 2000),
+    cpuByNode: new Map([
       ['n3', cpu(5000)],
       ['n2', cpu(7000, 3000)],
       ['n1', cpu(4500)],
@@ -133,7 +152,7 @@ const SAMPLE: Sample = {
   leader: 'n2',
   elections: 0,
   failures: new Map(),
-  rss_anon: new Map([['n1', 40 << 20]]),
+  finalRssAnonBytes: new Map([['n1', 40 << 20]]),
   interrupted: false,
 };
 const SETTING = {
@@ -150,7 +169,7 @@ const SETTING = {
 
 describe('the results of a load benchmark', () => {
   it('includes throughput, latency quantiles and CPU time per command', () => {
-    const figures = loadFigures(SETTING, SAMPLE);
+    const figures = summarizeLoad(SETTING, SAMPLE);
     expect(figures).to.deep.include({ ...SETTING, seconds: 0.5, commands: 1000, per_second: 2000, max_ms: 10 });
     expect(figures.p50_ms).to.be.within(5, 5.1);
     expect(figures.p99_ms).to.be.within(9.9, 10);
@@ -161,30 +180,30 @@ describe('the results of a load benchmark', () => {
   });
 
   it('includes cycles and handover latency if locks are shared', () => {
-    const figures = loadFigures({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
+    const figures = summarizeLoad({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
     expect(figures.hand_over_p50_ms).to.equal(figures.p50_ms);
-    expect(loadFigures(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
-    const text = reportText([figures], false);
+    expect(summarizeLoad(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
+    const text = formatBenchReport([figures], false);
     expect(text).to.include('lock acquire and release cycles, 4 shared locks');
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
 
   it('states the number of queues only if there are several', () => {
-    const text = (queues: number) => reportText([loadFigures({ ...SETTING, queues }, SAMPLE)], false);
+    const text = (queues: number) => formatBenchReport([summarizeLoad({ ...SETTING, queues }, SAMPLE)], false);
     expect(text(16)).to.contain('B into 16 queues, ');
     expect(text(1)).to.not.contain('into');
   });
 
   it('has the same keys even if nothing could be measured', () => {
-    const nothing: Sample = {
+    const nothing: LoadSample = {
       ...SAMPLE,
-      latencies: new Histogram(),
-      spent: { ms: 500, client: cpu(0), nodes: new Map(), syncs: new Map(), others_us: null },
+      latencies: new LatencyHistogram(),
+      usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), others_us: null },
       leader: '',
-      rss_anon: new Map(),
+      finalRssAnonBytes: new Map(),
     };
-    const empty = loadFigures(SETTING, nothing);
-    expect(empty).to.have.all.keys(Object.keys(loadFigures(SETTING, SAMPLE)));
+    const empty = summarizeLoad(SETTING, nothing);
+    expect(empty).to.have.all.keys(Object.keys(summarizeLoad(SETTING, SAMPLE)));
     expect(JSON.parse(JSON.stringify(empty))).to.deep.equal(empty);
     expect(empty.cpu_us).to.deep.equal({ client: 0, leader: null, followers: {} });
     expect(empty).to.deep.include({ leader: null, per_second: 0, p99_ms: 0, other_cores: null });
@@ -195,17 +214,17 @@ describe('the results of a load benchmark', () => {
       ['TIMEOUT', 2],
       ['QUEUE_FULL', 1],
     ]);
-    const figures = loadFigures(SETTING, { ...SAMPLE, failures, elections: 1, interrupted: true });
+    const figures = summarizeLoad(SETTING, { ...SAMPLE, failures, elections: 1, interrupted: true });
     expect(figures).to.deep.include({ errors: 3, error_codes: { QUEUE_FULL: 1, TIMEOUT: 2 }, elections: 1 });
-    const text = reportText([figures], false);
+    const text = formatBenchReport([figures], false);
     expect(text).to.contain('! 64 in flight: 3 commands failed: 1 QUEUE_FULL, 2 TIMEOUT');
     expect(text).to.contain('! 64 in flight: 1 elections').and.contain('interrupted');
   });
 });
 
 /** Figures as large as they get. */
-const BROAD: LoadFigures = {
-  ...loadFigures({ ...SETTING, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 }, SAMPLE),
+const BROAD: LoadResult = {
+  ...summarizeLoad({ ...SETTING, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 }, SAMPLE),
   ...{ per_second: 123_456, p50_ms: 4321.123, p99_ms: 4999.123, p999_ms: 5000.123, elections: 12, errors: 1000 },
   cpu_us: { client: 1412.25, leader: 2881.33, followers: { n1: 1749.5, n3: 1705.5 } },
   client_core_share: 0.999,
@@ -218,7 +237,7 @@ const BROAD: LoadFigures = {
 
 describe('benchmark report tables', () => {
   it('prints one row per pipeline depth within 80 columns', () => {
-    const text = reportText([BROAD, loadFigures(SETTING, SAMPLE)], true);
+    const text = formatBenchReport([BROAD, summarizeLoad(SETTING, SAMPLE)], true);
     for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(COLUMNS);
     const lines = text.split('\n');
     expect(lines[0]).to.contain('999936 B').and.contain('64 clients');
@@ -228,7 +247,7 @@ describe('benchmark report tables', () => {
   });
 
   it('shows CPU time next to its budget on request', () => {
-    const rows = reportText([loadFigures(SETTING, SAMPLE)], true)
+    const rows = formatBenchReport([summarizeLoad(SETTING, SAMPLE)], true)
       .split('\n')
       .map((line) => line.trim().split(/ {2,}/));
     expect(rows).to.deep.include(['in flight', 'process', 'us', 'budget', 'user', 'system']);
@@ -236,16 +255,16 @@ describe('benchmark report tables', () => {
     expect(rows).to.deep.include(['64', 'leader n2', '10', '10', '7', '3']);
     expect(rows).to.deep.include(['64', 'follower n3', '5', '5', '5', '0']);
     expect(rows).to.deep.include(['64', 'together', '25.5', '26', '20.5', '5']);
-    expect(reportText([loadFigures(SETTING, SAMPLE)], false)).to.not.contain('budget');
+    expect(formatBenchReport([summarizeLoad(SETTING, SAMPLE)], false)).to.not.contain('budget');
   });
 
   it('prints one row per fault type of a failover benchmark', () => {
     const rest = { load_before: 1, load_after: 2, interrupted: false };
-    const killed = failoverFigures('kill', [300, 20, 100, 60], new Map(), rest);
+    const killed = summarizeFailover('kill', [300, 20, 100, 60], new Map(), rest);
     expect(killed).to.deep.include({ trials: 4, median_ms: 80, min_ms: 20, max_ms: 300, gaps_ms: [300, 20, 100, 60] });
-    const paused = failoverFigures('pause', [1500.5], new Map([['TIMEOUT', 1]]), { ...rest, interrupted: true });
+    const paused = summarizeFailover('pause', [1500.5], new Map([['TIMEOUT', 1]]), { ...rest, interrupted: true });
     expect(paused.median_ms).to.equal(1500.5);
-    const lines = reportText([killed, paused], false).split('\n');
+    const lines = formatBenchReport([killed, paused], false).split('\n');
     expect(lines[2]).to.match(/^killed +4 +80 +20 +300 +0 +1,2$/);
     expect(lines[3]).to.match(/^paused +1 +1500\.5 /);
     expect(lines.slice(4)).to.deep.equal([
@@ -255,7 +274,7 @@ describe('benchmark report tables', () => {
   });
 
   it('prints one row per node of an idle benchmark', () => {
-    const figures: IdleFigures = {
+    const figures: IdleResult = {
       ...{
         bench: 'idle',
         rest: 40,
@@ -267,7 +286,7 @@ describe('benchmark report tables', () => {
       ...{ other_cores: null, syncs_per_s: { n1: 0, n2: 0 }, rss_anon_bytes: { n1: 30 << 20 }, elections: 0 },
       ...{ load_before: 1, load_after: 1 },
     };
-    const lines = reportText([figures], false).split('\n');
+    const lines = formatBenchReport([figures], false).split('\n');
     expect(lines[2]).to.match(/^n1 +1 +30 +0$/);
     expect(lines[3]).to.match(/^n2 +1\.5 +- +0$/);
     expect(lines[4]).to.equal('total CPU 2.5 % of one core; elections 0; other processes - cores');
@@ -284,7 +303,7 @@ describe('benchmark report tables', () => {
       load_after: 1,
       cpu_us: null,
     } as const;
-    const lines = reportText(
+    const lines = formatBenchReport(
       [
         { ...one, what: 'hits', per_second: 9000, p50_ms: null, p99_ms: null },
         { ...one, what: 'misses', per_second: 10, p50_ms: 1.2, p99_ms: 2 },
@@ -295,12 +314,14 @@ describe('benchmark report tables', () => {
     expect(lines[2]).to.match(/^hits +1 +9000 +- +-/);
     expect(lines[3]).to.match(/^misses +1 +10 +1\.2 +2/);
     const work = { ...one, bench: 'work', what: 'taken', per_second: 9, p50_ms: null, p99_ms: null } as const;
-    expect(reportText([work], false)).to.match(/^messages of 256 B, 3 s each\n/);
-    expect(reportText([work, { ...work, cpu_us: 21.5 }], false)).to.match(/CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/);
+    expect(formatBenchReport([work], false)).to.match(/^messages of 256 B, 3 s each\n/);
+    expect(formatBenchReport([work, { ...work, cpu_us: 21.5 }], false)).to.match(
+      /CPU us.*\n.* - {2}1,1\n.* 21\.5 {2}1,1$/,
+    );
   });
 
   it('prints nothing if there are no results', () => {
-    expect(reportText([], true)).to.equal('');
+    expect(formatBenchReport([], true)).to.equal('');
   });
 });
 
@@ -327,13 +348,13 @@ describe('the cluster readiness check of a benchmark', () => {
   });
 
   it('requires all nodes to agree on the leader, the term and the applied index', () => {
-    expect(agreed([view('n1', 7), view('n1', 7)], 's0')).to.equal(true);
-    expect(agreed([view('n1', 7), view('n2', 7)], 's0')).to.equal(false);
-    expect(agreed([view('', 7), view('', 7)], 's0')).to.equal(false);
-    expect(agreed([view('n1', 7), view('n1', 7, 7, 3)], 's0')).to.equal(false);
-    expect(agreed([view('n1', 7), view('n1', 6)], 's0')).to.equal(false);
-    expect(agreed([view('n1', 6, 6), view('n1', 7)], 's0')).to.equal(false);
-    expect(agreed([view('n1', 7), null], 's0')).to.equal(false);
-    expect(agreed([view('n1', 7)], 'c')).to.equal(false);
+    expect(hasConverged([view('n1', 7), view('n1', 7)], 's0')).to.equal(true);
+    expect(hasConverged([view('n1', 7), view('n2', 7)], 's0')).to.equal(false);
+    expect(hasConverged([view('', 7), view('', 7)], 's0')).to.equal(false);
+    expect(hasConverged([view('n1', 7), view('n1', 7, 7, 3)], 's0')).to.equal(false);
+    expect(hasConverged([view('n1', 7), view('n1', 6)], 's0')).to.equal(false);
+    expect(hasConverged([view('n1', 6, 6), view('n1', 7)], 's0')).to.equal(false);
+    expect(hasConverged([view('n1', 7), null], 's0')).to.equal(false);
+    expect(hasConverged([view('n1', 7)], 'c')).to.equal(false);
   });
 });

@@ -1,7 +1,7 @@
 /** The lock load of `concord bench`: who shares which lock, and how long a lock is on its way from one holder to the next. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import { LockCycles } from '../../tui/bench/lock-load.js';
+import { LockWorkload } from '../../tui/bench/lock-load.js';
 
 /** A cluster whose locks are granted, and taken back, when they are told to. */
 class FakeLocks {
@@ -41,7 +41,7 @@ describe('the lock benchmark workload', () => {
   it('gives each pipeline slot its own lock, or distributes the shared locks among the slots', async () => {
     const names = (shared: number) => {
       const locks = new FakeLocks();
-      for (const call of new LockCycles([locks.cluster], shared).callsOf(6)) void call();
+      for (const call of new LockWorkload([locks.cluster], shared).createCalls(6)) void call();
       return new Set(locks.asked).size;
     };
     expect([names(0), names(4), names(1)]).to.deep.equal([6, 4, 1]);
@@ -50,10 +50,10 @@ describe('the lock benchmark workload', () => {
   it('times a handover from the start of a release to the next grant, only while measuring', async () => {
     const locks = new FakeLocks();
     let now = 0;
-    const load = new LockCycles([locks.cluster], 1, () => now);
-    const places = load.callsOf(4);
+    const load = new LockWorkload([locks.cluster], 1, () => now);
+    const places = load.createCalls(4);
     for (const call of places) void call();
-    load.count(true);
+    load.setRecording(true);
     await locks.grant();
     expect(load.handOvers?.count, 'the first holder has no predecessor').to.equal(0);
     now = 3;
@@ -71,13 +71,13 @@ describe('the lock benchmark workload', () => {
     await locks.release();
     await locks.grant();
     expect(load.handOvers?.count, 'the lock was free in between').to.equal(2);
-    load.count(false);
+    load.setRecording(false);
     void places[0]?.();
     await locks.grant();
     expect(load.handOvers?.count).to.equal(2);
   });
 
   it('records no handovers if no lock is shared', () => {
-    expect(new LockCycles([], 0).handOvers).to.equal(null);
+    expect(new LockWorkload([], 0).handOvers).to.equal(null);
   });
 });

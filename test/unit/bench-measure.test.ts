@@ -1,10 +1,10 @@
 /** How `concord bench` measures a load: what counts, in how many stretches, and what becomes of it when it is interrupted. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { measure, type Watched } from '../../tui/bench/measure.js';
+import { type MonitoredCluster, measureWorkload } from '../../tui/bench/measure.js';
 import type { Workload } from '../../tui/bench/workload.js';
 
-const WATCHED: Watched = {
+const WATCHED: MonitoredCluster = {
   cluster: {
     members: [],
     admin: () => Promise.reject(new ConcordError('UNREACHABLE')),
@@ -26,7 +26,7 @@ class FakeWorkload implements Workload {
   #due = Number.POSITIVE_INFINITY;
   #act = () => {};
 
-  callsOf() {
+  createCalls() {
     return [
       () => {
         if (++this.called === this.#due) this.#act();
@@ -36,7 +36,7 @@ class FakeWorkload implements Workload {
     ];
   }
 
-  count(): void {}
+  setRecording(): void {}
 
   /** Acts at the call so many calls from now. */
   after(calls: number, act: () => void): void {
@@ -45,9 +45,9 @@ class FakeWorkload implements Workload {
   }
 
   async prepare(): Promise<void> {}
-  async leave(): Promise<void> {}
+  async cleanUp(): Promise<void> {}
 
-  failed(calls: number): void {
+  recordFailures(calls: number): void {
     this.failures += calls;
   }
 
@@ -55,7 +55,7 @@ class FakeWorkload implements Workload {
     this.checks++;
   }
 
-  async makeRoom(): Promise<void> {
+  async drain(): Promise<void> {
     this.rooms++;
   }
 }
@@ -66,9 +66,9 @@ const NEVER = new AbortController().signal;
 describe('benchmark measurement', () => {
   it('excludes responses from before and after the measured interval', async () => {
     const workload = new FakeWorkload();
-    const { latencies, spent, failures, interrupted, leader } = await measure(WATCHED, workload, WANTED, NEVER);
+    const { latencies, usage, failures, interrupted, leader } = await measureWorkload(WATCHED, workload, WANTED, NEVER);
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
-    expect(spent.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
+    expect(usage.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
     expect([failures.size, interrupted, leader]).to.deep.equal([0, false, 'n1']);
     expect([workload.failures, workload.checks]).to.deep.equal([0, 1]);
   });
@@ -76,8 +76,8 @@ describe('benchmark measurement', () => {
   it('frees capacity and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
-    const { latencies, spent } = await measure(WATCHED, workload, WANTED, NEVER);
-    expect(spent.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
+    const { latencies, usage } = await measureWorkload(WATCHED, workload, WANTED, NEVER);
+    expect(usage.ms).to.be.at.least(WANTED.seconds * 1000 - 1);
     expect(workload.rooms).to.be.greaterThan(1);
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.called);
   });
@@ -86,7 +86,7 @@ describe('benchmark measurement', () => {
     const workload = new FakeWorkload();
     const interruption = new AbortController();
     let looks = 0;
-    const cluster: Watched['cluster'] = {
+    const cluster: MonitoredCluster['cluster'] = {
       ...WATCHED.cluster,
       members: [{ id: 'n1', address: 'a:1', connected: true }],
       admin() {
@@ -96,7 +96,12 @@ describe('benchmark measurement', () => {
       },
     };
     const wanted = { depth: 4, seconds: 3600 };
-    const { latencies, interrupted } = await measure({ ...WATCHED, cluster }, workload, wanted, interruption.signal);
+    const { latencies, interrupted } = await measureWorkload(
+      { ...WATCHED, cluster },
+      workload,
+      wanted,
+      interruption.signal,
+    );
     expect(latencies.count).to.be.greaterThan(0);
     expect(interrupted).to.equal(true);
   });
@@ -104,14 +109,16 @@ describe('benchmark measurement', () => {
   it('fails with CANCELLED if interrupted before the measured interval starts', async () => {
     const interruption = new AbortController();
     interruption.abort();
-    const error = await measure(WATCHED, new FakeWorkload(), WANTED, interruption.signal).catch((caught) => caught);
+    const error = await measureWorkload(WATCHED, new FakeWorkload(), WANTED, interruption.signal).catch(
+      (caught) => caught,
+    );
     expect(error).to.have.property('code', 'CANCELLED');
   });
 
   it('aborts a workload in which every call fails, and reports the error codes', async () => {
     const workload = new FakeWorkload();
     workload.fail = true;
-    const { latencies, failures } = await measure(WATCHED, workload, { depth: 64, seconds: 3600 }, NEVER);
+    const { latencies, failures } = await measureWorkload(WATCHED, workload, { depth: 64, seconds: 3600 }, NEVER);
     expect(latencies.count).to.equal(0);
     expect(failures.get('TIMEOUT')).to.equal(workload.called);
     expect(workload.failures).to.equal(workload.called);

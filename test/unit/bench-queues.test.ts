@@ -61,7 +61,7 @@ describe('benchmark queues', () => {
     const queues = new BenchQueues(shelf.clients(2), 3, 10);
     for (const count of [10, 500]) {
       await queues.fill(count);
-      await queues.empty();
+      await queues.drain();
       expect(sizes(shelf).map(([, size]) => size)).to.deep.equal([0, 0, 0]);
     }
   });
@@ -69,7 +69,7 @@ describe('benchmark queues', () => {
   it('rejects a queue that already contains messages', async () => {
     const shelf = new Shelf();
     shelf.of('q2').push('theirs');
-    const error = await new BenchQueues(shelf.clients(1), 3, 10).refuseMessages().catch((caught) => caught);
+    const error = await new BenchQueues(shelf.clients(1), 3, 10).assertEmpty().catch((caught) => caught);
     expect(error).to.include({ code: 'INVALID' });
     expect(error.message).to.contain('queue q2 holds 1 messages');
   });
@@ -85,7 +85,7 @@ describe('benchmark queues', () => {
     const error = await queues.check().catch((caught) => caught);
     expect(error).to.include({ code: 'INTERNAL' });
     shelf.of('q0').pop();
-    expect(await queues.empty().catch(({ message }) => message)).to.contain(
+    expect(await queues.drain().catch(({ message }) => message)).to.contain(
       'queue q1 holds 9 messages, but 10 were enqueued',
     );
   });
@@ -96,7 +96,7 @@ describe('benchmark queues', () => {
     shelf.refuses = 'q1';
     await queues.fill(10).catch(() => {});
     expect(await queues.check().catch(({ code }) => code)).to.equal('INTERNAL');
-    queues.failed(5);
+    queues.recordFailures(5);
     await queues.check();
     shelf.refuses = '';
     await queues.fill(10);

@@ -2,13 +2,13 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
-import { Histogram } from '../../tui/bench/histogram.js';
-import { BENCH_DEFAULTS, BENCHES, benchOptions } from '../../tui/bench/options.js';
-import { FAILURES_MAX, Pipeline } from '../../tui/bench/pipeline.js';
+import { LatencyHistogram } from '../../tui/bench/histogram.js';
+import { BENCH_DEFAULTS, BENCH_KINDS, resolveBenchOptions } from '../../tui/bench/options.js';
+import { CallPipeline, PIPELINE_FAILURES_MAX } from '../../tui/bench/pipeline.js';
 import { DEFAULT_OPTIONS } from '../../tui/options.js';
 
-function histogram(...ms: readonly number[]): Histogram {
-  const made = new Histogram();
+function histogram(...ms: readonly number[]): LatencyHistogram {
+  const made = new LatencyHistogram();
   for (const one of ms) made.record(one);
   return made;
 }
@@ -77,7 +77,7 @@ async function until(condition: () => boolean): Promise<void> {
 describe('the benchmark call pipeline', () => {
   it('keeps exactly as many calls in flight as its depth', async () => {
     const calls = new Calls();
-    const pipeline = new Pipeline({ calls: [calls.call], depth: 3, calls_max: 10 });
+    const pipeline = new CallPipeline({ calls: [calls.call], depth: 3, calls_max: 10 });
     expect(calls.underWay).to.have.length(3);
     for (let i = 0; i < 7; i++) {
       await calls.end();
@@ -85,13 +85,13 @@ describe('the benchmark call pipeline', () => {
     }
     for (let i = 0; i < 3; i++) await calls.end();
     await pipeline.ended;
-    expect([calls.made, calls.most, pipeline.acknowledged]).to.deep.equal([10, 3, 10]);
+    expect([calls.made, calls.most, pipeline.successCount]).to.deep.equal([10, 3, 10]);
   });
 
   it('divides the depth evenly among the clients, to within one call', () => {
     const dealt = (depth: number) => {
       const clients = [new Calls(), new Calls(), new Calls()];
-      new Pipeline({ calls: clients.map(({ call }) => call), depth, calls_max: 100 });
+      new CallPipeline({ calls: clients.map(({ call }) => call), depth, calls_max: 100 });
       return clients.map(({ made }) => made);
     };
     expect(dealt(6)).to.deep.equal([2, 2, 2]);
@@ -101,24 +101,24 @@ describe('the benchmark call pipeline', () => {
 
   it('replaces a completed call with a call from the same client', async () => {
     const [first, second] = [new Calls(), new Calls()];
-    new Pipeline({ calls: [first.call, second.call], depth: 2, calls_max: 100 });
+    new CallPipeline({ calls: [first.call, second.call], depth: 2, calls_max: 100 });
     for (let i = 0; i < 5; i++) await first.end();
     expect([first.made, second.made]).to.deep.equal([6, 1]);
   });
 
   it('lets calls in flight complete when stopped', async () => {
     const calls = new Calls();
-    const pipeline = new Pipeline({ calls: [calls.call], depth: 2, calls_max: 100 });
+    const pipeline = new CallPipeline({ calls: [calls.call], depth: 2, calls_max: 100 });
     pipeline.stop();
     await calls.end();
     await calls.end();
     await pipeline.ended;
-    expect([calls.made, pipeline.acknowledged]).to.deep.equal([2, 2]);
+    expect([calls.made, pipeline.successCount]).to.deep.equal([2, 2]);
   });
 
   it('counts failures by error code and continues', async () => {
     const calls = new Calls();
-    const pipeline = new Pipeline({ calls: [calls.call], depth: 2, calls_max: 5 });
+    const pipeline = new CallPipeline({ calls: [calls.call], depth: 2, calls_max: 5 });
     await calls.end(new ConcordError('TIMEOUT', 'the first'));
     await calls.end(new ConcordError('QUEUE_FULL'));
     await until(() => calls.made === 4);
@@ -127,9 +127,9 @@ describe('the benchmark call pipeline', () => {
     await until(() => calls.made === 5);
     await calls.end();
     await pipeline.ended;
-    expect(Object.fromEntries(pipeline.failures)).to.deep.equal({ TIMEOUT: 1, QUEUE_FULL: 1, INTERNAL: 1 });
-    expect(pipeline.failure).to.have.property('message', 'the first');
-    expect([pipeline.acknowledged, pipeline.failed, pipeline.exhausted]).to.deep.equal([2, 3, false]);
+    expect(Object.fromEntries(pipeline.failuresByCode)).to.deep.equal({ TIMEOUT: 1, QUEUE_FULL: 1, INTERNAL: 1 });
+    expect(pipeline.firstFailure).to.have.property('message', 'the first');
+    expect([pipeline.successCount, pipeline.failureCount, pipeline.hasTooManyFailures]).to.deep.equal([2, 3, false]);
   });
 
   it('stops automatically if every call fails', async () => {
@@ -139,17 +139,17 @@ describe('the benchmark call pipeline', () => {
       return Promise.reject(new ConcordError('NO_LEADER'));
     };
     const depth = 100;
-    const pipeline = new Pipeline({ calls: [call], depth, calls_max: Number.POSITIVE_INFINITY });
+    const pipeline = new CallPipeline({ calls: [call], depth, calls_max: Number.POSITIVE_INFINITY });
     await pipeline.ended;
-    expect(made).to.be.within(FAILURES_MAX, FAILURES_MAX + depth);
-    expect(pipeline.exhausted).to.equal(true);
+    expect(made).to.be.within(PIPELINE_FAILURES_MAX, PIPELINE_FAILURES_MAX + depth);
+    expect(pipeline.hasTooManyFailures).to.equal(true);
   });
 
   it('excludes failed calls from the latencies', async () => {
     const calls = new Calls();
-    const pipeline = new Pipeline({ calls: [calls.call], depth: 1, calls_max: 2 });
-    const latencies = new Histogram();
-    pipeline.record(latencies);
+    const pipeline = new CallPipeline({ calls: [calls.call], depth: 1, calls_max: 2 });
+    const latencies = new LatencyHistogram();
+    pipeline.recordInto(latencies);
     await calls.end(new ConcordError('TIMEOUT'));
     await until(() => calls.made === 2);
     await calls.end();
@@ -158,23 +158,23 @@ describe('the benchmark call pipeline', () => {
   });
 
   it('ends immediately if the call limit is zero', async () => {
-    await new Pipeline({ calls: [new Calls().call], depth: 4, calls_max: 0 }).ended;
+    await new CallPipeline({ calls: [new Calls().call], depth: 4, calls_max: 0 }).ended;
   });
 
   it('records the latency from call to response, only while recording is enabled', async () => {
     let now = 0;
     const calls = new Calls();
-    const pipeline = new Pipeline({ calls: [calls.call], depth: 1, calls_max: 100 }, () => now);
-    const latencies = new Histogram();
+    const pipeline = new CallPipeline({ calls: [calls.call], depth: 1, calls_max: 100 }, () => now);
+    const latencies = new LatencyHistogram();
     const pass = async (ms: number) => {
       now += ms;
       await calls.end();
     };
     await pass(900);
-    pipeline.record(latencies);
+    pipeline.recordInto(latencies);
     await pass(5);
     await pass(7);
-    pipeline.record(null);
+    pipeline.recordInto(null);
     await pass(800);
     expect([latencies.count, latencies.quantile(0), latencies.max_ms]).to.deep.equal([
       2,
@@ -186,14 +186,15 @@ describe('the benchmark call pipeline', () => {
 
 describe('benchmark options', () => {
   it('applies the defaults of each benchmark kind', () => {
-    for (const kind of BENCHES) expect(benchOptions(kind, DEFAULT_OPTIONS)).to.deep.equal(BENCH_DEFAULTS[kind]);
-    const { inFlight, seconds } = benchOptions('queue', { ...DEFAULT_OPTIONS, inFlight: [1, 512], seconds: 3 });
+    for (const kind of BENCH_KINDS)
+      expect(resolveBenchOptions(kind, DEFAULT_OPTIONS)).to.deep.equal(BENCH_DEFAULTS[kind]);
+    const { inFlight, seconds } = resolveBenchOptions('queue', { ...DEFAULT_OPTIONS, inFlight: [1, 512], seconds: 3 });
     expect([inFlight, seconds]).to.deep.equal([[1, 512], 3]);
   });
 
   it('allows fewer commands in flight than clients, but not more than the sessions permit', () => {
     const wanted = (inFlight: number[], clients: number) => () =>
-      benchOptions('queue', { ...DEFAULT_OPTIONS, inFlight, clients });
+      resolveBenchOptions('queue', { ...DEFAULT_OPTIONS, inFlight, clients });
     expect(wanted([1], 8)).to.not.throw();
     expect(wanted([2048], 2)).to.not.throw();
     expect(wanted([64, 1025], 1))
@@ -202,7 +203,7 @@ describe('benchmark options', () => {
   });
 
   it('rejects a failover benchmark on an external cluster', () => {
-    expect(() => benchOptions('failover', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
+    expect(() => resolveBenchOptions('failover', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
       .to.throw('--connect')
       .with.property('code', 'USAGE');
   });

@@ -2,10 +2,10 @@
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { DEFAULT_QUEUE } from '../../protocol/operations.js';
-import { Pipeline } from './pipeline.js';
+import { CallPipeline } from './pipeline.js';
 
 /** Commands under way while queues are filled or emptied. */
-const SIDE_DEPTH = 256;
+const FILL_AND_DRAIN_DEPTH = 256;
 
 /** Queues that share a load evenly. */
 export class BenchQueues {
@@ -28,17 +28,17 @@ export class BenchQueues {
   }
 
   /** Messages of others would be dequeued with those of the bench. @throws ConcordError INVALID */
-  async refuseMessages(): Promise<void> {
-    for (const queue of this.#queues) await queue.refuseMessages();
+  async assertEmpty(): Promise<void> {
+    for (const queue of this.#queues) await queue.assertEmpty();
   }
 
   /** Enqueues so many messages. */
   fill(count: number): Promise<void> {
-    return new Pipeline({ calls: this.enqueues, depth: SIDE_DEPTH, calls_max: count }).finish();
+    return new CallPipeline({ calls: this.enqueues, depth: FILL_AND_DRAIN_DEPTH, calls_max: count }).finish();
   }
 
   /** So many enqueues failed: each queue may lack as many messages. */
-  failed(enqueues: number): void {
+  recordFailures(enqueues: number): void {
     for (const queue of this.#queues) queue.missing_max += enqueues;
   }
 
@@ -48,55 +48,55 @@ export class BenchQueues {
   }
 
   /** Checks, and takes all messages out. @throws ConcordError */
-  async empty(): Promise<void> {
-    for (const queue of this.#queues) await queue.empty();
+  async drain(): Promise<void> {
+    for (const queue of this.#queues) await queue.drain();
   }
 }
 
 /** One of them. */
 class BenchQueue {
   /** Messages of the bench in it, at most: so many enqueues have begun and were not taken out. */
-  held = 0;
+  enqueued = 0;
   /** So many of them may never have come. */
   missing_max = 0;
   readonly #name: string;
   readonly #message: Buffer;
   /** As each client has it. */
-  readonly #handles: readonly Queue[];
+  readonly #handlesByClient: readonly Queue[];
 
   constructor(name: string, clients: readonly Cluster[], message: Buffer) {
     this.#name = name;
     this.#message = message;
-    this.#handles = clients.map((client) => client.queue(name));
+    this.#handlesByClient = clients.map((client) => client.queue(name));
   }
 
   enqueue(client: number): Promise<number> {
-    this.held++;
-    return (this.#handles[client] as Queue).enqueue(this.#message);
+    this.enqueued++;
+    return (this.#handlesByClient[client] as Queue).enqueue(this.#message);
   }
 
-  async refuseMessages(): Promise<void> {
-    const size = await this.#size();
+  async assertEmpty(): Promise<void> {
+    const size = await this.#readSize();
     if (size === 0) return;
     const message = `queue ${this.#name} holds ${size} messages, which the benchmark would consume: empty it first`;
     throw new ConcordError('INVALID', message, { definite: true });
   }
 
   async check(): Promise<number> {
-    const size = await this.#size();
-    if (size >= this.held - this.missing_max && size <= this.held) return size;
-    const message = `message count mismatch: queue ${this.#name} holds ${size} messages, but ${this.held} were enqueued, of which ${this.missing_max} may have failed`;
+    const size = await this.#readSize();
+    if (size >= this.enqueued - this.missing_max && size <= this.enqueued) return size;
+    const message = `message count mismatch: queue ${this.#name} holds ${size} messages, but ${this.enqueued} were enqueued, of which ${this.missing_max} may have failed`;
     throw new ConcordError('INTERNAL', message);
   }
 
-  async empty(): Promise<void> {
+  async drain(): Promise<void> {
     const size = await this.check();
-    const calls = this.#handles.map((handle) => () => handle.dequeue());
-    await new Pipeline({ calls, depth: SIDE_DEPTH, calls_max: size }).finish();
-    this.held -= size;
+    const calls = this.#handlesByClient.map((handle) => () => handle.dequeue());
+    await new CallPipeline({ calls, depth: FILL_AND_DRAIN_DEPTH, calls_max: size }).finish();
+    this.enqueued -= size;
   }
 
-  async #size(): Promise<number> {
-    return (await this.#handles[0]?.size()) ?? 0;
+  async #readSize(): Promise<number> {
+    return (await this.#handlesByClient[0]?.size()) ?? 0;
   }
 }

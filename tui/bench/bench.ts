@@ -9,16 +9,16 @@ import { loggedIn } from '../session/login.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
-import type { Ear, Figures } from './figures.js';
+import type { BenchReporter, BenchResult } from './figures.js';
 import { benchFiles } from './files.js';
 import { benchIdle } from './idle.js';
-import { runLoad } from './load.js';
-import { type BenchKind, type BenchOptions, benchOptions } from './options.js';
-import { reportText } from './report.js';
-import { openTarget, type Target } from './target.js';
+import { runLoadProcess } from './load.js';
+import { type BenchKind, type BenchOptions, resolveBenchOptions } from './options.js';
+import { formatBenchReport } from './report.js';
+import { type BenchTarget, openBenchTarget } from './target.js';
 import { benchWork } from './work.js';
 import type { LoadKind } from './workload.js';
-import { interruptedError } from './workload.js';
+import { createInterruptedError } from './workload.js';
 
 /** Where results go, and what is said meanwhile. */
 export interface BenchOutput {
@@ -37,93 +37,103 @@ export async function bench(
   { out, notes }: BenchOutput,
 ): Promise<number> {
   const command = `bench ${kind}`;
-  const figures: Figures[] = [];
-  const ear: Ear = {
-    found(one) {
-      figures.push(one);
-      if (options.json) void out.line(renderJson(succeeded(command, { result: one }, null)));
+  const results: BenchResult[] = [];
+  const reporter: BenchReporter = {
+    onResult(result) {
+      results.push(result);
+      if (options.json) void out.line(renderJson(succeeded(command, { result }, null)));
     },
-    note: (text) => void notes.line(text),
+    onProgress: (text) => void notes.line(text),
   };
   let error: unknown = null;
   let profile = false;
   try {
-    const wanted = benchOptions(kind, options);
-    profile = wanted.profile;
+    const settings = resolveBenchOptions(kind, options);
+    profile = settings.profile;
     // Before any progress is printed, so that a bad secret gives a single line.
     if (options.connect.length > 0) loggedIn(options.login);
-    await carryOut(kind, options, wanted, signal, ear);
+    await runOnTarget(kind, options, settings, signal, reporter);
   } catch (caught) {
     error = caught;
   }
-  if (!options.json) await out.line(reportText(figures, profile));
-  if (error === null) return figures.some((one) => 'errors' in one && one.errors > 0) ? EXIT.failed : EXIT.ok;
+  if (!options.json) await out.line(formatBenchReport(results, profile));
+  if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
   const reply = failed(command, error, null);
   await (options.json ? out.line(renderJson(reply)) : notes.line(renderText(reply, null)));
   return exitCodeOf(reply);
 }
 
-async function carryOut(
+async function runOnTarget(
   kind: BenchKind,
   options: GlobalOptions,
-  wanted: BenchOptions,
+  settings: BenchOptions,
   signal: AbortSignal,
-  ear: Ear,
+  reporter: BenchReporter,
 ): Promise<void> {
-  ear.note('waiting for the cluster');
-  const target = await openTarget(options, wanted.slowDisk > 0 ? 'on' : 'off');
+  reporter.onProgress('waiting for the cluster');
+  const target = await openBenchTarget(options, settings.slowDisk > 0 ? 'on' : 'off');
   try {
-    if (signal.aborted) throw interruptedError();
+    if (signal.aborted) throw createInterruptedError();
     switch (kind) {
       case 'queue':
       case 'read':
       case 'lock':
-        await load(kind, target, options.timeout, wanted, signal, ear);
+        await benchLoad(kind, target, options.timeout, settings, signal, reporter);
         break;
       case 'compare':
-        await benchCompare(target, options.timeout, wanted, signal, ear);
+        await benchCompare(target, options.timeout, settings, signal, reporter);
         break;
       case 'cache':
-        ear.note('measuring cache hits, writes and misses');
-        await benchCache(target, wanted, signal, ear.found);
+        reporter.onProgress('measuring cache hits, writes and misses');
+        await benchCache(target, settings, signal, reporter.onResult);
         break;
       case 'work':
-        ear.note('measuring worker throughput and delivery latency');
-        await benchWork(target, wanted, signal, ear.found);
+        reporter.onProgress('measuring worker throughput and delivery latency');
+        await benchWork(target, settings, signal, reporter.onResult);
         break;
       case 'file':
-        ear.note('measuring one large file, then many small files');
-        await benchFiles(target, wanted, signal, ear.found);
+        reporter.onProgress('measuring one large file, then many small files');
+        await benchFiles(target, settings, signal, reporter.onResult);
         break;
       case 'failover':
-        ear.note(`running ${wanted.trials} trials each of killing and pausing the leader`);
-        await benchFailover(target, wanted.trials, signal, ear.found);
+        reporter.onProgress(`running ${settings.trials} trials each of killing and pausing the leader`);
+        await benchFailover(target, settings.trials, signal, reporter.onResult);
         break;
       case 'idle':
-        ear.note(`waiting ${wanted.rest} s for the cluster to settle, then measuring for ${wanted.seconds} s`);
-        ear.found(await benchIdle(target, wanted, signal));
+        reporter.onProgress(
+          `waiting ${settings.rest} s for the cluster to settle, then measuring for ${settings.seconds} s`,
+        );
+        reporter.onResult(await benchIdle(target, settings, signal));
         break;
     }
   } finally {
-    await target.leave();
+    await target.close();
   }
 }
 
-async function load(
+async function benchLoad(
   kind: LoadKind,
-  { cluster, keeper, nodes, secret, pids }: Target,
+  { cluster, supervisor, reachableAddresses, secret, pids }: BenchTarget,
   timeout_ms: number,
   { inFlight, clients, size, names, queues, seconds, slowDisk }: BenchOptions,
   signal: AbortSignal,
-  ear: Ear,
+  reporter: BenchReporter,
 ): Promise<void> {
   const slow_disk_ms = slowDisk === 0 ? null : slowDisk;
-  const rest = { clients, size, names, queues, seconds, slow_disk_ms, tidy: keeper === null };
-  const order = { kind, nodes, secret, timeout_ms, pids: Object.fromEntries(pids), depths: inFlight, ...rest };
+  const rest = { clients, size, names, queues, seconds, slow_disk_ms, tidy: supervisor === null };
+  const request = {
+    kind,
+    nodes: reachableAddresses,
+    secret,
+    timeout_ms,
+    pids: Object.fromEntries(pids),
+    depths: inFlight,
+    ...rest,
+  };
   await withSlowDisks(cluster, slow_disk_ms, () =>
-    runLoad(order, signal, (news) => {
-      if (news.type === 'begun') ear.note(`${news.depth} in flight`);
-      else ear.found(news.figures);
+    runLoadProcess(request, signal, (event) => {
+      if (event.type === 'begun') reporter.onProgress(`${event.depth} in flight`);
+      else reporter.onResult(event.figures);
     }),
   );
 }
@@ -132,15 +142,15 @@ async function load(
 async function withSlowDisks<T>(cluster: Cluster, ms: number | null, work: () => Promise<T>): Promise<T> {
   if (ms === null) return work();
   try {
-    await slow(cluster, ms);
+    await setDiskDelay(cluster, ms);
     return await work();
   } finally {
     // A node that cannot be reached any more keeps its fault, which `faults` shows; the figures do not depend on it.
-    await slow(cluster, 0).catch(() => {});
+    await setDiskDelay(cluster, 0).catch(() => {});
   }
 }
 
-async function slow(cluster: Cluster, ms: number): Promise<void> {
+async function setDiskDelay(cluster: Cluster, ms: number): Promise<void> {
   const nodes = cluster.members.filter((member) => member.connected);
   await Promise.all(nodes.map(({ id }) => cluster.admin('slow', { ms, disk: true }, { node: id })));
 }

@@ -10,62 +10,62 @@ import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type Message } from '../../protocol/messages.js';
 import { encodeMessage } from '../../protocol/wire.js';
 import { HELLO } from '../cluster/port-owner.js';
-import type { StepFigures } from './figures.js';
-import { Histogram } from './histogram.js';
-import { type Measured, measureSteps, piped, WARM_UP_MS } from './steps.js';
-import type { Target } from './target.js';
+import type { BenchStepResult } from './figures.js';
+import { LatencyHistogram } from './histogram.js';
+import { measurePipelined, measureSteps, type StepMeasurement, WARM_UP_MS } from './steps.js';
+import type { BenchTarget } from './target.js';
 
 /** Keys that all of it is about. */
 const KEYS = Array.from({ length: 1000 }, (_, i) => `bench:${i}`);
 const CONNECTIONS = 64;
 /** What has just come on one of them: looked at at once. */
-const ARRIVED = Buffer.alloc(1 << 16);
+const READ_BUFFER = Buffer.alloc(1 << 16);
 /** Looks into a near cache between two looks at the clock. */
-const LOOKS = 100_000;
+const LOOKUPS_PER_CLOCK_READ = 100_000;
 
 /** Measures each for so many seconds; `tell` hears the figures of one after the other. An aborted signal ends it early. @throws ConcordError */
 export async function benchCache(
-  { nodes, secret }: Pick<Target, 'nodes' | 'secret'>,
+  { reachableAddresses, secret }: Pick<BenchTarget, 'reachableAddresses' | 'secret'>,
   { size, seconds }: { readonly size: number; readonly seconds: number },
   signal: AbortSignal,
-  tell: (figures: StepFigures) => void,
+  onResult: (figures: BenchStepResult) => void,
 ): Promise<void> {
-  const [first = '', second = first] = nodes;
+  const [first = '', second = first] = reachableAddresses;
   const clients = await Promise.all(
     [first, second].map((node) => connect({ nodes: [node], ...(secret !== undefined && { secret }) })),
   );
-  const [here, there] = clients as [Cluster, Cluster];
-  const nodeAt = (address: string) => here.members.find((member) => member.address === address)?.id ?? '';
+  const [firstClient, secondClient] = clients as [Cluster, Cluster];
+  const nodeAt = (address: string) => firstClient.members.find((member) => member.address === address)?.id ?? '';
   const [n1, n2] = [nodeAt(first), nodeAt(second)];
   const value = Buffer.alloc(size, 'x');
   const ms = seconds * 1000;
-  const calls = (run: (key: string) => Promise<unknown>) => {
+  const cycleKeys = (run: (key: string) => Promise<unknown>) => {
     let next = 0;
     return [() => run(KEYS[next++ % KEYS.length] ?? '')];
   };
   const entries = KEYS.map((key) => [key, value] as const);
-  const own = () => here.cache().setMany(entries, { node: n1 });
-  const quorumWrites = calls((key) => here.cache().set(key, value, { durability: 'quorum' }));
-  const steps: readonly (() => Promise<Measured>)[] = [
+  const takeOwnership = () => firstClient.cache().setMany(entries, { node: n1 });
+  const quorumWrites = cycleKeys((key) => firstClient.cache().set(key, value, { durability: 'quorum' }));
+  const steps: readonly (() => Promise<StepMeasurement>)[] = [
     async () => {
-      await own();
-      return hits(first, ms);
+      await takeOwnership();
+      return measureNodeHits(first, ms);
     },
-    () => nearHits(here, ms),
+    () => measureNearHits(firstClient, ms),
     async () => {
       // The near cache has a copy of each key by now: on a slow machine its recalls would be all that is measured.
-      await own();
-      const writes = calls((key) => here.cache().set(key, value, { node: n1 }));
-      return piped('writes, memory', CONNECTIONS, writes, ms);
+      await takeOwnership();
+      const writes = cycleKeys((key) => firstClient.cache().set(key, value, { node: n1 }));
+      return measurePipelined('writes, memory', CONNECTIONS, writes, ms);
     },
-    () => piped('writes, quorum', CONNECTIONS, quorumWrites, ms),
-    () => misses(here, there, { n1, n2, value, ms }),
-    () => piped('enqueues, beside them', 1, [() => here.queue('bench').enqueue(value)], ms),
+    () => measurePipelined('writes, quorum', CONNECTIONS, quorumWrites, ms),
+    () => measureMisses(firstClient, secondClient, { n1, n2, value, ms }),
+    () => measurePipelined('enqueues, beside them', 1, [() => firstClient.queue('bench').enqueue(value)], ms),
   ];
   try {
-    await measureSteps({ bench: 'cache', size }, steps, signal, tell);
+    await measureSteps({ bench: 'cache', size }, steps, signal, onResult);
   } finally {
-    const [cache, queue] = [here.cache(), here.queue('bench')];
+    const [cache, queue] = [firstClient.cache(), firstClient.queue('bench')];
     await cache.deleteMany(KEYS).catch(() => {});
     while ((await queue.dequeue().catch(() => undefined)) !== undefined);
     await Promise.all(clients.map((client) => client.close()));
@@ -73,69 +73,71 @@ export async function benchCache(
 }
 
 /** Reads of what the node has, by connections with one in flight each: bare sockets, so that it is the node that is measured. */
-async function hits(address: string, ms: number): Promise<Measured> {
-  const latencies = new Histogram();
-  const requests = KEYS.map((key) => framed({ kind: 'cache_read', correlation: 1, deadline_ms: 5000, key, flags: 0 }));
-  let counts = false;
-  let ended = false;
-  const sockets = await Promise.all(Array.from({ length: CONNECTIONS }, () => greeted(address)));
-  for (const [nth, { socket, onReply }] of sockets.entries()) {
-    let next = nth * 31;
-    let since = 0;
-    const ask = () => {
-      since = performance.now();
+async function measureNodeHits(address: string, ms: number): Promise<StepMeasurement> {
+  const latencies = new LatencyHistogram();
+  const requests = KEYS.map((key) =>
+    encodeFrame({ kind: 'cache_read', correlation: 1, deadline_ms: 5000, key, flags: 0 }),
+  );
+  let isRecording = false;
+  let isStopped = false;
+  const sockets = await Promise.all(Array.from({ length: CONNECTIONS }, () => openConnection(address)));
+  for (const [index, { socket, onReply }] of sockets.entries()) {
+    let next = index * 31;
+    let started = 0;
+    const sendRead = () => {
+      started = performance.now();
       socket.write(requests[next++ % requests.length] ?? Buffer.alloc(0));
     };
     onReply(() => {
-      if (counts) latencies.record(performance.now() - since);
-      if (!ended) ask();
+      if (isRecording) latencies.record(performance.now() - started);
+      if (!isStopped) sendRead();
     });
-    ask();
+    sendRead();
   }
   await sleep(WARM_UP_MS);
-  counts = true;
+  isRecording = true;
   const began = performance.now();
   await sleep(ms);
-  counts = false;
-  const took = performance.now() - began;
-  ended = true;
+  isRecording = false;
+  const elapsed = performance.now() - began;
+  isStopped = true;
   for (const { socket } of sockets) socket.destroy();
-  return { what: 'hits of a node', in_flight: CONNECTIONS, latencies, count: latencies.count, ms: took };
+  return { what: 'hits of a node', in_flight: CONNECTIONS, latencies, count: latencies.count, ms: elapsed };
 }
 
 /** A connection that has been welcomed; `onReply` hears of each answer to a read. */
-function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: () => void) => void }> {
+function openConnection(address: string): Promise<{ socket: Socket; onReply: (handleReply: () => void) => void }> {
   const decoder = new FrameDecoder(LIMITS.frame_bytes_max);
-  let took = (_number: number | undefined) => {};
+  let onMessage = (_type: number | undefined) => {};
   // The number of a message follows the head of its array.
-  const onBody = (body: Buffer) => took(body[1]);
+  const onBody = (body: Buffer) => onMessage(body[1]);
   const inPlace = (chunk: Buffer, start: number) => {
-    took(chunk[start + 1]);
+    onMessage(chunk[start + 1]);
     return true;
   };
   const socket = openSocket({
     ...parseAddress(address),
     // Without a stream and a new buffer for each answer: what the load takes is time that a node on the same machine does not get.
     onread: {
-      buffer: ARRIVED,
+      buffer: READ_BUFFER,
       callback: (length) => {
-        decoder.push(ARRIVED.subarray(0, length), onBody, inPlace);
+        decoder.push(READ_BUFFER.subarray(0, length), onBody, inPlace);
         return true;
       },
     },
   });
   socket.setNoDelay(true);
   return new Promise((resolve, reject) => {
-    let heard = () => {};
+    let handleReply = () => {};
     const onReply = (listener: () => void) => {
-      heard = listener;
+      handleReply = listener;
     };
     socket.on('error', reject);
-    socket.on('connect', () => socket.write(framed({ ...HELLO, id: 'bench' })));
-    took = (number) => {
-      if (number === MESSAGES.reply.number) heard();
-      if (number === MESSAGES.welcome.number) resolve({ socket, onReply });
-      if (number === MESSAGES.refused.number || number === MESSAGES.failure.number)
+    socket.on('connect', () => socket.write(encodeFrame({ ...HELLO, id: 'bench' })));
+    onMessage = (type) => {
+      if (type === MESSAGES.reply.number) handleReply();
+      if (type === MESSAGES.welcome.number) resolve({ socket, onReply });
+      if (type === MESSAGES.refused.number || type === MESSAGES.failure.number)
         reject(
           new ConcordError('UNREACHABLE', `the node at ${address} rejected the benchmark's connection or request`),
         );
@@ -143,7 +145,7 @@ function greeted(address: string): Promise<{ socket: Socket; onReply: (heard: ()
   });
 }
 
-function framed(message: Message): Buffer {
+function encodeFrame(message: Message): Buffer {
   const body = encodeMessage(message);
   const frame = Buffer.alloc(FRAME_HEADER_BYTES + body.length);
   frame.writeUInt32BE(body.length);
@@ -152,17 +154,17 @@ function framed(message: Message): Buffer {
 }
 
 /** Reads of what the program itself has. */
-async function nearHits(cluster: Cluster, ms: number): Promise<Measured> {
+async function measureNearHits(cluster: Cluster, ms: number): Promise<StepMeasurement> {
   const near = cluster.nearCache<Buffer>({ lines: 2 * KEYS.length });
   await near.getMany(KEYS);
   const began = performance.now();
   let count = 0;
   while (performance.now() - began < ms) {
-    for (let i = 0; i < LOOKS; i++) {
+    for (let i = 0; i < LOOKUPS_PER_CLOCK_READ; i++) {
       const key = KEYS[i % KEYS.length] ?? '';
       if (near.peek(key) === undefined) await near.get(key);
     }
-    count += LOOKS;
+    count += LOOKUPS_PER_CLOCK_READ;
     // What comes from the cluster has to be heard: recalls, above all.
     await sleep(0);
   }
@@ -170,19 +172,19 @@ async function nearHits(cluster: Cluster, ms: number): Promise<Measured> {
 }
 
 /** Reads of keys that another node has just written: one at a time, and only the reads count. */
-async function misses(
-  here: Cluster,
-  there: Cluster,
+async function measureMisses(
+  firstClient: Cluster,
+  secondClient: Cluster,
   { n1, n2, value, ms }: { n1: string; n2: string; value: Buffer; ms: number },
-): Promise<Measured> {
-  const latencies = new Histogram();
-  const end = performance.now() + ms;
-  for (let i = 0; performance.now() < end; i++) {
+): Promise<StepMeasurement> {
+  const latencies = new LatencyHistogram();
+  const deadline = performance.now() + ms;
+  for (let i = 0; performance.now() < deadline; i++) {
     const key = KEYS[i % KEYS.length] ?? '';
-    await here.cache().set(key, value, { node: n1 });
-    const since = performance.now();
-    await there.cache().get(key, { node: n2 });
-    latencies.record(performance.now() - since);
+    await firstClient.cache().set(key, value, { node: n1 });
+    const started = performance.now();
+    await secondClient.cache().get(key, { node: n2 });
+    latencies.record(performance.now() - started);
   }
   return { what: 'misses, another node owns it', in_flight: 1, latencies, count: latencies.count, ms };
 }

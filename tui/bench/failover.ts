@@ -6,16 +6,16 @@ import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Keeper } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
-import { errorsOf, type FailoverFigures, median, noiseBefore, rounded } from './figures.js';
-import { settled, type Target } from './target.js';
-import { interruptedError } from './workload.js';
+import { countErrors, type FailoverResult, median, roundTo, sampleLoadAverage } from './figures.js';
+import { type BenchTarget, waitUntilSettled } from './target.js';
+import { createInterruptedError } from './workload.js';
 
 /** Longer than any failover takes that ends: the client goes on trying for so long, ms. */
-const GAP_MS_MAX = 30_000;
+const FAILOVER_TIMEOUT_MS = 30_000;
 /** Commands acknowledged before each fault: the client knows its way. */
-const COMMANDS_BEFORE = 50;
-const LOOK_MS = 1;
-const FAILED_PAUSE_MS = 5;
+const WARM_UP_COMMANDS = 50;
+const POLL_INTERVAL_MS = 1;
+const FAILURE_BACKOFF_MS = 5;
 const MESSAGE = encode(Buffer.alloc(256, 'x'));
 
 /** What is done to the leader, and how it is undone. */
@@ -26,45 +26,45 @@ const FAULTS = [
 
 /** So many trials of each fault; `tell` hears the figures of one after the other. An aborted signal ends them early. */
 export async function benchFailover(
-  { cluster, keeper, nodes }: Pick<Target, 'cluster' | 'keeper' | 'nodes'>,
+  { cluster, supervisor, reachableAddresses }: Pick<BenchTarget, 'cluster' | 'supervisor' | 'reachableAddresses'>,
   trials: number,
   signal: AbortSignal,
-  tell: (figures: FailoverFigures) => void,
+  onResult: (figures: FailoverResult) => void,
 ): Promise<void> {
-  if (keeper === null)
+  if (supervisor === null)
     throw new ConcordError('NO_KEEPER', 'bench failover kills nodes, so it runs only on its own temporary cluster');
-  await using client = await connect({ nodes, timeout_ms: GAP_MS_MAX });
+  await using client = await connect({ nodes: reachableAddresses, timeout_ms: FAILOVER_TIMEOUT_MS });
   for (const { fault, undo } of FAULTS) {
     const gaps_ms: number[] = [];
     const failures = new Map<string, number>();
-    const noise = noiseBefore();
+    const noise = sampleLoadAverage();
     while (gaps_ms.length < trials && !signal.aborted) {
-      await settled(cluster, keeper.nodes.length);
-      gaps_ms.push(rounded(await gapOf(fault, undo, cluster, client, keeper, failures), 1));
+      await waitUntilSettled(cluster, supervisor.nodes.length);
+      gaps_ms.push(roundTo(await runTrial(fault, undo, cluster, client, supervisor, failures), 1));
     }
     if (gaps_ms.length > 0)
-      tell(failoverFigures(fault, gaps_ms, failures, { ...noise(), interrupted: signal.aborted }));
-    if (signal.aborted) throw interruptedError();
+      onResult(summarizeFailover(fault, gaps_ms, failures, { ...noise(), interrupted: signal.aborted }));
+    if (signal.aborted) throw createInterruptedError();
   }
 }
 
 /** The figures of some trials, at least one. */
-export function failoverFigures(
-  fault: FailoverFigures['fault'],
+export function summarizeFailover(
+  fault: FailoverResult['fault'],
   gaps_ms: readonly number[],
   failures: ReadonlyMap<string, number>,
-  rest: Pick<FailoverFigures, 'load_before' | 'load_after' | 'interrupted'>,
-): FailoverFigures {
+  rest: Pick<FailoverResult, 'load_before' | 'load_after' | 'interrupted'>,
+): FailoverResult {
   return {
     bench: 'failover',
     fault,
     trials: gaps_ms.length,
     interrupted: rest.interrupted,
-    median_ms: rounded(median(gaps_ms), 1),
+    median_ms: roundTo(median(gaps_ms), 1),
     min_ms: Math.min(...gaps_ms),
     max_ms: Math.max(...gaps_ms),
     gaps_ms,
-    ...errorsOf(failures),
+    ...countErrors(failures),
     load_before: rest.load_before,
     load_after: rest.load_after,
   };
@@ -74,64 +74,67 @@ export function failoverFigures(
  * One trial, ms: from the order to the first acknowledgement by another node. The way of the order through the keeper counts, so the
  * gap is a little longer than the client's own. @throws ConcordError TIMEOUT when nothing is acknowledged any more
  */
-async function gapOf(
+async function runTrial(
   fault: 'kill' | 'pause',
   undo: 'start' | 'resume',
   cluster: Cluster,
   client: Cluster,
-  keeper: Keeper,
+  supervisor: Keeper,
   failures: Map<string, number>,
 ): Promise<number> {
-  const commands = new Commands(client, failures);
+  const commands = new CommandLoop(client, failures);
   try {
-    await reached('a command sent before the fault', () => commands.acknowledged >= COMMANDS_BEFORE);
+    await waitForAck('a command sent before the fault', () => commands.acknowledged >= WARM_UP_COMMANDS);
     const leader = cluster.leaderOf(cluster.groupOf());
     const start = performance.now();
-    await keeper.order(fault, leader);
+    await supervisor.order(fault, leader);
     try {
       // The leader itself may have answered between the order and its end.
-      await reached(`a command sent after the failure of leader ${leader}`, () => commands.last.node !== leader);
-      return commands.last.since_ms - start;
+      await waitForAck(
+        `a command sent after the failure of leader ${leader}`,
+        () => commands.responder.node !== leader,
+      );
+      return commands.responder.since_ms - start;
     } finally {
-      await keeper.order(undo, leader);
+      await supervisor.order(undo, leader);
     }
   } finally {
-    await commands.end();
+    await commands.stop();
   }
 }
 
-async function reached(what: string, condition: () => boolean): Promise<void> {
-  if (!(await pollUntil(condition, GAP_MS_MAX, LOOK_MS)))
-    throw new ConcordError('TIMEOUT', `${what} was not acknowledged within ${GAP_MS_MAX / 1000} s`);
+async function waitForAck(description: string, condition: () => boolean): Promise<void> {
+  if (!(await pollUntil(condition, FAILOVER_TIMEOUT_MS, POLL_INTERVAL_MS)))
+    throw new ConcordError('TIMEOUT', `${description} was not acknowledged within ${FAILOVER_TIMEOUT_MS / 1000} s`);
 }
 
 /** Commands one after the other, as fast as they are answered, until they are ended. */
-class Commands {
+class CommandLoop {
   acknowledged = 0;
   /** Who answers, and since when. */
-  last = { node: '', since_ms: 0 };
-  #ending = false;
-  readonly #ended: Promise<void>;
+  responder = { node: '', since_ms: 0 };
+  #isStopping = false;
+  readonly #stopped: Promise<void>;
 
   constructor(client: Cluster, failures: Map<string, number>) {
-    this.#ended = this.#keepCalling(client, failures);
+    this.#stopped = this.#run(client, failures);
   }
 
-  end(): Promise<void> {
-    this.#ending = true;
-    return this.#ended;
+  stop(): Promise<void> {
+    this.#isStopping = true;
+    return this.#stopped;
   }
 
-  async #keepCalling(client: Cluster, failures: Map<string, number>): Promise<void> {
-    while (!this.#ending) {
+  async #run(client: Cluster, failures: Map<string, number>): Promise<void> {
+    while (!this.#isStopping) {
       try {
         const { node } = await client.command('queue.enqueue', [MESSAGE]);
-        if (node !== this.last.node) this.last = { node, since_ms: performance.now() };
+        if (node !== this.responder.node) this.responder = { node, since_ms: performance.now() };
         this.acknowledged++;
       } catch (error) {
         const code = error instanceof ConcordError ? error.code : 'INTERNAL';
         failures.set(code, (failures.get(code) ?? 0) + 1);
-        await sleep(FAILED_PAUSE_MS);
+        await sleep(FAILURE_BACKOFF_MS);
       }
     }
   }

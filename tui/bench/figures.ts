@@ -1,9 +1,9 @@
 /** What a bench found, as numbers for programs: objects whose keys are always there, null or empty where something cannot be told. */
 import { loadavg } from 'node:os';
-import type { Durable } from './compare/servers.js';
-import type { Sample } from './measure.js';
+import type { ServerDurability } from './compare/servers.js';
+import type { LoadSample } from './measure.js';
 import type { CpuTime } from './proc.js';
-import { total } from './proc.js';
+import { totalCpu_us } from './proc.js';
 
 /** Processor time by process, us a command; which is also ms for a thousand commands. null where it cannot be told. */
 export interface CpuByProcess {
@@ -14,20 +14,20 @@ export interface CpuByProcess {
 }
 
 /** How noisy the machine was. */
-export interface Noise {
+export interface LoadAverages {
   /** Load average of the last minute, this bench included. */
   readonly load_before: number;
   readonly load_after: number;
 }
 
 /** Calls that failed. */
-export interface Errors {
+export interface ErrorCounts {
   readonly errors: number;
   readonly error_codes: Readonly<Record<string, number>>;
 }
 
 /** The results that a load on Concord and a load on another server have in common. */
-interface Throughput extends Noise, Errors {
+interface ThroughputResult extends LoadAverages, ErrorCounts {
   readonly in_flight: number;
   /** Clients that took part: a depth has no more than it has commands. */
   readonly clients: number;
@@ -47,7 +47,7 @@ interface Throughput extends Noise, Errors {
 }
 
 /** What a load came to at one depth. */
-export interface LoadFigures extends Throughput {
+export interface LoadResult extends ThroughputResult {
   readonly bench: string;
   /** Locks that all share; 0: each command has its own. */
   readonly names: number;
@@ -66,13 +66,13 @@ export interface LoadFigures extends Throughput {
   readonly cpu_us: CpuByProcess;
   readonly cpu_user_us: CpuByProcess;
   readonly cpu_system_us: CpuByProcess;
-  readonly budget_us: Budget;
+  readonly budget_us: CpuBudget;
   readonly syncs_per_s: Readonly<Record<string, number>>;
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
 
 /** Gaps without a leader. */
-export interface FailoverFigures extends Noise, Errors {
+export interface FailoverResult extends LoadAverages, ErrorCounts {
   readonly bench: 'failover';
   readonly fault: 'kill' | 'pause';
   readonly trials: number;
@@ -85,7 +85,7 @@ export interface FailoverFigures extends Noise, Errors {
 }
 
 /** A cluster that nobody uses. */
-export interface IdleFigures extends Noise {
+export interface IdleResult extends LoadAverages {
   readonly bench: 'idle';
   /** Seconds before those that were measured. */
   readonly rest: number;
@@ -101,7 +101,7 @@ export interface IdleFigures extends Noise {
 }
 
 /** One way to use the cache, or work queues. */
-export interface StepFigures extends Noise {
+export interface BenchStepResult extends LoadAverages {
   readonly bench: 'cache' | 'work';
   readonly what: string;
   readonly in_flight: number;
@@ -118,7 +118,7 @@ export interface StepFigures extends Noise {
 }
 
 /** Files that were put or read. */
-export interface FileFigures extends Noise {
+export interface FileBenchResult extends LoadAverages {
   readonly bench: 'file';
   readonly what: string;
   readonly files: number;
@@ -134,7 +134,7 @@ export interface FileFigures extends Noise {
 }
 
 /** What one of several servers came to at one depth: medians of its runs. */
-export interface CompareFigures extends Throughput {
+export interface ComparisonResult extends ThroughputResult {
   readonly bench: 'compare';
   readonly server: string;
   readonly version: string;
@@ -142,82 +142,92 @@ export interface CompareFigures extends Throughput {
   readonly command: string;
   readonly nodes: number;
   /** Where a write is when it is answered. */
-  readonly durable: Durable;
+  readonly durable: ServerDurability;
   /** The throughput of each run. */
   readonly per_second_of: readonly number[];
 }
 
 /** Any of them. */
-export type Figures = LoadFigures | FailoverFigures | IdleFigures | StepFigures | FileFigures | CompareFigures;
+export type BenchResult =
+  | LoadResult
+  | FailoverResult
+  | IdleResult
+  | BenchStepResult
+  | FileBenchResult
+  | ComparisonResult;
 
 /** How a sample was taken. */
-export type LoadSetting = Noise &
-  Pick<LoadFigures, 'bench' | 'in_flight' | 'clients' | 'size' | 'names' | 'queues' | 'slow_disk_ms'>;
+export type LoadConditions = LoadAverages &
+  Pick<LoadResult, 'bench' | 'in_flight' | 'clients' | 'size' | 'names' | 'queues' | 'slow_disk_ms'>;
 
 /** The figures of a sample. */
-export function loadFigures(setting: LoadSetting, sample: Sample): LoadFigures {
-  const { load_before, load_after, ...shape } = setting;
-  const { latencies, handOvers, spent, leader, interrupted } = sample;
-  const handOver = (q: number) => (handOvers === null ? null : rounded(handOvers.quantile(q), 3));
-  const { ms } = spent;
+export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): LoadResult {
+  const { load_before, load_after, ...parameters } = conditions;
+  const { latencies, handOvers, usage, leader, interrupted } = sample;
+  const handOver = (q: number) => (handOvers === null ? null : roundTo(handOvers.quantile(q), 3));
+  const { ms } = usage;
   const commands = latencies.count;
-  const cpu = (part: (time: CpuTime) => number) => cpuByProcess(sample, (time) => rounded(part(time) / commands, 2));
+  const cpu = (part: (time: CpuTime) => number) =>
+    splitCpuByProcess(sample, (time) => roundTo(part(time) / commands, 2));
   return {
-    ...shape,
-    seconds: rounded(ms / 1000, 3),
+    ...parameters,
+    seconds: roundTo(ms / 1000, 3),
     interrupted,
     commands,
     per_second: Math.round((commands / ms) * 1000),
-    p50_ms: rounded(latencies.quantile(0.5), 3),
-    p99_ms: rounded(latencies.quantile(0.99), 3),
-    p999_ms: rounded(latencies.quantile(0.999), 3),
-    max_ms: rounded(latencies.max_ms, 3),
+    p50_ms: roundTo(latencies.quantile(0.5), 3),
+    p99_ms: roundTo(latencies.quantile(0.99), 3),
+    p999_ms: roundTo(latencies.quantile(0.999), 3),
+    max_ms: roundTo(latencies.max_ms, 3),
     hand_over_p50_ms: handOver(0.5),
     hand_over_p99_ms: handOver(0.99),
     leader: leader === '' ? null : leader,
-    cpu_us: cpu(total),
+    cpu_us: cpu(totalCpu_us),
     cpu_user_us: cpu(({ user_us }) => user_us),
     cpu_system_us: cpu(({ system_us }) => system_us),
-    budget_us: BUDGET_US,
-    client_core_share: rounded(total(spent.client) / ms / 1000, 3),
-    other_cores: spent.others_us === null ? null : rounded(spent.others_us / ms / 1000, 2),
-    syncs_per_s: byNode(spent.syncs, (count) => Math.round((count / ms) * 1000)),
-    rss_anon_bytes: byNode(sample.rss_anon, (bytes) => bytes),
+    budget_us: CPU_BUDGET_US,
+    client_core_share: roundTo(totalCpu_us(usage.clientCpu) / ms / 1000, 3),
+    other_cores: usage.others_us === null ? null : roundTo(usage.others_us / ms / 1000, 2),
+    syncs_per_s: toSortedRecord(usage.syncs, (count) => Math.round((count / ms) * 1000)),
+    rss_anon_bytes: toSortedRecord(sample.finalRssAnonBytes, (bytes) => bytes),
     elections: sample.elections,
-    ...errorsOf(sample.failures),
+    ...countErrors(sample.failures),
     ...{ load_before, load_after },
   };
 }
 
 /** Failed calls, counted. */
-export function errorsOf(failures: ReadonlyMap<string, number>): Errors {
+export function countErrors(failures: ReadonlyMap<string, number>): ErrorCounts {
   const errors = [...failures.values()].reduce((sum, count) => sum + count, 0);
-  return { errors, error_codes: byNode(failures, (count) => count) };
+  return { errors, error_codes: toSortedRecord(failures, (count) => count) };
 }
 
 /** Values by name, sorted. */
-export function byNode<T>(values: ReadonlyMap<string, T>, figure: (value: T) => number): Record<string, number> {
+export function toSortedRecord<T>(
+  values: ReadonlyMap<string, T>,
+  toNumber: (value: T) => number,
+): Record<string, number> {
   const sorted = [...values].sort(([a], [b]) => (a < b ? -1 : 1));
-  return Object.fromEntries(sorted.map(([name, value]) => [name, figure(value)]));
+  return Object.fromEntries(sorted.map(([name, value]) => [name, toNumber(value)]));
 }
 
 /** To so many decimals. */
-export function rounded(value: number, digits: number): number {
+export function roundTo(value: number, digits: number): number {
   return Number.isFinite(value) ? Math.round(value * 10 ** digits) / 10 ** digits : 0;
 }
 
-function cpuByProcess({ spent, leader }: Sample, figure: (time: CpuTime) => number): CpuByProcess {
-  const ofLeader = spent.nodes.get(leader);
-  const others = new Map([...spent.nodes].filter(([node]) => node !== leader));
+function splitCpuByProcess({ usage, leader }: LoadSample, toNumber: (time: CpuTime) => number): CpuByProcess {
+  const leaderTime = usage.cpuByNode.get(leader);
+  const others = new Map([...usage.cpuByNode].filter(([node]) => node !== leader));
   return {
-    client: figure(spent.client),
-    leader: ofLeader === undefined ? null : figure(ofLeader),
-    followers: byNode(others, figure),
+    client: toNumber(usage.clientCpu),
+    leader: leaderTime === undefined ? null : toNumber(leaderTime),
+    followers: toSortedRecord(others, toNumber),
   };
 }
 
 /** Processor time, us a command. */
-interface Budget {
+interface CpuBudget {
   readonly client: number;
   readonly leader: number;
   readonly follower: number;
@@ -227,24 +237,24 @@ interface Budget {
  * 70,000 commands a second are meant to fit two cores with the load on them: 28 us for each, over four processes. The leader gets
  * most, for it alone reads commands, replies, and feeds the others; 2 us stay for everybody else.
  */
-export const BUDGET_US: Budget = { client: 6, leader: 10, follower: 5 };
+export const CPU_BUDGET_US: CpuBudget = { client: 6, leader: 10, follower: 5 };
 
 /** Samples the machine's load average now. The returned function adds a second sample. */
-export function noiseBefore(): () => Noise {
-  const load = () => rounded(loadavg()[0] ?? 0, 2);
+export function sampleLoadAverage(): () => LoadAverages {
+  const load = () => roundTo(loadavg()[0] ?? 0, 2);
   const load_before = load();
   return () => ({ load_before, load_after: load() });
 }
 
 /** Failed commands by code: `2 TIMEOUT, 1 QUEUE_FULL`. */
-export function codesOf(codes: Readonly<Record<string, number>>): string {
+export function formatErrorCounts(codes: Readonly<Record<string, number>>): string {
   return Object.entries(codes)
     .map(([code, count]) => `${count} ${code}`)
     .join(', ');
 }
 
 /** Three digits are as many as a bench can tell. */
-export function short(value: number): number {
+export function roundForDisplay(value: number): number {
   return value >= 100 ? Math.round(value) : Number(value.toPrecision(3));
 }
 
@@ -256,7 +266,7 @@ export function median(values: readonly number[]): number {
 }
 
 /** Hears of figures as they are found, and of what is being done. */
-export interface Ear {
-  found(figures: Figures): void;
-  note(text: string): void;
+export interface BenchReporter {
+  onResult(result: BenchResult): void;
+  onProgress(text: string): void;
 }

@@ -1,98 +1,103 @@
 /** `bench file`: one large file and many small ones, put on all nodes and read back. */
 import { randomBytes } from 'node:crypto';
 import type { Cluster } from '../../protocol/client/types.js';
-import { type FileFigures, noiseBefore, rounded } from './figures.js';
-import { Histogram } from './histogram.js';
-import { Pipeline } from './pipeline.js';
-import { readProcesses, rssAnonOf } from './proc.js';
-import type { Target } from './target.js';
+import { type FileBenchResult, roundTo, sampleLoadAverage } from './figures.js';
+import { LatencyHistogram } from './histogram.js';
+import { CallPipeline } from './pipeline.js';
+import { readProcesses, readRssAnon } from './proc.js';
+import type { BenchTarget } from './target.js';
 
-const FOLDER = 'bench/';
-const SMALL_BYTES = 4096;
+const DIRECTORY = 'bench/';
+const SMALL_FILE_BYTES = 4096;
 /** Small files that are put at once. */
-const TOGETHER = 64;
+const CONCURRENT_FILES = 64;
 const PIECE_BYTES = 1 << 16;
 
 /** What is measured: its figures but for the noise. */
-type Measured = Omit<FileFigures, 'bench' | 'load_before' | 'load_after' | 'rss_anon_bytes'>;
+type FileMeasurement = Omit<FileBenchResult, 'bench' | 'load_before' | 'load_after' | 'rss_anon_bytes'>;
 
 /** Measures one after the other; `tell` hears the figures of each. An aborted signal ends it early. @throws ConcordError */
 export async function benchFiles(
-  { cluster, pids }: Pick<Target, 'cluster' | 'pids'>,
+  { cluster, pids }: Pick<BenchTarget, 'cluster' | 'pids'>,
   { size, files }: { readonly size: number; readonly files: number },
   signal: AbortSignal,
-  tell: (figures: FileFigures) => void,
+  onResult: (result: FileBenchResult) => void,
 ): Promise<void> {
   const node = cluster.members.find(({ connected }) => connected)?.id ?? '';
-  const other = cluster.members.findLast(({ connected }) => connected)?.id ?? '';
-  const steps: readonly (() => Promise<Measured>)[] = [
+  const lastNode = cluster.members.findLast(({ connected }) => connected)?.id ?? '';
+  const steps: readonly (() => Promise<FileMeasurement>)[] = [
     () =>
-      large('put on all nodes', size, async () => {
-        await cluster.files.put(`${FOLDER}large`, unlike(size), { node, copies: 'all', signal });
+      measureLargeFile('put on all nodes', size, async () => {
+        await cluster.files.put(`${DIRECTORY}large`, generateUniqueBytes(size), { node, copies: 'all', signal });
       }),
     () =>
-      large('read from the last node', size, async () => {
-        for await (const _ of cluster.files.get(`${FOLDER}large`, { node: other, signal }));
+      measureLargeFile('read from the last node', size, async () => {
+        for await (const _ of cluster.files.get(`${DIRECTORY}large`, { node: lastNode, signal }));
       }),
-    () => small(cluster, files, signal),
+    () => measureSmallFiles(cluster, files, signal),
   ];
   try {
     for (const step of steps) {
-      const noise = noiseBefore();
-      const figures = await step();
-      const rss_anon_bytes = Object.fromEntries(readProcesses(pids, rssAnonOf));
-      tell({ bench: 'file', ...figures, rss_anon_bytes, ...noise() });
+      const finishLoadSample = sampleLoadAverage();
+      const result = await step();
+      const rss_anon_bytes = Object.fromEntries(readProcesses(pids, readRssAnon));
+      onResult({ bench: 'file', ...result, rss_anon_bytes, ...finishLoadSample() });
     }
   } finally {
-    await tidy(cluster);
+    await removeBenchFiles(cluster);
   }
 }
 
-async function large(what: string, size: number, run: () => Promise<void>): Promise<Measured> {
+async function measureLargeFile(what: string, size: number, run: () => Promise<void>): Promise<FileMeasurement> {
   const began = performance.now();
   await run();
-  return figuresOf({ what, files: 1, size, in_flight: 1 }, performance.now() - began, null);
+  return toMeasurement({ what, files: 1, size, in_flight: 1 }, performance.now() - began, null);
 }
 
-async function small(cluster: Cluster, files: number, signal: AbortSignal): Promise<Measured> {
-  const latencies = new Histogram();
+async function measureSmallFiles(cluster: Cluster, files: number, signal: AbortSignal): Promise<FileMeasurement> {
+  const latencies = new LatencyHistogram();
   let next = 0;
-  const put = () => cluster.files.put(`${FOLDER}${next++}`, randomBytes(SMALL_BYTES), { copies: 'all', signal });
+  const put = () =>
+    cluster.files.put(`${DIRECTORY}${next++}`, randomBytes(SMALL_FILE_BYTES), { copies: 'all', signal });
   const began = performance.now();
-  const pipeline = new Pipeline({ calls: [put], depth: Math.min(TOGETHER, files), calls_max: files });
-  pipeline.record(latencies);
+  const pipeline = new CallPipeline({ calls: [put], depth: Math.min(CONCURRENT_FILES, files), calls_max: files });
+  pipeline.recordInto(latencies);
   await pipeline.finish();
   const ms = performance.now() - began;
-  const shape = { what: 'put on all nodes', files, size: SMALL_BYTES, in_flight: TOGETHER };
-  return figuresOf(shape, ms, rounded(latencies.quantile(0.5), 3));
+  const parameters = { what: 'put on all nodes', files, size: SMALL_FILE_BYTES, in_flight: CONCURRENT_FILES };
+  return toMeasurement(parameters, ms, roundTo(latencies.quantile(0.5), 3));
 }
 
-function figuresOf(shape: Pick<Measured, 'what' | 'files' | 'size' | 'in_flight'>, ms: number, p50_ms: number | null) {
-  const { files, size } = shape;
+function toMeasurement(
+  parameters: Pick<FileMeasurement, 'what' | 'files' | 'size' | 'in_flight'>,
+  ms: number,
+  p50_ms: number | null,
+) {
+  const { files, size } = parameters;
   const seconds = ms / 1000;
   return {
-    ...shape,
-    seconds: rounded(seconds, 3),
-    files_per_second: rounded(files / seconds, 2),
-    mb_per_second: rounded((files * size) / seconds / 1e6, 1),
+    ...parameters,
+    seconds: roundTo(seconds, 3),
+    files_per_second: roundTo(files / seconds, 2),
+    mb_per_second: roundTo((files * size) / seconds / 1e6, 1),
     p50_ms,
   };
 }
 
 /** So many bytes of which no two chunks are alike: a cluster keeps what is alike once. */
-async function* unlike(size: number): AsyncGenerator<Buffer> {
-  const noise = randomBytes(PIECE_BYTES);
-  for (let at = 0; at < size; at += PIECE_BYTES) {
-    const piece = Buffer.from(noise.subarray(0, size - at));
-    piece.writeUInt32BE(at / PIECE_BYTES, 0);
+async function* generateUniqueBytes(size: number): AsyncGenerator<Buffer> {
+  const random = randomBytes(PIECE_BYTES);
+  for (let offset = 0; offset < size; offset += PIECE_BYTES) {
+    const piece = Buffer.from(random.subarray(0, size - offset));
+    piece.writeUInt32BE(offset / PIECE_BYTES, 0);
     yield piece;
   }
 }
 
-async function tidy(cluster: Cluster): Promise<void> {
+async function removeBenchFiles(cluster: Cluster): Promise<void> {
   const paths: string[] = [];
-  for await (const { path } of cluster.files.list(FOLDER)) paths.push(path);
+  for await (const { path } of cluster.files.list(DIRECTORY)) paths.push(path);
   const calls = paths.map((path) => () => cluster.files.remove(path));
   const remove = () => calls.pop()?.() ?? Promise.resolve();
-  await new Pipeline({ calls: [remove], depth: TOGETHER, calls_max: paths.length }).ended;
+  await new CallPipeline({ calls: [remove], depth: CONCURRENT_FILES, calls_max: paths.length }).ended;
 }

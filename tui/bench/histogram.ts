@@ -1,7 +1,7 @@
 import { Histogram as IntegerHistogram } from '../../protocol/histogram.js';
 
 /** Records and reports latencies of up to 71 minutes in ms: exactly below 128 µs, and within 1.6 % above. */
-export class Histogram extends IntegerHistogram {
+export class LatencyHistogram extends IntegerHistogram {
   constructor() {
     super(1000, { stepBits: 6, offset: 0 });
   }

@@ -2,91 +2,101 @@
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { spoken } from '../cluster/talk.js';
-import type { OtherServer } from './compare/servers.js';
-import { loadFigures, noiseBefore } from './figures.js';
-import type { FromLoad, LoadOrder, ToLoad } from './load.js';
-import { workloadOf } from './loads.js';
-import { measure, type Watched } from './measure.js';
+import type { OtherServerId } from './compare/servers.js';
+import { sampleLoadAverage, summarizeLoad } from './figures.js';
+import type { FromLoadProcess, LoadRequest, ToLoadProcess } from './load.js';
+import { createWorkload } from './loads.js';
+import { type MonitoredCluster, measureWorkload } from './measure.js';
 import type { LoadKind, Workload } from './workload.js';
-import { interruptedError } from './workload.js';
+import { createInterruptedError } from './workload.js';
 
 const interruption = new AbortController();
 
-process.on('message', (message: ToLoad) => {
+process.on('message', (message: ToLoadProcess) => {
   if (message.type === 'stop') interruption.abort();
   else
-    run(message.order, interruption.signal).then(
-      () => end({ type: 'done' }),
-      (error: unknown) => end({ type: 'failed', error: spoken(error) }),
+    measureAllDepths(message.order, interruption.signal).then(
+      () => sendAndExit({ type: 'done' }),
+      (error: unknown) => sendAndExit({ type: 'failed', error: spoken(error) }),
     );
 });
 // Whoever wanted the figures is gone.
 process.on('disconnect', () => process.exit(1));
 
 /** What is closed at the end. */
-interface Connection {
+interface Closable {
   close(): void | Promise<void>;
 }
 
 /** What makes the load, and the cluster that it is watched on. */
-interface Load {
-  readonly cluster: Watched['cluster'];
+interface PreparedLoad {
+  readonly cluster: MonitoredCluster['cluster'];
   readonly workload: Workload;
 }
 
 /** Measures each depth in turn. */
-async function run(order: LoadOrder, signal: AbortSignal): Promise<void> {
-  const { kind, slow_disk_ms, size, names, queues, seconds } = order;
-  const open: Connection[] = [];
+async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Promise<void> {
+  const { kind, slow_disk_ms, size, names, queues, seconds } = request;
+  const connections: Closable[] = [];
   try {
-    const isOurs = kind === 'queue' || kind === 'read' || kind === 'lock';
-    const { cluster, workload } = await (isOurs ? loadOnCluster(kind, order, open) : loadOnOther(kind, order, open));
-    const watched = { cluster, pids: new Map(Object.entries(order.pids)) };
+    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock';
+    const { cluster, workload } = await (isConcord
+      ? prepareConcordLoad(kind, request, connections)
+      : prepareOtherServerLoad(kind, request, connections));
+    const monitored = { cluster, pids: new Map(Object.entries(request.pids)) };
     await workload.prepare?.();
     try {
-      for (const depth of order.depths) {
+      for (const depth of request.depths) {
         if (signal.aborted) break;
-        say({ type: 'begun', depth });
-        const noise = noiseBefore();
-        const sample = await measure(watched, workload, { depth, seconds }, signal);
-        const shape = { clients: Math.min(depth, order.clients), size, names, queues, slow_disk_ms };
-        const setting = { bench: kind, in_flight: depth, ...shape, ...noise() };
-        say({ type: 'measured', figures: loadFigures(setting, sample) });
+        send({ type: 'begun', depth });
+        const finishLoadSample = sampleLoadAverage();
+        const sample = await measureWorkload(monitored, workload, { depth, seconds }, signal);
+        const parameters = { clients: Math.min(depth, request.clients), size, names, queues, slow_disk_ms };
+        const conditions = { bench: kind, in_flight: depth, ...parameters, ...finishLoadSample() };
+        send({ type: 'measured', figures: summarizeLoad(conditions, sample) });
       }
     } finally {
-      if (order.tidy) await workload.leave?.();
+      if (request.tidy) await workload.cleanUp?.();
     }
-    if (signal.aborted) throw interruptedError();
+    if (signal.aborted) throw createInterruptedError();
   } finally {
-    await Promise.all(open.map((one) => one.close()));
+    await Promise.all(connections.map((connection) => connection.close()));
   }
 }
 
-async function loadOnCluster(kind: LoadKind, order: LoadOrder, open: Connection[]): Promise<Load> {
-  const { nodes, secret, timeout_ms } = order;
-  const client = async () => {
-    const one = await connect({ nodes, timeout_ms, ...(secret !== undefined && { secret }) });
-    open.push(one);
-    return one;
+async function prepareConcordLoad(
+  kind: LoadKind,
+  request: LoadRequest,
+  connections: Closable[],
+): Promise<PreparedLoad> {
+  const { nodes, secret, timeout_ms } = request;
+  const openClient = async () => {
+    const connection = await connect({ nodes, timeout_ms, ...(secret !== undefined && { secret }) });
+    connections.push(connection);
+    return connection;
   };
-  const cluster = await client();
+  const cluster = await openClient();
   const clients: Cluster[] = [];
-  while (clients.length < order.clients) clients.push(await client());
-  return { cluster, workload: workloadOf(kind, clients, order) };
+  while (clients.length < request.clients) clients.push(await openClient());
+  return { cluster, workload: createWorkload(kind, clients, request) };
 }
 
-async function loadOnOther(server: OtherServer, order: LoadOrder, open: Connection[]): Promise<Load> {
+async function prepareOtherServerLoad(
+  server: OtherServerId,
+  request: LoadRequest,
+  connections: Closable[],
+): Promise<PreparedLoad> {
   // Other benches do without what it loads.
-  const { SILENT, Writes, writersTo } = await import('./compare/writes.js');
-  const writers = await writersTo(server, order.nodes, order);
-  open.push(...writers);
-  return { cluster: SILENT, workload: new Writes(writers, order.size) };
+  const { STUB_CLUSTER, WriteWorkload, connectWriters } = await import('./compare/writes.js');
+  const writers = await connectWriters(server, request.nodes, request);
+  connections.push(...writers);
+  return { cluster: STUB_CLUSTER, workload: new WriteWorkload(writers, request.size) };
 }
 
-function say(message: FromLoad): void {
+function send(message: FromLoadProcess): void {
   process.send?.(message);
 }
 
-function end(message: FromLoad): void {
+function sendAndExit(message: FromLoadProcess): void {
   process.send?.(message, undefined, {}, () => process.exit(0));
 }

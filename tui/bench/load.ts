@@ -4,15 +4,15 @@ import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
 import type { SpokenError } from '../cluster/talk.js';
 import { heard } from '../cluster/talk.js';
-import type { OtherServer } from './compare/servers.js';
-import type { LoadFigures } from './figures.js';
-import type { LoadShape } from './loads.js';
+import type { OtherServerId } from './compare/servers.js';
+import type { LoadResult } from './figures.js';
+import type { LoadParameters } from './loads.js';
 import type { LoadKind } from './workload.js';
 
 /** What to measure: the first thing that the load process is told. */
-export interface LoadOrder extends LoadShape {
+export interface LoadRequest extends LoadParameters {
   /** A load on a cluster of Concord, or the server that takes the writes of `bench compare`. */
-  readonly kind: LoadKind | OtherServer;
+  readonly kind: LoadKind | OtherServerId;
   /** Addresses of the nodes. */
   readonly nodes: readonly string[];
   readonly secret: string | undefined;
@@ -31,57 +31,57 @@ export interface LoadOrder extends LoadShape {
 }
 
 /** What the load process is told. It also ends when the channel closes. */
-export type ToLoad =
-  | { readonly type: 'begin'; readonly order: LoadOrder }
+export type ToLoadProcess =
+  | { readonly type: 'begin'; readonly order: LoadRequest }
   /** End early, with what there is. */
   | { readonly type: 'stop' };
 
 /** What the load process tells; after `done` or `failed` it ends. */
-export type FromLoad =
+export type FromLoadProcess =
   | { readonly type: 'begun'; readonly depth: number }
-  | { readonly type: 'measured'; readonly figures: LoadFigures }
+  | { readonly type: 'measured'; readonly figures: LoadResult }
   | { readonly type: 'failed'; readonly error: SpokenError }
   | { readonly type: 'done' };
 
-const PROGRAM = fileURLToPath(new URL('./load-main.js', import.meta.url));
+const LOAD_PROGRAM = fileURLToPath(new URL('./load-main.js', import.meta.url));
 
 /** Longer than it takes to empty a queue that is half full; then the load process is killed. */
-const STOP_MS_MAX = 60_000;
+const STOP_TIMEOUT_MS = 60_000;
 
 /** Runs a load in a process of its own and passes on what it tells. An aborted signal ends it early. @throws ConcordError */
-export function runLoad(
-  order: LoadOrder,
+export function runLoadProcess(
+  order: LoadRequest,
   signal: AbortSignal,
-  tell: (news: Extract<FromLoad, { readonly type: 'begun' | 'measured' }>) => void,
+  onEvent: (event: Extract<FromLoadProcess, { readonly type: 'begun' | 'measured' }>) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     // Detached: keys pressed in the terminal reach this process only, which ends the load in good order.
-    const child = fork(PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
-    let late: NodeJS.Timeout | undefined;
+    const child = fork(LOAD_PROGRAM, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
+    let killTimer: NodeJS.Timeout | undefined;
     // What goes wrong with a process that has ended is told by its end.
-    const say = (message: ToLoad) => child.connected && child.send(message, () => {});
+    const send = (message: ToLoadProcess) => child.connected && child.send(message, () => {});
     const stop = () => {
-      say({ type: 'stop' });
-      late = setTimeout(() => child.kill('SIGKILL'), STOP_MS_MAX);
+      send({ type: 'stop' });
+      killTimer = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
     };
     let outcome: ConcordError | null = new ConcordError('INTERNAL', 'the load generator process exited unexpectedly');
-    child.on('message', (message: FromLoad) => {
+    child.on('message', (message: FromLoadProcess) => {
       if (message.type === 'done') outcome = null;
       else if (message.type === 'failed') outcome = heard(message.error);
-      else tell(message);
+      else onEvent(message);
     });
     child.on('error', (error) => {
       outcome = new ConcordError('INTERNAL', `the load generator process failed to start: ${error.message}`);
       if (child.pid === undefined) reject(outcome);
     });
     child.on('close', () => {
-      clearTimeout(late);
+      clearTimeout(killTimer);
       signal.removeEventListener('abort', stop);
       if (outcome === null) resolve();
       else reject(outcome);
     });
     signal.addEventListener('abort', stop);
-    say({ type: 'begin', order });
+    send({ type: 'begin', order });
     if (signal.aborted) stop();
   });
 }

@@ -2,55 +2,59 @@
 import { performance } from 'node:perf_hooks';
 import type { Cluster, NamedLock } from '../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import { Histogram } from './histogram.js';
+import { LatencyHistogram } from './histogram.js';
 import type { Workload } from './workload.js';
 
 /** A lock of the bench, and who gave it back last. */
-interface Shared {
+interface BenchLock {
   readonly name: string;
   /** When its holder began to give it back; NaN while nobody does. */
-  releasing_ms: number;
+  releasedAt_ms: number;
 }
 
 /** Cycles of acquire and release. */
-export class LockCycles implements Workload {
+export class LockWorkload implements Workload {
   readonly group = COORDINATION_GROUP;
-  readonly handOvers: Histogram | null;
+  readonly handOvers: LatencyHistogram | null;
   readonly #clients: readonly Cluster[];
-  readonly #names: number;
+  readonly #lockCount: number;
   readonly #now: () => number;
-  #counting = false;
+  #isRecording = false;
 
   /** `names`: so many locks are shared by all places; 0: each place has its own. */
-  constructor(clients: readonly Cluster[], names: number, now: () => number = () => performance.now()) {
+  constructor(clients: readonly Cluster[], lockCount: number, now: () => number = () => performance.now()) {
     this.#clients = clients;
-    this.#names = names;
+    this.#lockCount = lockCount;
     this.#now = now;
-    this.handOvers = names > 0 ? new Histogram() : null;
+    this.handOvers = lockCount > 0 ? new LatencyHistogram() : null;
   }
 
-  callsOf(depth: number): (() => Promise<unknown>)[] {
-    const count = this.#names > 0 ? this.#names : depth;
-    const locks = Array.from({ length: count }, (_, i): Shared => ({ name: `bench ${i}`, releasing_ms: Number.NaN }));
-    return Array.from({ length: depth }, (_, place) => {
-      const lock = locks[place % count] as Shared;
-      const named = this.#clients[place % this.#clients.length]?.lock(lock.name);
-      return named === undefined ? () => Promise.resolve() : () => this.#cycle(named, lock);
+  createCalls(depth: number): (() => Promise<unknown>)[] {
+    const count = this.#lockCount > 0 ? this.#lockCount : depth;
+    const locks = Array.from(
+      { length: count },
+      (_, i): BenchLock => ({ name: `bench ${i}`, releasedAt_ms: Number.NaN }),
+    );
+    return Array.from({ length: depth }, (_, slot) => {
+      const lock = locks[slot % count] as BenchLock;
+      const handle = this.#clients[slot % this.#clients.length]?.lock(lock.name);
+      return handle === undefined ? () => Promise.resolve() : () => this.#cycle(handle, lock);
     });
   }
 
-  count(on: boolean): void {
-    this.#counting = on;
+  setRecording(isRecording: boolean): void {
+    this.#isRecording = isRecording;
   }
 
-  async #cycle(named: NamedLock, lock: Shared): Promise<void> {
-    const held = await named.acquire();
+  async #cycle(handle: NamedLock, lock: BenchLock): Promise<void> {
+    const held = await handle.acquire();
     // Somebody who finds it free has it from nobody.
-    if (this.#counting && !Number.isNaN(lock.releasing_ms)) this.handOvers?.record(this.#now() - lock.releasing_ms);
-    const releasing_ms = this.#now();
-    lock.releasing_ms = releasing_ms;
+    if (this.#isRecording && !Number.isNaN(lock.releasedAt_ms))
+      this.handOvers?.record(this.#now() - lock.releasedAt_ms);
+    const releasedAt_ms = this.#now();
+    lock.releasedAt_ms = releasedAt_ms;
     await held.release();
     // The next holder may be giving it back already.
-    if (lock.releasing_ms === releasing_ms) lock.releasing_ms = Number.NaN;
+    if (lock.releasedAt_ms === releasedAt_ms) lock.releasedAt_ms = Number.NaN;
   }
 }

@@ -5,14 +5,14 @@ import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import { durationOf } from '../grammar/value.js';
 import { addGlobalOptions, type GlobalOptions } from '../options.js';
-import { type LoadShape, MESSAGES_READ_OVER } from './loads.js';
+import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './loads.js';
 
 /** The kinds of bench. */
-export const BENCHES = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover', 'idle', 'compare'] as const;
-export type BenchKind = (typeof BENCHES)[number];
+export const BENCH_KINDS = ['queue', 'read', 'lock', 'cache', 'work', 'file', 'failover', 'idle', 'compare'] as const;
+export type BenchKind = (typeof BENCH_KINDS)[number];
 
 /** What to measure. A kind takes those that mean something to it. */
-export interface BenchOptions extends LoadShape {
+export interface BenchOptions extends LoadParameters {
   /** Commands under way at once, of all clients together; measured one after the other. */
   readonly inFlight: readonly number[];
   /** Time measured for each depth, after the warm-up, s. */
@@ -70,13 +70,13 @@ const NAMES_MAX = 10_000;
 const QUEUES_MAX = 1000;
 const SLOW_DISK_MS_MAX = 1000;
 /** A body carries some bytes besides the message. */
-const SIZE_MAX = LIMITS.body_bytes_max - 64;
+const MESSAGE_BYTES_MAX = LIMITS.body_bytes_max - 64;
 
 /** The subcommands: `concord bench queue`, and so on. */
-export function benchCommands(): [BenchKind, Command][] {
-  return BENCHES.map((kind) => {
+export function createBenchCommands(): [BenchKind, Command][] {
+  return BENCH_KINDS.map((kind) => {
     const command = new Command(kind).description(DESCRIPTIONS[kind]);
-    for (const option of optionsOf(kind)) command.addOption(option);
+    for (const option of createOptions(kind)) command.addOption(option);
     return [kind, addGlobalOptions(command).addHelpText('after', `\n${HELP[kind].join('\n')}`)];
   });
 }
@@ -93,22 +93,22 @@ const DESCRIPTIONS: Readonly<Record<BenchKind, string>> = {
   compare: 'run the same write load against Concord and other servers',
 };
 
-function optionsOf(kind: BenchKind): Option[] {
+function createOptions(kind: BenchKind): Option[] {
   const { inFlight, size, seconds, rest, clients, trials, files, runs } = BENCH_DEFAULTS[kind];
   const { file_bytes_max, files_max } = FILE_SERVICE.limits;
   const integer = (flags: string, help: string, fallback: number | string, min: number, max: number) =>
-    new Option(flags, `${help} (default: ${fallback})`).argParser(between(min, max));
-  const duration = (of: string) => secondsOption(`duration of ${of} (default: ${seconds})`);
-  const valueSize = integer('--size <bytes>', 'size of each message or value', size, 0, SIZE_MAX);
+    new Option(flags, `${help} (default: ${fallback})`).argParser(integerParser(min, max));
+  const duration = (subject: string) => secondsOption(`duration of ${subject} (default: ${seconds})`);
+  const valueSize = integer('--size <bytes>', 'size of each message or value', size, 0, MESSAGE_BYTES_MAX);
   const concurrency = `concurrent commands across all clients; each value is measured separately (default: ${inFlight})`;
-  const depth = (connections: string) => [
+  const depthOptions = (connections: string) => [
     integer('--clients <n>', connections, clients, 1, CLIENTS_MAX),
-    new Option('--in-flight <n,...>', concurrency).argParser(depths),
+    new Option('--in-flight <n,...>', concurrency).argParser(parseDepths),
     duration('the measurement for each --in-flight value'),
   ];
   const slowDiskHelp = 'simulate a slow disk: minimum duration of each sync, such as 10ms';
   const load = [
-    ...depth('number of connections, each with its own session'),
+    ...depthOptions('number of connections, each with its own session'),
     new Option('--profile', 'compare the CPU time of each process with its budget'),
     new Option('--slow-disk <time>', slowDiskHelp).argParser(parseSlowDisk),
   ];
@@ -130,7 +130,7 @@ function optionsOf(kind: BenchKind): Option[] {
       integer('--rest <n>', 'seconds to wait before measuring', rest, 0, SECONDS_MAX),
     ],
     compare: [
-      ...depth('number of connections to each server'),
+      ...depthOptions('number of connections to each server'),
       integer('--runs <n>', 'number of runs per server', runs, 1, RUNS_MAX),
       valueSize,
     ],
@@ -140,8 +140,8 @@ function optionsOf(kind: BenchKind): Option[] {
 /** What `concord bench` says of itself. */
 export const BENCH_DESCRIPTION = 'measure throughput, latency, failover time and idle cost';
 
-function secondsOption(what: string): Option {
-  return new Option('--seconds <n>', what).argParser((text) => {
+function secondsOption(help: string): Option {
+  return new Option('--seconds <n>', help).argParser((text) => {
     const value = Number(text);
     if (/^\d+(\.\d)?$/.test(text) && value > 0 && value <= SECONDS_MAX) return value;
     throw new InvalidArgumentError(`Expected a number of seconds from 0.1 to ${SECONDS_MAX}.`);
@@ -162,7 +162,7 @@ const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
     'It empties the queues between --in-flight values, and whenever they grow large.',
     ...LOAD_HELP,
   ],
-  read: [`During the measurement, the queue holds ${MESSAGES_READ_OVER} messages of --size bytes.`, ...LOAD_HELP],
+  read: [`During the measurement, the queue holds ${READ_BENCH_QUEUE_LENGTH} messages of --size bytes.`, ...LOAD_HELP],
   lock: [
     'One acquire and release counts as one command. With --names, "handed over" is',
     'the time from a release until the next holder has the lock.',
@@ -207,17 +207,17 @@ const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
 };
 
 /** The bench's own among all options. @throws ConcordError USAGE when they do not go together */
-export function benchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
+export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
   const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs } = {
     ...BENCH_DEFAULTS[kind],
     ...options,
   };
   const depth_max = clients * LIMITS.window_max;
-  const wrong = inFlight.find((depth) => depth > depth_max);
-  if (wrong !== undefined)
+  const tooHigh = inFlight.find((depth) => depth > depth_max);
+  if (tooHigh !== undefined)
     throw new ConcordError(
       'USAGE',
-      `--in-flight ${wrong} is too high: ${clients} clients can have at most ${depth_max} commands in flight. Increase --clients.`,
+      `--in-flight ${tooHigh} is too high: ${clients} clients can have at most ${depth_max} commands in flight. Increase --clients.`,
     );
   if (kind === 'failover' && options.connect.length > 0)
     throw new ConcordError(
@@ -232,10 +232,10 @@ export function benchOptions(kind: BenchKind, options: GlobalOptions & Partial<B
   return { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs };
 }
 
-function depths(text: string): number[] {
+function parseDepths(text: string): number[] {
   const list = text.split(',');
   if (list.length > DEPTHS_MAX) throw new InvalidArgumentError(`Expected at most ${DEPTHS_MAX} values.`);
-  return list.map(between(1, CLIENTS_MAX * LIMITS.window_max));
+  return list.map(integerParser(1, CLIENTS_MAX * LIMITS.window_max));
 }
 
 function parseSlowDisk(text: string): number {
@@ -244,7 +244,7 @@ function parseSlowDisk(text: string): number {
   throw new InvalidArgumentError(`Expected a duration from 1ms to ${SLOW_DISK_MS_MAX}ms.`);
 }
 
-function between(min: number, max: number): (text: string) => number {
+function integerParser(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (/^\d+$/.test(text) && value >= min && value <= max) return value;

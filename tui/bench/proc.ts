@@ -12,43 +12,43 @@ export interface CpuTime {
 }
 
 /** Processor time of this process. */
-export function ownCpu(): CpuTime {
+export function readOwnCpu(): CpuTime {
   const { user, system } = process.cpuUsage();
   return { user_us: user, system_us: system };
 }
 
 /** Processor time of a process; null where that cannot be told. */
-export function cpuOf(pid: number): CpuTime | null {
+export function readProcessCpu(pid: number): CpuTime | null {
   const stat = readProcFile(`${pid}/stat`);
-  return stat === '' ? null : cpuIn(stat);
+  return stat === '' ? null : parseProcessStatCpu(stat);
 }
 
 /** Processor time of these processes and this one together, us; null where that cannot be told. */
-export function cpuWith(pids: Iterable<number>): number | null {
-  const times = [ownCpu(), ...Array.from(pids, cpuOf)];
-  return times.includes(null) ? null : times.reduce((sum, time) => sum + total(time ?? undefined), 0);
+export function readCombinedCpu(pids: Iterable<number>): number | null {
+  const times = [readOwnCpu(), ...Array.from(pids, readProcessCpu)];
+  return times.includes(null) ? null : times.reduce((sum, time) => sum + totalCpu_us(time ?? undefined), 0);
 }
 
 /** Processor time in a line of /proc/<pid>/stat. */
-export function cpuIn(stat: string): CpuTime {
+export function parseProcessStatCpu(stat: string): CpuTime {
   const { userTicks, systemTicks } = parseProcStat(stat);
   return { user_us: userTicks * TICK_US, system_us: systemTicks * TICK_US };
 }
 
 /** Memory of a process that is in no file: heap, buffers, stacks; null where that cannot be told. */
-export function rssAnonOf(pid: number): number | null {
+export function readRssAnon(pid: number): number | null {
   const [, kilobytes] = /^RssAnon:\s+(\d+) kB$/m.exec(readProcFile(`${pid}/status`)) ?? [];
   return kilobytes === undefined ? null : Number(kilobytes) * 1024;
 }
 
 /** Processor time of all processes of this machine together, us; null where that cannot be told. */
-export function machineCpu_us(): number | null {
+export function readMachineCpu_us(): number | null {
   const stat = readProcFile('stat');
-  return stat === '' ? null : machineCpuIn(stat);
+  return stat === '' ? null : parseMachineCpu(stat);
 }
 
 /** Processor time of all processes in the text of /proc/stat, us. */
-export function machineCpuIn(stat: string): number {
+export function parseMachineCpu(stat: string): number {
   const [user, nice, system] = stat
     .replace(/^cpu +/, '')
     .split(' ', 3)
@@ -57,12 +57,12 @@ export function machineCpuIn(stat: string): number {
 }
 
 /** True when a node says that it runs on this machine: elsewhere its pid would be somebody else's here. */
-export function isLocal({ address }: Pick<NodeState, 'address'>): boolean {
+export function isLocalNode({ address }: Pick<NodeState, 'address'>): boolean {
   return /^(127\.[\d.]+|\[::1\]|localhost):/.test(address);
 }
 
 /** User and system time. */
-export function total(time: CpuTime | undefined): number {
+export function totalCpu_us(time: CpuTime | undefined): number {
   return time === undefined ? 0 : time.user_us + time.system_us;
 }
 

@@ -9,63 +9,63 @@ import { pollUntil } from '../control-flow.js';
 import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { statusOf } from '../session/first-start.js';
-import { isLocal } from './proc.js';
+import { isLocalNode } from './proc.js';
 
 /** How long the nodes of a cluster of its own may take to agree, and those of another to answer as far as they run, ms. */
-const SETTLE_MS_MAX = 30_000;
-const ANSWER_MS_MAX = 2000;
-const LOOK_MS = 20;
+const SETTLE_TIMEOUT_MS = 30_000;
+const CONNECT_TIMEOUT_MS = 2000;
+const POLL_INTERVAL_MS = 20;
 
 /** A cluster, and a client of it that puts no load on it. */
-export interface Target {
+export interface BenchTarget {
   readonly cluster: Cluster;
   /** Of the nodes that were made for this bench and go with it; null for somebody else's. */
-  readonly keeper: Keeper | null;
+  readonly supervisor: Keeper | null;
   /** Addresses of the nodes that can be reached. */
-  readonly nodes: readonly string[];
+  readonly reachableAddresses: readonly string[];
   /** Shown to them, where they ask for one. */
   readonly secret: string | undefined;
   /** Processes of the nodes on this machine, by node. */
   readonly pids: ReadonlyMap<string, number>;
-  leave(): Promise<void>;
+  close(): Promise<void>;
 }
 
 /** Makes a cluster, whose nodes take these faults, or connects to that of --connect. @throws ConcordError */
-export async function openTarget(options: GlobalOptions, faults: FaultsTaken): Promise<Target> {
+export async function openBenchTarget(options: GlobalOptions, faults: FaultsTaken): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
-  const terminal = terminalOf({ ...options, temp, follow: true }, faults);
+  const handle = terminalOf({ ...options, temp, follow: true }, faults);
   try {
-    const cluster = await terminal.context.cluster();
-    const keeper = await terminal.context.keeper();
-    if (keeper === null) await allThere(cluster);
-    else await settled(cluster, keeper.nodes.length);
+    const cluster = await handle.context.cluster();
+    const supervisor = await handle.context.keeper();
+    if (supervisor === null) await waitForConnections(cluster);
+    else await waitUntilSettled(cluster, supervisor.nodes.length);
     return {
       cluster,
-      keeper,
-      ...(keeper === null ? await reachable(cluster) : kept(keeper)),
-      secret: terminal.world.env.network.identity?.trust?.secrets?.map(({ text }) => text).join(' '),
-      leave: () => terminal.leave(),
+      supervisor,
+      ...(supervisor === null ? await listReachableNodes(cluster) : listSupervisedNodes(supervisor)),
+      secret: handle.world.env.network.identity?.trust?.secrets?.map(({ text }) => text).join(' '),
+      close: () => handle.leave(),
     };
   } catch (error) {
-    await terminal.leave();
+    await handle.leave();
     throw error;
   }
 }
 
 /** All nodes of a cluster made for the bench, also one whose connection is lost at the moment: the machine may be busy. */
-function kept({ nodes }: Pick<Keeper, 'nodes'>): Pick<Target, 'nodes' | 'pids'> {
+function listSupervisedNodes({ nodes }: Pick<Keeper, 'nodes'>): Pick<BenchTarget, 'reachableAddresses' | 'pids'> {
   return {
-    nodes: nodes.map(({ address }) => address),
+    reachableAddresses: nodes.map(({ address }) => address),
     pids: new Map(nodes.flatMap(({ id, pid }) => (pid === null ? [] : [[id, pid]]))),
   };
 }
 
-async function reachable(cluster: Cluster): Promise<Pick<Target, 'nodes' | 'pids'>> {
-  const there = cluster.members.filter((member) => member.connected);
-  const states = await Promise.all(there.map(({ id }) => statusOf(cluster, id)));
-  const local = states.filter((state) => state !== null && isLocal(state)) as NodeState[];
+async function listReachableNodes(cluster: Cluster): Promise<Pick<BenchTarget, 'reachableAddresses' | 'pids'>> {
+  const connected = cluster.members.filter((member) => member.connected);
+  const states = await Promise.all(connected.map(({ id }) => statusOf(cluster, id)));
+  const local = states.filter((state) => state !== null && isLocalNode(state)) as NodeState[];
   return {
-    nodes: there.map(({ address }) => address),
+    reachableAddresses: connected.map(({ address }) => address),
     pids: new Map(local.map(({ node, pid }) => [node, pid])),
   };
 }
@@ -74,20 +74,20 @@ async function reachable(cluster: Cluster): Promise<Pick<Target, 'nodes' | 'pids
  * Waits until so many nodes are there, agree on leaders, are brought up to date, and each leads its share of the shards: what is left of
  * that would go on under load. @throws ConcordError START_FAILED
  */
-export async function settled(cluster: Cluster, count: number): Promise<void> {
+export async function waitUntilSettled(cluster: Cluster, count: number): Promise<void> {
   const isSettled = async () => {
-    const there = cluster.members.filter((member) => member.connected);
-    const states = await Promise.all(there.map(({ id }) => statusOf(cluster, id)));
-    const agree = [COORDINATION_GROUP, cluster.groupOf()].every((group) => agreed(states, group));
-    return states.length === count && agree && spread(states);
+    const connected = cluster.members.filter((member) => member.connected);
+    const states = await Promise.all(connected.map(({ id }) => statusOf(cluster, id)));
+    const isConverged = [COORDINATION_GROUP, cluster.groupOf()].every((group) => hasConverged(states, group));
+    return states.length === count && isConverged && isLeadershipBalanced(states);
   };
-  if (await pollUntil(isSettled, SETTLE_MS_MAX, LOOK_MS)) return;
-  const message = `the ${count} nodes did not form a stable cluster within ${SETTLE_MS_MAX / 1000} s`;
+  if (await pollUntil(isSettled, SETTLE_TIMEOUT_MS, POLL_INTERVAL_MS)) return;
+  const message = `the ${count} nodes did not form a stable cluster within ${SETTLE_TIMEOUT_MS / 1000} s`;
   throw new ConcordError('START_FAILED', message);
 }
 
 /** True when all answer, and those that take part in the group have the same leader in the same term, and have applied the same. */
-export function agreed(states: readonly (Pick<NodeState, 'groups'> | null)[], group: string): boolean {
+export function hasConverged(states: readonly (Pick<NodeState, 'groups'> | null)[], group: string): boolean {
   if (states.includes(null)) return false;
   const views = states.map((state) => state?.groups[group]).filter((view) => view !== undefined);
   const [first] = views;
@@ -105,7 +105,7 @@ export function agreed(states: readonly (Pick<NodeState, 'groups'> | null)[], gr
 }
 
 /** True when leaders are handed over no more. */
-function spread(states: readonly (NodeState | null)[]): boolean {
+function isLeadershipBalanced(states: readonly (NodeState | null)[]): boolean {
   const shardsOf = (state: NodeState | null) =>
     Object.entries(state?.groups ?? {}).filter(([group]) => group !== COORDINATION_GROUP);
   return states.every((state) => {
@@ -117,8 +117,8 @@ function spread(states: readonly (NodeState | null)[]): boolean {
 }
 
 /** Some nodes of somebody else's cluster may be down: it is measured as it is. */
-async function allThere(cluster: Cluster): Promise<void> {
-  const isThere = () =>
+async function waitForConnections(cluster: Cluster): Promise<void> {
+  const isConnected = () =>
     cluster.members.every((member) => member.connected) && cluster.leaderOf(cluster.groupOf()) !== '';
-  await pollUntil(isThere, ANSWER_MS_MAX, LOOK_MS);
+  await pollUntil(isConnected, CONNECT_TIMEOUT_MS, POLL_INTERVAL_MS);
 }

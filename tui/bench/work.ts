@@ -5,25 +5,25 @@ import type { Cluster, QueueSettings } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
 import { delay } from '../control-flow.js';
-import type { StepFigures } from './figures.js';
-import { Histogram } from './histogram.js';
-import { cpuWith } from './proc.js';
-import { type Measured, measureSteps, WARM_UP_MS } from './steps.js';
-import type { Target } from './target.js';
+import type { BenchStepResult } from './figures.js';
+import { LatencyHistogram } from './histogram.js';
+import { readCombinedCpu } from './proc.js';
+import { measureSteps, type StepMeasurement, WARM_UP_MS } from './steps.js';
+import type { BenchTarget } from './target.js';
 
 const QUEUE = 'bench';
 /** In the same shard: what stands in braces says where a queue is. */
-const BESIDE = `{${QUEUE}} beside`;
+const BASELINE_QUEUE = `{${QUEUE}} beside`;
 /** Messages that a worker has in hand at once. */
-const IN_HAND = 64;
+const WORKER_CONCURRENCY = 64;
 /** For each second: more than a worker gets done. */
-const MESSAGES_PER_S = 80_000;
+const PREFILL_PER_S = 80_000;
 const MESSAGES_MAX = 500_000;
 const BYTES_MAX = 512 << 20;
 /** Nodes that have just been filled have yet to compile what workers need, ms. */
 const WORK_WARM_UP_MS = 3 * WARM_UP_MS;
 /** What a queue can be told besides, and what a worker finds then. Queues that are told nothing come first: what others beside them use costs them nothing. */
-const MANNERS: readonly {
+const VARIANTS: readonly {
   readonly what: string;
   readonly settings: Partial<QueueSettings>;
   readonly result?: object;
@@ -33,29 +33,32 @@ const MANNERS: readonly {
   { what: 'the same, results kept', settings: { keep_ms: 600_000 }, result: { path: 'thumb/a.png' } },
   { what: 'the same, with limits', settings: { concurrency: 10_000, rate: 100_000 } },
 ];
-const NO_MANNER = { keep_ms: 0, rate: 0, concurrency: 0 };
+const DEFAULT_SETTINGS = { keep_ms: 0, rate: 0, concurrency: 0 };
 /** After a message, until its worker waits for the next one, ms. */
-const PAUSE_MS = 3;
+const IDLE_PAUSE_MS = 3;
 
 /** Measures each for so many seconds; `tell` hears the figures of one after the other. An aborted signal ends it early. @throws ConcordError */
 export async function benchWork(
-  { nodes, secret, pids }: Pick<Target, 'nodes' | 'secret' | 'pids'>,
+  { reachableAddresses, secret, pids }: Pick<BenchTarget, 'reachableAddresses' | 'secret' | 'pids'>,
   { size, seconds }: { readonly size: number; readonly seconds: number },
   signal: AbortSignal,
-  tell: (figures: StepFigures) => void,
+  onResult: (figures: BenchStepResult) => void,
 ): Promise<void> {
-  const shown = secret === undefined ? {} : { secret };
-  const clients = await Promise.all([connect({ nodes, ...shown }), connect({ nodes, ...shown })]);
+  const credentials = secret === undefined ? {} : { secret };
+  const clients = await Promise.all([
+    connect({ nodes: reachableAddresses, ...credentials }),
+    connect({ nodes: reachableAddresses, ...credentials }),
+  ]);
   const [producer, worker] = clients;
   const value = Buffer.alloc(size, 'x');
   const ms = seconds * 1000;
   const queue = producer.queue(QUEUE);
-  const wanted = Math.min(
+  const messageCount = Math.min(
     MESSAGES_MAX,
     BYTES_MAX / Math.max(1, size),
-    (WORK_WARM_UP_MS / 1000 + seconds) * MESSAGES_PER_S,
+    (WORK_WARM_UP_MS / 1000 + seconds) * PREFILL_PER_S,
   );
-  let beside: Measured | undefined;
+  let baseline: StepMeasurement | undefined;
   try {
     if ((await queue.size()) > 0)
       throw new ConcordError(
@@ -65,111 +68,116 @@ export async function benchWork(
     await measureSteps(
       { bench: 'work', size },
       [
-        ...MANNERS.map(({ what, settings, result }) => async () => {
-          await fill(producer, value, wanted - (await queue.size()));
-          await queue.settings({ ...NO_MANNER, ...settings });
-          return { what, ...(await worked(worker, wanted, ms, result, pids)) };
+        ...VARIANTS.map(({ what, settings, result }) => async () => {
+          await fill(producer, value, messageCount - (await queue.size()));
+          await queue.settings({ ...DEFAULT_SETTINGS, ...settings });
+          return { what, ...(await measureWorker(worker, messageCount, ms, result, pids)) };
         }),
         async () => {
-          await emptied(producer, QUEUE);
-          await queue.settings(NO_MANNER);
-          const [given, enqueued] = await handedOver(producer, worker, value, ms);
-          beside = enqueued;
-          return given;
+          await purgeQueue(producer, QUEUE);
+          await queue.settings(DEFAULT_SETTINGS);
+          const [delivered, enqueued] = await measureDelivery(producer, worker, value, ms);
+          baseline = enqueued;
+          return delivered;
         },
         // Measured in turns with them: after a pause an enqueue takes longer as well.
-        async () => beside as Measured,
+        async () => baseline as StepMeasurement,
       ],
       signal,
-      tell,
+      onResult,
     );
   } finally {
-    for (const name of [QUEUE, BESIDE]) await emptied(producer, name).catch(() => {});
-    await queue.settings(NO_MANNER).catch(() => {});
+    for (const name of [QUEUE, BASELINE_QUEUE]) await purgeQueue(producer, name).catch(() => {});
+    await queue.settings(DEFAULT_SETTINGS).catch(() => {});
     await Promise.all(clients.map((client) => client.close()));
   }
 }
 
 async function fill(client: Cluster, value: Buffer, count: number): Promise<void> {
-  const many = QUEUE_SERVICE.limits.messages_per_command_max.value;
-  const batch = new Array<Buffer>(Math.max(1, Math.min(many, Math.floor(500_000 / Math.max(1, value.length))))).fill(
-    value,
-  );
+  const batchMax = QUEUE_SERVICE.limits.messages_per_command_max.value;
+  const batch = new Array<Buffer>(
+    Math.max(1, Math.min(batchMax, Math.floor(500_000 / Math.max(1, value.length)))),
+  ).fill(value);
   for (let done = 0; done < count; done += batch.length) await client.queue(QUEUE).produceMany(batch);
 }
 
-async function emptied(client: Cluster, queue: string): Promise<void> {
-  for (let left = 1; left > 0; )
-    [, left] = (await client.command('queue.purge', [''], { queue })).value as [number, number];
+async function purgeQueue(client: Cluster, queue: string): Promise<void> {
+  for (let remaining = 1; remaining > 0; )
+    [, remaining] = (await client.command('queue.purge', [''], { queue })).value as [number, number];
 }
 
 /** A worker does nothing but return, with so many messages in hand, until the time is over or all are done. */
-async function worked(
+async function measureWorker(
   client: Cluster,
   messages: number,
   ms: number,
   result: object | undefined,
-  pids: Target['pids'],
-): Promise<Omit<Measured, 'what'>> {
+  pids: BenchTarget['pids'],
+): Promise<Omit<StepMeasurement, 'what'>> {
   const stop = new AbortController();
   let done = 0;
   const onProgress = (progress: { readonly done: number }) => {
     done = progress.done;
     if (done >= messages) stop.abort();
   };
-  const working = client.queue(QUEUE).work(() => result, { concurrency: IN_HAND, signal: stop.signal, onProgress });
+  const working = client
+    .queue(QUEUE)
+    .work(() => result, { concurrency: WORKER_CONCURRENCY, signal: stop.signal, onProgress });
   await Promise.race([sleep(WORK_WARM_UP_MS), working]);
-  const [before, began, cpu] = [done, performance.now(), cpuWith(pids.values())];
+  const [before, began, cpuBefore] = [done, performance.now(), readCombinedCpu(pids.values())];
   await Promise.race([delay(ms, stop.signal), working]);
-  const [count, took, cpuAfter] = [done - before, performance.now() - began, cpuWith(pids.values())];
-  const cpu_us = cpu === null || cpuAfter === null ? null : cpuAfter - cpu;
+  const [count, elapsed, cpuAfter] = [done - before, performance.now() - began, readCombinedCpu(pids.values())];
+  const cpu_us = cpuBefore === null || cpuAfter === null ? null : cpuAfter - cpuBefore;
   stop.abort();
   await working;
-  return { in_flight: IN_HAND, latencies: null, count, ms: took, cpu_us };
+  return { in_flight: WORKER_CONCURRENCY, latencies: null, count, ms: elapsed, cpu_us };
 }
 
 /** From the produce of a message to the worker that waits for it, one message at a time; and in turns with them, enqueues for which nobody waits. */
-async function handedOver(
+async function measureDelivery(
   producer: Cluster,
   worker: Cluster,
   value: Buffer,
   ms: number,
-): Promise<readonly [given: Measured, enqueued: Measured]> {
-  const latencies = { given: new Histogram(), enqueued: new Histogram() };
+): Promise<readonly [delivered: StepMeasurement, enqueued: StepMeasurement]> {
+  const latencies = { delivered: new LatencyHistogram(), enqueued: new LatencyHistogram() };
   const stop = new AbortController();
-  let came = () => {};
-  const working = worker.queue(QUEUE).work(() => came(), { signal: stop.signal });
+  let onDelivery = () => {};
+  const working = worker.queue(QUEUE).work(() => onDelivery(), { signal: stop.signal });
   const began = performance.now();
   /** For a call that begins now: records how long it took, once there is no more to compile. */
-  const timer = (histogram: Histogram) => {
-    const since = performance.now();
+  const startTimer = (histogram: LatencyHistogram) => {
+    const started = performance.now();
     return () => {
-      if (since > began + WARM_UP_MS) histogram.record(performance.now() - since);
+      if (started > began + WARM_UP_MS) histogram.record(performance.now() - started);
     };
   };
   while (performance.now() < began + WARM_UP_MS + ms) {
-    await sleep(PAUSE_MS);
-    const isGiven = timer(latencies.given);
-    const given = new Promise<void>((resolve) => {
-      came = () => {
-        isGiven();
+    await sleep(IDLE_PAUSE_MS);
+    const recordDelivery = startTimer(latencies.delivered);
+    const delivered = new Promise<void>((resolve) => {
+      onDelivery = () => {
+        recordDelivery();
         resolve();
       };
     });
-    await Promise.all([producer.queue(QUEUE).produce(value), given]);
-    await sleep(PAUSE_MS);
-    const isEnqueued = timer(latencies.enqueued);
-    await producer.queue(BESIDE).enqueue(value);
-    isEnqueued();
+    await Promise.all([producer.queue(QUEUE).produce(value), delivered]);
+    await sleep(IDLE_PAUSE_MS);
+    const recordEnqueue = startTimer(latencies.enqueued);
+    await producer.queue(BASELINE_QUEUE).enqueue(value);
+    recordEnqueue();
   }
   stop.abort();
   await working;
-  const measured = (what: string, histogram: Histogram) => ({
+  const toMeasurement = (what: string, histogram: LatencyHistogram) => ({
     what,
     in_flight: 1,
     latencies: histogram,
     count: histogram.count,
     ms,
   });
-  return [measured('to a worker that waits', latencies.given), measured('enqueues, beside it', latencies.enqueued)];
+  return [
+    toMeasurement('to a worker that waits', latencies.delivered),
+    toMeasurement('enqueues, beside it', latencies.enqueued),
+  ];
 }

@@ -3,7 +3,7 @@ import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { createRunCommand } from '../batch/options.js';
-import { BENCH_DESCRIPTION, type BenchKind, benchCommands } from '../bench/options.js';
+import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../bench/options.js';
 import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
 import { help } from '../grammar/help.js';
 import { commandIn, lineOf } from '../grammar/parse.js';
@@ -181,7 +181,7 @@ export function createProgram(
   const replay = subcommand('replay', 'play back a recording made by `save` or by a drill');
   add(replay.argument('<file>', 'the recording file'), ([file = ''], options) => actions.replay(file, options), false);
   const bench = new Command('bench').description(BENCH_DESCRIPTION).copyInheritedSettings(program).helpCommand(false);
-  for (const [kind, command] of benchCommands())
+  for (const [kind, command] of createBenchCommands())
     add(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
   add(createRunCommand(), (files, options) => actions.batch(files, options), false);

@@ -4,7 +4,7 @@
  */
 
 /** What a client says first. */
-export const GREETING = Buffer.from('AMQP\0\0\x09\x01', 'latin1');
+export const PROTOCOL_HEADER = Buffer.from('AMQP\0\0\x09\x01', 'latin1');
 
 /** Methods: the number of their class, then their own. */
 export const METHODS = {
@@ -25,92 +25,92 @@ export const METHODS = {
 } as const;
 
 /** Bytes of a frame, at most: what RabbitMQ proposes by default. */
-export const FRAME_MAX = 131_072;
+export const FRAME_BYTES_MAX = 131_072;
 
-const METHOD = 1;
-const HEADER = 2;
-const BODY = 3;
-const END = 0xce;
+const METHOD_FRAME = 1;
+const HEADER_FRAME = 2;
+const BODY_FRAME = 3;
+const FRAME_END = 0xce;
 /** Type, channel and length stand before what is in a frame. */
-const HEAD_BYTES = 7;
-const BASIC = 60;
+const FRAME_HEADER_BYTES = 7;
+const BASIC_CLASS_ID = 60;
 /** The only property of a message that is given, and its value: to be kept on disk. */
 const DELIVERY_MODE = 1 << 12;
 const PERSISTENT = 2;
 
 /** A method that is called, in its frame. */
-export function called(channel: number, method: number, ...fields: readonly Buffer[]): Buffer {
-  return framed(METHOD, channel, [long(method), ...fields]);
+export function encodeMethod(channel: number, method: number, ...fields: readonly Buffer[]): Buffer {
+  return encodeFrame(METHOD_FRAME, channel, [uint32(method), ...fields]);
 }
 
 /** A persistent message for a queue, in as many frames as it takes. */
-export function published(channel: number, queue: string, message: Buffer): Buffer {
+export function encodePersistentPublish(channel: number, queue: string, message: Buffer): Buffer {
   const frames = [
     // By the exchange without a name, which has a way to each queue. It need not come back when there is none.
-    called(channel, METHODS.basicPublish, short(0), name(''), name(queue), octet(0)),
-    framed(HEADER, channel, [
-      ...[short(BASIC), short(0), long(0), long(message.length)],
-      ...[short(DELIVERY_MODE), octet(PERSISTENT)],
+    encodeMethod(channel, METHODS.basicPublish, uint16(0), shortString(''), shortString(queue), uint8(0)),
+    encodeFrame(HEADER_FRAME, channel, [
+      ...[uint16(BASIC_CLASS_ID), uint16(0), uint32(0), uint32(message.length)],
+      ...[uint16(DELIVERY_MODE), uint8(PERSISTENT)],
     ]),
   ];
-  const part = FRAME_MAX - HEAD_BYTES - 1;
-  for (let at = 0; at < message.length; at += part)
-    frames.push(framed(BODY, channel, [message.subarray(at, at + part)]));
+  const payloadMax = FRAME_BYTES_MAX - FRAME_HEADER_BYTES - 1;
+  for (let offset = 0; offset < message.length; offset += payloadMax)
+    frames.push(encodeFrame(BODY_FRAME, channel, [message.subarray(offset, offset + payloadMax)]));
   return Buffer.concat(frames);
 }
 
 /** Takes the methods out of what has come, each with the fields behind it. Returns the rest: a frame that is not complete. */
-export function methodsIn(received: Buffer, take: (method: number, fields: Buffer) => void): Buffer {
-  let at = 0;
-  while (received.length >= at + HEAD_BYTES) {
-    const from = at + HEAD_BYTES;
-    const end = from + received.readUInt32BE(at + 3);
+export function decodeMethods(received: Buffer, onMethod: (method: number, fields: Buffer) => void): Buffer {
+  let offset = 0;
+  while (received.length >= offset + FRAME_HEADER_BYTES) {
+    const from = offset + FRAME_HEADER_BYTES;
+    const end = from + received.readUInt32BE(offset + 3);
     if (received.length <= end) break;
-    if (received[at] === METHOD) take(received.readUInt32BE(from), received.subarray(from + 4, end));
-    at = end + 1;
+    if (received[offset] === METHOD_FRAME) onMethod(received.readUInt32BE(from), received.subarray(from + 4, end));
+    offset = end + 1;
   }
-  return received.subarray(at);
+  return received.subarray(offset);
 }
 
-export function octet(value: number): Buffer {
+export function uint8(value: number): Buffer {
   return Buffer.from([value]);
 }
 
-export function short(value: number): Buffer {
-  const made = Buffer.alloc(2);
-  made.writeUInt16BE(value);
-  return made;
+export function uint16(value: number): Buffer {
+  const buffer = Buffer.alloc(2);
+  buffer.writeUInt16BE(value);
+  return buffer;
 }
 
-export function long(value: number): Buffer {
-  const made = Buffer.alloc(4);
-  made.writeUInt32BE(value);
-  return made;
+export function uint32(value: number): Buffer {
+  const buffer = Buffer.alloc(4);
+  buffer.writeUInt32BE(value);
+  return buffer;
 }
 
 /** A text of up to 255 bytes. */
-export function name(value: string): Buffer {
-  return Buffer.concat([octet(value.length), Buffer.from(value)]);
+export function shortString(value: string): Buffer {
+  return Buffer.concat([uint8(value.length), Buffer.from(value)]);
 }
 
 /** A text of any length, or what else has its length before it. */
-export function text(value: string | Buffer): Buffer {
+export function longString(value: string | Buffer): Buffer {
   const content = Buffer.from(value);
-  return Buffer.concat([long(content.length), content]);
+  return Buffer.concat([uint32(content.length), content]);
 }
 
 /** A table of texts, of what is true or false, and of further tables. */
-export function table(fields: Readonly<Record<string, string | boolean | Buffer>>): Buffer {
-  const one = ([key, value]: readonly [string, string | boolean | Buffer]) => {
-    if (typeof value === 'boolean') return [name(key), Buffer.from('t'), octet(value ? 1 : 0)];
+export function fieldTable(fields: Readonly<Record<string, string | boolean | Buffer>>): Buffer {
+  const encodeField = ([key, value]: readonly [string, string | boolean | Buffer]) => {
+    if (typeof value === 'boolean') return [shortString(key), Buffer.from('t'), uint8(value ? 1 : 0)];
     return typeof value === 'string'
-      ? [name(key), Buffer.from('S'), text(value)]
-      : [name(key), Buffer.from('F'), value];
+      ? [shortString(key), Buffer.from('S'), longString(value)]
+      : [shortString(key), Buffer.from('F'), value];
   };
-  return text(Buffer.concat(Object.entries(fields).flatMap(one)));
+  return longString(Buffer.concat(Object.entries(fields).flatMap(encodeField)));
 }
 
-function framed(type: number, channel: number, fields: readonly Buffer[]): Buffer {
+function encodeFrame(type: number, channel: number, fields: readonly Buffer[]): Buffer {
   const content = Buffer.concat(fields);
-  return Buffer.concat([octet(type), short(channel), text(content), octet(END)]);
+  return Buffer.concat([uint8(type), uint16(channel), longString(content), uint8(FRAME_END)]);
 }

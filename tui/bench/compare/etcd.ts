@@ -3,37 +3,37 @@
  * translate into the same. https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md
  */
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2';
-import { leaderOf, lost, refusal, type Writer } from './writer.js';
+import { connectionError, findServerLeader, type ServerWriter, writeRejectedError } from './writer.js';
 
 const NAME = 'etcd';
-const PUT = {
+const PUT_HEADERS = {
   [constants.HTTP2_HEADER_METHOD]: 'POST',
   [constants.HTTP2_HEADER_PATH]: '/etcdserverpb.KV/Put',
   [constants.HTTP2_HEADER_CONTENT_TYPE]: 'application/grpc',
   [constants.HTTP2_HEADER_TE]: 'trailers',
 };
 /** Fields of a PutRequest: their number and `bytes` as their type. */
-const KEY = (1 << 3) | 2;
-const VALUE = (2 << 3) | 2;
+const KEY_TAG = (1 << 3) | 2;
+const VALUE_TAG = (2 << 3) | 2;
 
 /** The node that leads, of which it tells in its metrics. @throws ConcordError UNREACHABLE */
-export function leaderOfEtcd(addresses: readonly string[]): Promise<string> {
-  return leaderOf(NAME, addresses, async (address, signal) => {
+export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
+  return findServerLeader(NAME, addresses, async (address, signal) => {
     const metrics = await fetch(`http://${address}/metrics`, { signal });
     return /^etcd_server_is_leader 1$/m.test(await metrics.text());
   });
 }
 
 /** Connects to a node. @throws ConcordError UNREACHABLE */
-export function connectEtcd(address: string, size: number): Promise<Writer> {
+export function connectEtcd(address: string, size: number): Promise<ServerWriter> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://${address}`);
-    session.on('error', (error) => reject(lost(NAME, address, error.message)));
+    session.on('error', (error) => reject(connectionError(NAME, address, error.message)));
     session.once('connect', () => resolve(new EtcdWriter(session, address, size)));
   });
 }
 
-class EtcdWriter implements Writer {
+class EtcdWriter implements ServerWriter {
   readonly #session: ClientHttp2Session;
   readonly #address: string;
   readonly #value: Buffer;
@@ -41,26 +41,29 @@ class EtcdWriter implements Writer {
   constructor(session: ClientHttp2Session, address: string, size: number) {
     this.#session = session;
     this.#address = address;
-    this.#value = Buffer.concat([head(VALUE, size), Buffer.alloc(size, 'x')]);
+    this.#value = Buffer.concat([encodeFieldHeader(VALUE_TAG, size), Buffer.alloc(size, 'x')]);
   }
 
   write(key: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#session.destroyed || this.#session.closed) throw lost(NAME, this.#address);
-      const stream = this.#session.request(PUT);
-      const heard = (headers: IncomingHttpHeaders) => {
+      if (this.#session.destroyed || this.#session.closed) throw connectionError(NAME, this.#address);
+      const stream = this.#session.request(PUT_HEADERS);
+      const onHeaders = (headers: IncomingHttpHeaders) => {
         const status = headers['grpc-status'];
         if (status === '0') resolve();
-        else if (status !== undefined) reject(refusal(NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
+        else if (status !== undefined)
+          reject(writeRejectedError(NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
       };
       // Without a message in the answer, its only headers are the trailers.
-      stream.on('response', heard);
-      stream.on('trailers', heard);
-      stream.on('error', (error) => reject(lost(NAME, this.#address, error.message)));
+      stream.on('response', onHeaders);
+      stream.on('trailers', onHeaders);
+      stream.on('error', (error) => reject(connectionError(NAME, this.#address, error.message)));
       // Does nothing after an answer.
-      stream.on('close', () => reject(lost(NAME, this.#address)));
+      stream.on('close', () => reject(connectionError(NAME, this.#address)));
       stream.resume();
-      stream.end(framed(Buffer.concat([head(KEY, key.length), Buffer.from(key), this.#value])));
+      stream.end(
+        encodeGrpcFrame(Buffer.concat([encodeFieldHeader(KEY_TAG, key.length), Buffer.from(key), this.#value])),
+      );
     });
   }
 
@@ -70,16 +73,16 @@ class EtcdWriter implements Writer {
 }
 
 /** A message as gRPC sends it: not compressed, and its length. */
-function framed(message: Buffer): Buffer {
-  const start = Buffer.alloc(5);
-  start.writeUInt32BE(message.length, 1);
-  return Buffer.concat([start, message]);
+function encodeGrpcFrame(message: Buffer): Buffer {
+  const prefix = Buffer.alloc(5);
+  prefix.writeUInt32BE(message.length, 1);
+  return Buffer.concat([prefix, message]);
 }
 
 /** What stands before the bytes of a field in protobuf: its number and type, and how many they are, seven bits a byte. */
-function head(field: number, length: number): Buffer {
-  const bytes = [field];
-  let left = length;
-  for (; left > 127; left >>>= 7) bytes.push((left & 127) | 128);
-  return Buffer.from([...bytes, left]);
+function encodeFieldHeader(tag: number, length: number): Buffer {
+  const bytes = [tag];
+  let remaining = length;
+  for (; remaining > 127; remaining >>>= 7) bytes.push((remaining & 127) | 128);
+  return Buffer.from([...bytes, remaining]);
 }

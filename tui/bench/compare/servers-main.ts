@@ -3,25 +3,27 @@
  * and their folder goes in whatever way the bench ends: the channel between the two closes even when the bench is killed.
  */
 import { spoken } from '../../cluster/talk.js';
-import type { FromServers, ToServers } from './held-servers.js';
+import type { ServerHostRequest, ServerHostResponse } from './held-servers.js';
 import { ServerProcesses } from './processes.js';
 import { OTHER_SERVERS } from './servers.js';
 
 const processes = new ServerProcesses();
 
-process.on('message', ({ start }: ToServers) => {
-  run(start).then(say, (error: unknown) => say({ type: 'failed', error: spoken(error) }));
+process.on('message', ({ start }: ServerHostRequest) => {
+  startRequested(start).then(send, (error: unknown) => send({ type: 'failed', error: spoken(error) }));
 });
-const end = () => void processes.end().then(() => process.exit(0));
-for (const event of ['disconnect', 'SIGTERM', 'SIGINT', 'SIGHUP']) process.once(event, end);
+const shutDown = () => void processes.stopAndDeleteData().then(() => process.exit(0));
+for (const event of ['disconnect', 'SIGTERM', 'SIGINT', 'SIGHUP']) process.once(event, shutDown);
 
-async function run(ids: ToServers['start']): Promise<FromServers> {
-  const wanted = OTHER_SERVERS.filter(({ id }) => ids.includes(id));
-  const running = await Promise.all(wanted.map(async (server) => [server.id, await processes.start(server)] as const));
+async function startRequested(ids: ServerHostRequest['start']): Promise<ServerHostResponse> {
+  const requested = OTHER_SERVERS.filter(({ id }) => ids.includes(id));
+  const running = await Promise.all(
+    requested.map(async (server) => [server.id, await processes.start(server)] as const),
+  );
   return { type: 'running', servers: Object.fromEntries(running) };
 }
 
-function say(message: FromServers): void {
+function send(message: ServerHostResponse): void {
   // Whoever has gone hears nothing.
   if (process.connected) process.send?.(message, undefined, {}, () => {});
 }

@@ -6,30 +6,30 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { Deferred } from '../../control-flow.js';
 
 /** A connection that writes the same value again and again. Several writes may be under way. */
-export interface Writer {
+export interface ServerWriter {
   /** Writes it under this key, of plain letters. Resolves when the server has acknowledged it. @throws ConcordError */
   write(key: string): Promise<void>;
   /** Makes a key, where a server writes only what there is. @throws ConcordError */
-  make?(key: string): Promise<void>;
+  createKey?(key: string): Promise<void>;
   /** Takes out all that was written, where a server keeps every write beside the others. @throws ConcordError */
-  empty?(): Promise<void>;
+  purge?(): Promise<void>;
   /** Removes what the writes went to, where that is more than keys. @throws ConcordError */
-  leave?(): Promise<void>;
+  cleanUp?(): Promise<void>;
   close(): void;
 }
 
 /** Connects to a server. @throws ConcordError UNREACHABLE */
-export function connected(name: string, address: string): Promise<Socket> {
+export function connectToServer(name: string, address: string): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connect(parseAddress(address));
     socket.setNoDelay(true);
-    socket.once('error', (error) => reject(lost(name, address, error.message)));
+    socket.once('error', (error) => reject(connectionError(name, address, error.message)));
     socket.once('connect', () => resolve(socket));
   });
 }
 
 /** Sends what is written in one turn together. */
-export function writeTogether(socket: Socket, bytes: Buffer): void {
+export function writeCoalesced(socket: Socket, bytes: Buffer): void {
   if (socket.writableCorked === 0) {
     socket.cork();
     process.nextTick(() => socket.uncork());
@@ -38,55 +38,55 @@ export function writeTogether(socket: Socket, bytes: Buffer): void {
 }
 
 /** The server cannot be reached, or the connection to it was lost. */
-export function lost(name: string, address: string, why = 'the connection was closed'): ConcordError {
-  return new ConcordError('UNREACHABLE', `${name} at ${address}: ${why}`);
+export function connectionError(name: string, address: string, reason = 'the connection was closed'): ConcordError {
+  return new ConcordError('UNREACHABLE', `${name} at ${address}: ${reason}`);
 }
 
 /** The server has answered, and not done the write. */
-export function refusal(name: string, answer: string): ConcordError {
-  return new ConcordError('INVALID', `${name} rejected a write: ${answer}`);
+export function writeRejectedError(name: string, response: string): ConcordError {
+  return new ConcordError('INVALID', `${name} rejected a write: ${response}`);
 }
 
-const ELECTION_MS_MAX = 30_000;
-const ANSWER_MS_MAX = 5000;
-const LOOK_MS = 50;
+const ELECTION_TIMEOUT_MS = 30_000;
+const PROBE_TIMEOUT_MS = 5000;
+const POLL_INTERVAL_MS = 50;
 
 /** The node that leads: the others would only pass writes on to it. A look that fails counts as no. @throws ConcordError UNREACHABLE */
-export async function leaderOf(
+export async function findServerLeader(
   name: string,
   addresses: readonly string[],
   isLeader: (address: string, signal: AbortSignal) => Promise<boolean>,
 ): Promise<string> {
-  const end = performance.now() + ELECTION_MS_MAX;
-  while (performance.now() < end) {
-    const look = (address: string) => isLeader(address, AbortSignal.timeout(ANSWER_MS_MAX)).catch(() => false);
-    const leads = await Promise.all(addresses.map(look));
+  const deadline = performance.now() + ELECTION_TIMEOUT_MS;
+  while (performance.now() < deadline) {
+    const probe = (address: string) => isLeader(address, AbortSignal.timeout(PROBE_TIMEOUT_MS)).catch(() => false);
+    const leads = await Promise.all(addresses.map(probe));
     const leader = addresses.find((_, i) => leads[i]);
     if (leader !== undefined) return leader;
-    await sleep(LOOK_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
-  throw lost(name, addresses.join(', '), `no leader was elected within ${ELECTION_MS_MAX / 1000} s`);
+  throw connectionError(name, addresses.join(', '), `no leader was elected within ${ELECTION_TIMEOUT_MS / 1000} s`);
 }
 
 /** Pending requests of a server that responds in order (Redis, ZooKeeper). They fail when the connection closes. */
-export class Unanswered {
-  readonly #waiting: Pick<Deferred, 'resolve' | 'reject'>[] = [];
+export class OrderedRequests {
+  readonly #pending: Pick<Deferred, 'resolve' | 'reject'>[] = [];
 
   constructor(socket: Socket, name: string, address: string) {
     socket.on('close', () => {
-      for (const { reject } of this.#waiting.splice(0)) reject(lost(name, address));
+      for (const { reject } of this.#pending.splice(0)) reject(connectionError(name, address));
     });
   }
 
   /** Resolves with the answer to the request that is sent now. */
   add(): Promise<void> {
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    return new Promise((resolve, reject) => this.#pending.push({ resolve, reject }));
   }
 
   /** The next answer has come; `refused`: it is no acknowledgement. */
-  next(refused: ConcordError | null): void {
-    const waiting = this.#waiting.shift();
-    if (refused === null) waiting?.resolve();
-    else waiting?.reject(refused);
+  settleNext(error: ConcordError | null): void {
+    const pending = this.#pending.shift();
+    if (error === null) pending?.resolve();
+    else pending?.reject(error);
   }
 }

@@ -5,8 +5,16 @@
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { parseAddress } from '../../../protocol/address.js';
-import { ZOOKEEPER_SESSION_MS } from './servers.js';
-import { connected, leaderOf, lost, refusal, Unanswered, type Writer, writeTogether } from './writer.js';
+import { ZOOKEEPER_SESSION_TIMEOUT_MS } from './servers.js';
+import {
+  connectionError,
+  connectToServer,
+  findServerLeader,
+  OrderedRequests,
+  type ServerWriter,
+  writeCoalesced,
+  writeRejectedError,
+} from './writer.js';
 
 const NAME = 'ZooKeeper';
 const CREATE = 1;
@@ -15,15 +23,15 @@ const OK = 0;
 const NODE_EXISTS = -110;
 const PASSWORD_BYTES = 16;
 /** Everybody may do everything. */
-const OPEN_ACL = Buffer.concat([int(1), int(31), bytes('world'), bytes('anyone')]);
-const ANY_VERSION = int(-1);
-const PERSISTENT = int(0);
+const OPEN_ACL = Buffer.concat([int32(1), int32(31), lengthPrefixed('world'), lengthPrefixed('anyone')]);
+const ANY_VERSION = int32(-1);
+const PERSISTENT = int32(0);
 /** Where the outcome stands in an answer, behind the number of the request and that of the transaction. */
-const OUTCOME_AT = 12;
+const ERROR_CODE_OFFSET = 12;
 
 /** The node that leads, which it says when it is asked `srvr`. @throws ConcordError UNREACHABLE */
-export function leaderOfZookeeper(addresses: readonly string[]): Promise<string> {
-  return leaderOf(NAME, addresses, async (address, signal) => {
+export function findZookeeperLeader(addresses: readonly string[]): Promise<string> {
+  return findServerLeader(NAME, addresses, async (address, signal) => {
     const socket = connect({ ...parseAddress(address), signal });
     socket.write('srvr');
     return /^Mode: leader$/m.test(await text(socket));
@@ -31,87 +39,87 @@ export function leaderOfZookeeper(addresses: readonly string[]): Promise<string>
 }
 
 /** Opens a session on a node. @throws ConcordError UNREACHABLE */
-export async function connectZookeeper(address: string, size: number): Promise<Writer> {
-  const writer = new ZookeeperWriter(await connected(NAME, address), address, size);
+export async function connectZookeeper(address: string, size: number): Promise<ServerWriter> {
+  const writer = new ZookeeperWriter(await connectToServer(NAME, address), address, size);
   await writer.open();
   return writer;
 }
 
-class ZookeeperWriter implements Writer {
+class ZookeeperWriter implements ServerWriter {
   readonly #socket: Socket;
   readonly #address: string;
   readonly #value: Buffer;
-  readonly #unanswered: Unanswered;
+  readonly #pending: OrderedRequests;
   #isOpen = false;
-  #requests = 0;
+  #lastRequestId = 0;
   /** What has come of answers that are not complete. */
-  #rest: Buffer = Buffer.alloc(0);
+  #partialFrame: Buffer = Buffer.alloc(0);
 
   constructor(socket: Socket, address: string, size: number) {
     this.#socket = socket;
     this.#address = address;
-    this.#value = bytes('x'.repeat(size));
-    socket.on('data', (chunk: Buffer) => this.#received(chunk));
-    this.#unanswered = new Unanswered(socket, NAME, address);
+    this.#value = lengthPrefixed('x'.repeat(size));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    this.#pending = new OrderedRequests(socket, NAME, address);
   }
 
   /** Asks for a new session: without a number, a password or anything seen before. */
   open(): Promise<void> {
-    const nothing = Buffer.alloc(8);
-    const password = bytes('\0'.repeat(PASSWORD_BYTES));
-    return this.#send([int(0), nothing, int(ZOOKEEPER_SESSION_MS), nothing, password]);
+    const zeroId = Buffer.alloc(8);
+    const password = lengthPrefixed('\0'.repeat(PASSWORD_BYTES));
+    return this.#send([int32(0), zeroId, int32(ZOOKEEPER_SESSION_TIMEOUT_MS), zeroId, password]);
   }
 
-  make(key: string): Promise<void> {
-    return this.#ask(CREATE, [bytes(`/${key}`), bytes(''), OPEN_ACL, PERSISTENT]);
+  createKey(key: string): Promise<void> {
+    return this.#request(CREATE, [lengthPrefixed(`/${key}`), lengthPrefixed(''), OPEN_ACL, PERSISTENT]);
   }
 
   write(key: string): Promise<void> {
-    return this.#ask(SET_DATA, [bytes(`/${key}`), this.#value, ANY_VERSION]);
+    return this.#request(SET_DATA, [lengthPrefixed(`/${key}`), this.#value, ANY_VERSION]);
   }
 
   close(): void {
     this.#socket.destroy();
   }
 
-  #ask(type: number, fields: readonly Buffer[]): Promise<void> {
-    this.#requests = (this.#requests + 1) & 0x7fffffff;
-    return this.#send([int(this.#requests), int(type), ...fields]);
+  #request(type: number, fields: readonly Buffer[]): Promise<void> {
+    this.#lastRequestId = (this.#lastRequestId + 1) & 0x7fffffff;
+    return this.#send([int32(this.#lastRequestId), int32(type), ...fields]);
   }
 
   #send(fields: readonly Buffer[]): Promise<void> {
-    if (this.#socket.destroyed) return Promise.reject(lost(NAME, this.#address));
-    writeTogether(this.#socket, bytes(Buffer.concat(fields)));
-    return this.#unanswered.add();
+    if (this.#socket.destroyed) return Promise.reject(connectionError(NAME, this.#address));
+    writeCoalesced(this.#socket, lengthPrefixed(Buffer.concat(fields)));
+    return this.#pending.add();
   }
 
-  #received(chunk: Buffer): void {
-    const all = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
-    let at = 0;
-    while (all.length >= at + 4 && all.length >= at + 4 + all.readInt32BE(at)) {
-      const end = at + 4 + all.readInt32BE(at);
-      this.#answered(all.subarray(at + 4, end));
-      at = end;
+  #onData(chunk: Buffer): void {
+    const all = this.#partialFrame.length === 0 ? chunk : Buffer.concat([this.#partialFrame, chunk]);
+    let offset = 0;
+    while (all.length >= offset + 4 && all.length >= offset + 4 + all.readInt32BE(offset)) {
+      const end = offset + 4 + all.readInt32BE(offset);
+      this.#onResponse(all.subarray(offset + 4, end));
+      offset = end;
     }
-    this.#rest = all.subarray(at);
+    this.#partialFrame = all.subarray(offset);
   }
 
-  #answered(answer: Buffer): void {
+  #onResponse(response: Buffer): void {
     // The first answer is that to the session, and has no outcome: one that is refused is closed.
-    const outcome = this.#isOpen ? answer.readInt32BE(OUTCOME_AT) : OK;
+    const code = this.#isOpen ? response.readInt32BE(ERROR_CODE_OFFSET) : OK;
     this.#isOpen = true;
-    const isDone = outcome === OK || outcome === NODE_EXISTS;
-    this.#unanswered.next(isDone ? null : refusal(NAME, `error ${outcome}`));
+    const isSuccess = code === OK || code === NODE_EXISTS;
+    this.#pending.settleNext(isSuccess ? null : writeRejectedError(NAME, `error ${code}`));
   }
 }
 
-function int(value: number): Buffer {
-  const made = Buffer.alloc(4);
-  made.writeInt32BE(value);
-  return made;
+function int32(value: number): Buffer {
+  const buffer = Buffer.alloc(4);
+  buffer.writeInt32BE(value);
+  return buffer;
 }
 
-function bytes(value: string | Buffer): Buffer {
+function lengthPrefixed(value: string | Buffer): Buffer {
   const content = typeof value === 'string' ? Buffer.from(value) : value;
-  return Buffer.concat([int(content.length), content]);
+  return Buffer.concat([int32(content.length), content]);
 }
