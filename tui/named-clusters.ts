@@ -11,12 +11,12 @@ import { unquotedAddressHint } from '../protocol/setting-text.js';
 import { describeSystemError } from '../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../protocol/text.js';
 import { keyIdOf } from '../protocol/tls/chain.js';
-import { ownHome } from './cluster/user-folder.js';
+import { homeDirectory } from './cluster/user-folder.js';
 import { nearest } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
 
 /** The file of the user who runs this process. XDG says that relative paths are ignored. */
-export function clustersFilePath(home = ownHome(), configHome = process.env['XDG_CONFIG_HOME'] ?? ''): string {
+export function clustersFilePath(home = homeDirectory(), configHome = process.env['XDG_CONFIG_HOME'] ?? ''): string {
   return join(isAbsolute(configHome) ? configHome : join(home, '.config'), 'concord', 'clusters.yaml');
 }
 
@@ -80,7 +80,7 @@ function isSecretFor(secretFile: string, certFile: string): boolean {
 }
 
 function resolveSecretPath(path: string, file: string): string {
-  return path.startsWith('~/') ? join(ownHome(), path.slice(2)) : resolve(dirname(file), path);
+  return path.startsWith('~/') ? join(homeDirectory(), path.slice(2)) : resolve(dirname(file), path);
 }
 
 function isMap(value: unknown): value is Readonly<Record<string, unknown>> {

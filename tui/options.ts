@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
-import type { FaultsTaken } from './cluster/types.js';
+import type { FaultMode } from './cluster/types.js';
 import { waitOf } from './grammar/value.js';
 import type { Login } from './session/login.js';
 
@@ -95,7 +95,7 @@ export function addGlobalOptions(command: Command): Command {
 }
 
 /** The faults that nodes are to take; undefined when the options ask for none. */
-export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldWrites'>): FaultsTaken | undefined {
+export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldWrites'>): FaultMode | undefined {
   if (options.faultsHoldWrites) return 'hold-writes';
   return options.faults ? 'on' : undefined;
 }

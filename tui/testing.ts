@@ -2,8 +2,8 @@
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
-import { attachKeeper } from './cluster/attach.js';
-import { LOCAL_NODES_MAX, type NodeVerb } from './cluster/types.js';
+import { attachOrStartSupervisor } from './cluster/attach.js';
+import { LOCAL_NODES_MAX, type NodeAction } from './cluster/types.js';
 
 /** Options of `startTestCluster()`. */
 export interface TestClusterOptions {
@@ -60,10 +60,10 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   const { nodes = 3, faults = false } = OPTION_NAMES.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
-  const supervisor = await attachKeeper({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
+  const supervisor = await attachOrStartSupervisor({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
   const clients: Cluster[] = [];
-  const nodeAction = (verb: NodeVerb) => async (node: string) => {
-    await supervisor.order(verb, node);
+  const nodeAction = (verb: NodeAction) => async (node: string) => {
+    await supervisor.control(verb, node);
   };
   const addresses = supervisor.nodes.map(({ address }) => address);
   const cluster: TestCluster = {
@@ -82,12 +82,12 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     resume: nodeAction('resume'),
     async close() {
       await Promise.all(clients.splice(0).map((client) => client.close()));
-      await supervisor.leave();
+      await supervisor.detach();
     },
     [Symbol.asyncDispose]: () => cluster.close(),
   };
   try {
-    await Promise.all(cluster.nodes.map((node) => supervisor.order('start', node)));
+    await Promise.all(cluster.nodes.map((node) => supervisor.control('start', node)));
     // The first command is answered when the nodes have met and have a leader.
     const probe = await connect({ nodes: addresses, timeout_ms: BOOTSTRAP_TIMEOUT_MS });
     await probe.queue('first').counts();

@@ -6,7 +6,7 @@ import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
@@ -29,7 +29,7 @@ const tell = (text: string) => void process.stdout.write(`${text}\n`);
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
 const folder = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
-const http = new Map((await freeAddresses(IDS.length)).map((address, i) => [IDS[i] ?? '', address]));
+const http = new Map((await findFreeAddresses(IDS.length)).map((address, i) => [IDS[i] ?? '', address]));
 await using cluster = await TestCluster.make({
   election_ms: null,
   shards: 4,

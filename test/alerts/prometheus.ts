@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { until } from '../integration/until.js';
 
 /** Names of alerts, each once. */
@@ -35,7 +35,7 @@ export class Prometheus implements AsyncDisposable {
 
   /** `folder` has its configuration and the rules. `nodes`: where each answers. */
   static async start(folder: string, nodes: ReadonlyMap<string, string>): Promise<Prometheus> {
-    const [address = ''] = await freeAddresses(1);
+    const [address = ''] = await findFreeAddresses(1);
     writeNodes(folder, nodes);
     const prometheus = new Prometheus(folder, address);
     const isReady = () =>

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { Keeper } from '../../tui/cluster/types.js';
+import type { Supervisor } from '../../tui/cluster/types.js';
 import type { Context } from '../../tui/session/call.js';
 import { execute } from '../../tui/session/execute.js';
 import { OwnLocks } from '../../tui/session/own-locks.js';
@@ -17,11 +17,11 @@ const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 
 /** A terminal on the local nodes. */
 class Typist implements AsyncDisposable {
-  readonly keeper: Keeper;
+  readonly keeper: Supervisor;
   readonly cluster: Cluster;
   readonly #context: Context;
 
-  private constructor(keeper: Keeper, cluster: Cluster) {
+  private constructor(keeper: Supervisor, cluster: Cluster) {
     this.keeper = keeper;
     this.cluster = cluster;
     this.#context = {
@@ -55,7 +55,7 @@ class Typist implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.cluster.close();
-    await this.keeper.leave();
+    await this.keeper.detach();
   }
 }
 

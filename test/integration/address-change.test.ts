@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { certificateFlags } from './certified-cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
@@ -32,7 +32,7 @@ describe('node addresses @long', () => {
   }
 
   it('reconnects a cluster that grew by joining after all addresses have changed, and updates the map', async () => {
-    const addresses = await freeAddresses(6);
+    const addresses = await findFreeAddresses(6);
     const startAll = async ([first = '', second = '', third = '']: string[]) => {
       await start('n1', first, `n1=${first}`);
       await Promise.all([start('n2', second, first), start('n3', third, first)]);
@@ -49,7 +49,7 @@ describe('node addresses @long', () => {
   });
 
   it('logs why a bootstrapping node cannot reach each member', async () => {
-    const [own = '', refusing, secured = '', foreign = '', misnamed = ''] = await freeAddresses(5);
+    const [own = '', refusing, secured = '', foreign = '', misnamed = ''] = await findFreeAddresses(5);
     await start('n3', secured, `n3=${secured}`, certificateFlags(folder));
     await start('n4', foreign, `n1=${refusing},n4=${foreign}`, [], 'other');
     await start('n9', misnamed, `n9=${misnamed}`);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { useClusters } from './cluster.js';
 import { Program } from './program.js';
 import { RealNode } from './real-node.js';
@@ -62,7 +62,7 @@ describe('backup and restore', function () {
 
     const later = await before.lock('later').acquire();
 
-    const [listen = ''] = await freeAddresses(1);
+    const [listen = ''] = await findFreeAddresses(1);
     const { plan } = cluster.node('n1');
     const identityOf = (id: string) =>
       JSON.parse(readFileSync(join(cluster.folder, id, 'identity.json'), 'utf8')) as { readonly cluster: string };

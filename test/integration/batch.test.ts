@@ -6,11 +6,11 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { parseBatch } from '../../tui/batch/read.js';
-import { configFile } from '../../tui/cluster/locate.js';
+import { resolveConfigFile } from '../../tui/cluster/locate.js';
 import { startTestCluster } from '../../tui/testing.js';
 
 const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const BATCHES = join(dirname(configFile(null)), 'batches');
+const BATCHES = join(dirname(resolveConfigFile(null)), 'batches');
 /** The one that has something of all others, and those that show a cache, a work queue and files step by step. */
 const SHOWN: readonly string[] = ['tour.yaml', 'cache.yaml', 'work.yaml', 'files.yaml'];
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { hello } from '../unit/greetings.js';
 import { type TestCluster, useClusters, useOneCluster } from './cluster.js';
 import { framed, say } from './raw-client.js';
@@ -260,7 +260,7 @@ describe('startup checks of a node in a three-node cluster', () => {
   it('fails to start a second process on a data directory that is in use', async () => {
     const { cluster, client } = running();
     const { plan, pid } = cluster.node('n1');
-    const [listen = ''] = await freeAddresses(1);
+    const [listen = ''] = await findFreeAddresses(1);
     const { code, stderr } = await new RealNode({ ...plan, listen }).fail();
     expect(code).to.equal(1);
     expect(stderr).to.contain(plan.data).and.contain('in use');

@@ -12,7 +12,7 @@ import {
   type GroupState,
   type NodeState,
 } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { Cable, type CableMode } from './cable.js';
 import { type Ended, type NodePlan, RealNode } from './real-node.js';
 import { until } from './until.js';
@@ -88,14 +88,14 @@ export class TestCluster implements AsyncDisposable {
     const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
     folders.add(folder);
     const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`);
-    const addresses = await freeAddresses(nodes);
+    const addresses = await findFreeAddresses(nodes);
     const listen = (id: string) => addresses[ids.indexOf(id)] ?? '';
     const cables = new Map<readonly [string, string], Cable>();
     if (wired)
       for (const from of ids)
         for (const to of ids) if (from !== to) cables.set([from, to], await Cable.open(listen(to)));
     // A node also tries the address that a member advertises, which would bypass a cut cable. So none listens there.
-    const unused = wired ? await freeAddresses(nodes) : [];
+    const unused = wired ? await findFreeAddresses(nodes) : [];
     const advertise = (id: string) => (wired ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
     const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS);
     const timing = election_ms === null ? [] : ['--election-ms', `${election_ms}`, '--heartbeat-ms', `${heartbeat_ms}`];
@@ -130,7 +130,7 @@ export class TestCluster implements AsyncDisposable {
   /** Starts a new node that joins the others, with the flags of the first one and these. Resolves when it listens. */
   async join(id: string, flags: readonly string[] = []): Promise<void> {
     const [first] = this.nodes.values();
-    const [listen = ''] = await freeAddresses(1);
+    const [listen = ''] = await findFreeAddresses(1);
     if (first === undefined) throw new Error('there is no cluster to join');
     const own = { id, listen, data: join(this.folder, id), peers: this.addresses.join() };
     const plan = { ...first.plan, ...own, flags: [...first.plan.flags, ...flags] };

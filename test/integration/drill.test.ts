@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { configFile } from '../../tui/cluster/locate.js';
+import { resolveConfigFile } from '../../tui/cluster/locate.js';
 
 const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const DRILLS = join(dirname(configFile(null)), 'drills');
+const DRILLS = join(dirname(resolveConfigFile(null)), 'drills');
 
 /** What `concord` says on standard output, and its exit code. */
 async function played(words: readonly string[]): Promise<{ code: unknown; text: string }> {

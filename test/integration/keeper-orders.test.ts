@@ -14,33 +14,33 @@ describe('local cluster supervisor', () => {
   describe('node control', () => {
     it('stops, kills, pauses, resumes and restarts a node, and reports its state', async () => {
       const keeper = await cluster.up();
-      expect(await keeper.order('stop', 'n1')).to.include({ state: 'stopped', pid: null, reason: '' });
-      expect(await keeper.order('kill', 'n2')).to.include({ state: 'killed', pid: null, reason: '' });
-      const paused = await keeper.order('pause', 'n3');
+      expect(await keeper.control('stop', 'n1')).to.include({ state: 'stopped', pid: null, reason: '' });
+      expect(await keeper.control('kill', 'n2')).to.include({ state: 'killed', pid: null, reason: '' });
+      const paused = await keeper.control('pause', 'n3');
       expect(paused.state).to.equal('paused');
       await until('the process is stopped', () => kernelState(paused.pid ?? 0) === 'T');
-      expect(await keeper.order('resume', 'n3')).to.include({ state: 'running', pid: paused.pid });
+      expect(await keeper.control('resume', 'n3')).to.include({ state: 'running', pid: paused.pid });
       await until('the process is running', () => kernelState(paused.pid ?? 0) !== 'T');
-      expect(await keeper.order('start', 'n1')).to.include({ state: 'running' });
-      expect(await keeper.order('restart', 'n2')).to.include({ state: 'running' });
+      expect(await keeper.control('start', 'n1')).to.include({ state: 'running' });
+      expect(await keeper.control('restart', 'n2')).to.include({ state: 'running' });
       expect(cluster.nodes).to.have.length(3);
     });
 
     it('stops and restarts a paused node', async () => {
       const keeper = await cluster.up();
-      const { pid } = await keeper.order('pause', 'n1');
-      const again = await keeper.order('restart', 'n1');
+      const { pid } = await keeper.control('pause', 'n1');
+      const again = await keeper.control('restart', 'n1');
       expect(again.state).to.equal('running');
       expect(again.pid).to.not.equal(pid);
-      await keeper.order('pause', 'n1');
-      expect(await keeper.order('stop', 'n1')).to.include({ state: 'stopped', reason: '' });
+      await keeper.control('pause', 'n1');
+      expect(await keeper.control('stop', 'n1')).to.include({ state: 'stopped', reason: '' });
     });
 
     it('kills a node that does not stop within the grace period, and reports the reason', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 200);
       cluster.conduct('n1', 'stubborn');
       const keeper = await cluster.up();
-      const stopped = await keeper.order('stop', 'n1');
+      const stopped = await keeper.control('stop', 'n1');
       expect(stopped).to.include({ state: 'killed', pid: null });
       expect(stopped.reason).to.contain('200 ms');
     });
@@ -50,24 +50,24 @@ describe('local cluster supervisor', () => {
       cluster.conduct('n2', 'silent');
       const keeper = await cluster.attach();
       await reached(keeper, { n1: 'running', n3: 'running' });
-      const stopping = keeper.order('stop', 'n1');
+      const stopping = keeper.control('stop', 'n1');
       await reached(keeper, { n1: 'stopping' });
-      expect(await keeper.order('kill', 'n1')).to.include({ state: 'killed' });
+      expect(await keeper.control('kill', 'n1')).to.include({ state: 'killed' });
       expect(await stopping).to.include({ state: 'killed' });
       expect(nodeOf(keeper, 'n2').state).to.equal('starting');
-      expect(await keeper.order('kill', 'n2')).to.include({ state: 'killed' });
+      expect(await keeper.control('kill', 'n2')).to.include({ state: 'killed' });
     });
 
     it("rejects commands that do not fit the node's state, and unknown nodes", async () => {
       const keeper = await cluster.up();
-      await refusal(keeper.order('start', 'n1'), 'ALREADY');
-      await refusal(keeper.order('resume', 'n1'), 'ALREADY');
-      await keeper.order('pause', 'n1');
-      await refusal(keeper.order('pause', 'n1'), 'ALREADY');
-      await keeper.order('kill', 'n2');
+      await refusal(keeper.control('start', 'n1'), 'ALREADY');
+      await refusal(keeper.control('resume', 'n1'), 'ALREADY');
+      await keeper.control('pause', 'n1');
+      await refusal(keeper.control('pause', 'n1'), 'ALREADY');
+      await keeper.control('kill', 'n2');
       for (const verb of ['stop', 'kill', 'pause', 'resume'] as const)
-        await refusal(keeper.order(verb, 'n2'), 'NOT_RUNNING');
-      const unknown = await refusal(keeper.order('start', 'n9'), 'UNKNOWN_NODE');
+        await refusal(keeper.control(verb, 'n2'), 'NOT_RUNNING');
+      const unknown = await refusal(keeper.control('start', 'n9'), 'UNKNOWN_NODE');
       expect(unknown.message).to.contain('n1, n2, n3');
     });
 
@@ -78,12 +78,12 @@ describe('local cluster supervisor', () => {
       expect(nodeOf(keeper, 'n1')).to.include({ pid: null, reason: 'was terminated by SIGKILL' });
 
       cluster.conduct('n1', 'throws');
-      const thrown = await refusal(keeper.order('start', 'n1'), 'START_FAILED');
+      const thrown = await refusal(keeper.control('start', 'n1'), 'START_FAILED');
       expect(thrown.message).to.contain('RangeError: a broken stub');
       expect(nodeOf(keeper, 'n1').reason).to.contain('RangeError: a broken stub');
 
       cluster.conduct('n1', 'refuses');
-      const refused = await refusal(keeper.order('start', 'n1'), 'NO_SPACE');
+      const refused = await refusal(keeper.control('start', 'n1'), 'NO_SPACE');
       expect(refused.message).to.contain('the disk is full');
       expect(cluster.nodes).to.have.length(2);
     });
@@ -103,7 +103,7 @@ describe('local cluster supervisor', () => {
         .to.include({ join: cluster.addresses.join(',') })
         .and.not.have.property('peers');
       expect(nodeOf(keeper, 'n4')).to.deep.equal(added);
-      await keeper.leave();
+      await keeper.detach();
 
       const again = await cluster.up();
       await reached(again, { n4: 'running' });
@@ -112,12 +112,12 @@ describe('local cluster supervisor', () => {
     });
 
     it('joins nodes that are added to the configuration file, and still starts members that are deleted from it', async () => {
-      await (await cluster.up()).leave();
+      await (await cluster.up()).detach();
       cluster.configure(['n1', 'n2', 'n3', 'n4']);
       const keeper = await cluster.up();
       await reached(keeper, { n4: 'running' });
       expect(told('n4')).to.include({ listen: cluster.spare, join: cluster.addresses.join(',') });
-      await keeper.leave();
+      await keeper.detach();
       cluster.configure(['n1', 'n2']);
       const fewer = await cluster.up();
       await reached(fewer, { n4: 'running' });
@@ -127,10 +127,10 @@ describe('local cluster supervisor', () => {
       const keeper = await cluster.up();
       expect(await keeper.forget('n3')).to.include({ id: 'n3', state: 'stopped' });
       expect(cluster.nodes).to.have.length(2);
-      await refusal(keeper.order('start', 'n3'), 'UNKNOWN_NODE');
+      await refusal(keeper.control('start', 'n3'), 'UNKNOWN_NODE');
       await refusal(keeper.add('n3', ''), 'NAME_TAKEN');
       await refusal(keeper.add('n1', ''), 'ALREADY');
-      await keeper.leave();
+      await keeper.detach();
       const again = await cluster.attach();
       await reached(again, { n1: 'running', n2: 'running' });
       expect(again.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
@@ -143,9 +143,9 @@ describe('local cluster supervisor', () => {
       await refusal(keeper.add('n4', ''), 'NAME_TAKEN');
       expect(keeper.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2', 'n3']);
       cluster.conduct('n3', 'removed');
-      await refusal(keeper.order('restart', 'n3'), 'REMOVED');
+      await refusal(keeper.control('restart', 'n3'), 'REMOVED');
       expect(nodeOf(keeper, 'n3')).to.include({ state: 'stopped' });
-      await keeper.leave();
+      await keeper.detach();
       expect((await cluster.attach()).nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     });
 
@@ -181,24 +181,24 @@ describe('local cluster supervisor', () => {
 
     it('does not start a node whose port was taken while it was down', async () => {
       const keeper = await cluster.up();
-      await keeper.order('stop', 'n3');
+      await keeper.control('stop', 'n3');
       await takePort(2);
-      const error = await refusal(keeper.order('start', 'n3'), 'PORT_TAKEN');
+      const error = await refusal(keeper.control('start', 'n3'), 'PORT_TAKEN');
       expect(error.details).to.include({ pid: process.pid });
       expect(nodeOf(keeper, 'n3')).to.include({ state: 'failed', reason: error.message });
     });
 
     it('does not start a node whose data directory is lost, but starts the others', async () => {
       const first = await cluster.up();
-      await first.order('stop', 'n2');
+      await first.control('stop', 'n2');
       rmSync(join(cluster.data, 'n2'), { recursive: true });
-      const refused = await refusal(first.order('start', 'n2'), 'START_FAILED');
+      const refused = await refusal(first.control('start', 'n2'), 'START_FAILED');
       expect(refused.message).to.contain(join(cluster.data, 'n2'));
       expect(existsSync(join(cluster.data, 'n2'))).to.equal(false);
       mkdirSync(join(cluster.data, 'n2'));
       writeFileSync(join(cluster.data, 'n2', 'node.log'), 'all that is left\n');
-      await refusal(first.order('start', 'n2'), 'START_FAILED');
-      await first.leave();
+      await refusal(first.control('start', 'n2'), 'START_FAILED');
+      await first.detach();
 
       const second = await cluster.attach();
       await reached(second, { n1: 'running', n2: 'failed', n3: 'running' });
@@ -207,7 +207,7 @@ describe('local cluster supervisor', () => {
 
     it('does not start a different cluster in a data directory that is already bootstrapped', async () => {
       const keeper = await cluster.up();
-      await keeper.leave();
+      await keeper.detach();
       cluster.configure(['n1', 'n2', 'n3'], 5000, 'other');
       await refusal(cluster.attach(), 'BAD_CONFIG');
     });

@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../protocol/errors.js';
-import { TALK_VERSION } from '../../tui/cluster/talk.js';
+import { IPC_VERSION } from '../../tui/cluster/talk.js';
 import { ALL_RUN, eachWithCluster, type LocalCluster, nodeOf, reached, refusal, until } from './local-cluster.js';
 
 /** Says something to a local socket. Resolves with the lines of the answer when the other side has closed. */
@@ -68,7 +68,7 @@ describe('local cluster supervisor', () => {
       const second = await cluster.attach();
       expect(second.nodes).to.deep.equal(first.nodes);
       expect(cluster.keepers).to.have.length(1);
-      await second.order('kill', 'n2');
+      await second.control('kill', 'n2');
       await reached(first, { n2: 'killed' });
       await reached(second, { n2: 'killed' });
     });
@@ -76,10 +76,10 @@ describe('local cluster supervisor', () => {
     it('keeps running while a client is attached, and stops all nodes when the last one detaches', async () => {
       const first = await cluster.up();
       const second = await cluster.attach();
-      await first.leave();
+      await first.detach();
       expect(cluster.nodes).to.have.length(3);
-      expect(await second.order('restart', 'n1')).to.include({ state: 'running' });
-      await second.leave();
+      expect(await second.control('restart', 'n1')).to.include({ state: 'running' });
+      await second.detach();
       expect(cluster.nodes).to.have.length(0);
       await cluster.gone();
     });
@@ -108,7 +108,7 @@ describe('local cluster supervisor', () => {
       await until('three nodes run', () => cluster.nodes.length === 3);
       const late = await cluster.attach();
       for (const terminal of terminals) terminal.process.kill('SIGKILL');
-      await late.order('restart', 'n1');
+      await late.control('restart', 'n1');
       expect(cluster.nodes).to.have.length(3);
     });
 
@@ -116,8 +116,8 @@ describe('local cluster supervisor', () => {
       cluster.configure(['n1', 'n2', 'n3'], 500);
       cluster.conduct('n2', 'stubborn');
       const keeper = await cluster.up();
-      const restart = keeper.order('restart', 'n1').catch((error: ConcordError) => error.code);
-      await keeper.leave();
+      const restart = keeper.control('restart', 'n1').catch((error: ConcordError) => error.code);
+      await keeper.detach();
       expect(cluster.nodes).to.have.length(0);
       // On a slow machine the second half may have begun before the word to leave came: then it was stopped in the midst of it.
       expect(await restart).to.be.oneOf(['STOPPING', 'START_FAILED']);
@@ -127,7 +127,7 @@ describe('local cluster supervisor', () => {
       cluster.configure(['n1', 'n2', 'n3'], 300);
       cluster.conduct('n1', 'stubborn');
       const first = await cluster.up();
-      const leaving = first.leave();
+      const leaving = first.detach();
       const second = await cluster.attach();
       await leaving;
       await reached(second, ALL_RUN);
@@ -136,10 +136,10 @@ describe('local cluster supervisor', () => {
 
     it('keeps running without clients if `stay` is set, until it is shut down', async () => {
       const keeper = await cluster.up({ stay: true });
-      await keeper.leave();
+      await keeper.detach();
       expect(cluster.nodes).to.have.length(3);
       const again = await cluster.attach();
-      await again.leave();
+      await again.detach();
       expect(cluster.nodes).to.have.length(3);
       expect(await cluster.down()).to.equal(true);
       expect(cluster.running).to.have.length(0);
@@ -149,7 +149,7 @@ describe('local cluster supervisor', () => {
     it('keeps running if a later client sets `stay`', async () => {
       const first = await cluster.up();
       const second = await cluster.attach({ stay: true });
-      await Promise.all([first.leave(), second.leave()]);
+      await Promise.all([first.detach(), second.detach()]);
       expect(cluster.nodes).to.have.length(3);
       await cluster.down();
     });
@@ -165,9 +165,9 @@ describe('local cluster supervisor', () => {
     it('rejects invalid messages and other protocol versions without affecting the nodes', async () => {
       const keeper = await cluster.up();
       const path = join(cluster.data, 'keeper.sock');
-      const hello = { type: 'hello', version: TALK_VERSION, stay: false };
+      const hello = { type: 'hello', version: IPC_VERSION, stay: false };
       for (const [said, code] of [
-        [JSON.stringify({ ...hello, version: TALK_VERSION + 1 }), 'VERSION'],
+        [JSON.stringify({ ...hello, version: IPC_VERSION + 1 }), 'VERSION'],
         [JSON.stringify({ type: 'order', id: 1, verb: 'kill', node: 'n1' }), 'HELLO_EXPECTED'],
         [JSON.stringify({ ...hello, stay: 1 }), 'BAD_MESSAGE'],
         ['{"type":"dance"}', 'BAD_MESSAGE'],
@@ -180,7 +180,7 @@ describe('local cluster supervisor', () => {
         expect(answer.error).to.include({ code });
         expect(more).to.deep.equal([]);
       }
-      const [version] = await converse(path, `${JSON.stringify({ ...hello, version: TALK_VERSION + 1 })}\n`);
+      const [version] = await converse(path, `${JSON.stringify({ ...hello, version: IPC_VERSION + 1 })}\n`);
       expect(version).to.contain('concord down');
       expect(keeper.nodes.map((node) => node.state)).to.deep.equal(['running', 'running', 'running']);
     });
@@ -189,7 +189,7 @@ describe('local cluster supervisor', () => {
       const keeper = await cluster.up();
       await cluster.down();
       await reached(keeper, { n1: 'stopped', n2: 'stopped', n3: 'stopped' });
-      await refusal(keeper.order('start', 'n1'), 'NO_KEEPER');
+      await refusal(keeper.control('start', 'n1'), 'NO_KEEPER');
     });
   });
 
@@ -223,7 +223,7 @@ describe('local cluster supervisor', () => {
 
     it('has the next supervisor kill a leftover paused node before it starts its own', async () => {
       const keeper = await cluster.up();
-      const { pid: paused } = await keeper.order('pause', 'n2');
+      const { pid: paused } = await keeper.control('pause', 'n2');
       const [process_] = cluster.keepers;
       process.kill(process_?.pid ?? 0, 'SIGKILL');
       await until('only the paused node is left', () => cluster.running.length === 1);
@@ -236,7 +236,7 @@ describe('local cluster supervisor', () => {
 
     it('has `down` kill a leftover paused node', async () => {
       const keeper = await cluster.up();
-      await keeper.order('pause', 'n2');
+      await keeper.control('pause', 'n2');
       process.kill(cluster.keepers[0]?.pid ?? 0, 'SIGKILL');
       await until('only the paused node is left', () => cluster.running.length === 1);
       expect(await cluster.down()).to.equal(true);
@@ -246,7 +246,7 @@ describe('local cluster supervisor', () => {
 
     it("does not kill an unrelated process that has reused a node's process ID", async () => {
       const keeper = await cluster.up();
-      await keeper.leave();
+      await keeper.detach();
       await cluster.gone();
       const bystander = await cluster.terminal({ temp: true, config: null });
       writeFileSync(join(cluster.data, 'n1', 'node.pid'), `${bystander.process.pid}\n`);
@@ -272,7 +272,7 @@ describe('local cluster supervisor', () => {
       const folder = join(nodeOf(keeper, 'n1').data, '..');
       expect(existsSync(folder)).to.equal(true);
       expect(new Set(keeper.nodes.map((node) => node.address)).size).to.equal(3);
-      await keeper.leave();
+      await keeper.detach();
       expect(existsSync(folder)).to.equal(false);
       await cluster.gone();
     });
@@ -297,7 +297,7 @@ describe('local cluster supervisor', () => {
     it('cleans up the directory and paused node of a killed supervisor on the next start', async () => {
       const first = await cluster.up({ temp: true, config: null });
       const folder = join(nodeOf(first, 'n1').data, '..');
-      const { pid } = await first.order('pause', 'n1');
+      const { pid } = await first.control('pause', 'n1');
       process.kill(cluster.keepers[0]?.pid ?? 0, 'SIGKILL');
       await until('only the paused node is left', () => cluster.running.length === 1);
       await cluster.up({ temp: true, config: null });

@@ -7,9 +7,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { type AttachOptions, attachKeeper, downKeeper } from '../../tui/cluster/attach.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
-import type { Keeper, LocalNode, ProcessState } from '../../tui/cluster/types.js';
+import { type AttachOptions, attachOrStartSupervisor, stopLocalCluster } from '../../tui/cluster/attach.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import type { LocalNode, ProcessState, Supervisor } from '../../tui/cluster/types.js';
 
 const STUB_NODE = fileURLToPath(new URL('./stub-node.js', import.meta.url));
 const STUB_TERMINAL = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
@@ -36,7 +36,7 @@ export class LocalCluster implements AsyncDisposable {
   readonly addresses: readonly string[];
   /** Another one, for a node that comes later. */
   readonly spare: string;
-  readonly #keepers: Keeper[] = [];
+  readonly #keepers: Supervisor[] = [];
   readonly #terminals: ChildProcess[] = [];
   readonly #tmpdir = tmpdir();
 
@@ -52,7 +52,7 @@ export class LocalCluster implements AsyncDisposable {
 
   static async make(options: { grace_ms?: number } = {}): Promise<LocalCluster> {
     const home = realpathSync(mkdtempSync(join(tmpdir(), 'keeper-test-')));
-    const cluster = new LocalCluster(home, await freeAddresses(4));
+    const cluster = new LocalCluster(home, await findFreeAddresses(4));
     cluster.configure(['n1', 'n2', 'n3'], options.grace_ms);
     return cluster;
   }
@@ -71,14 +71,14 @@ export class LocalCluster implements AsyncDisposable {
   }
 
   /** Attaches a terminal of this process. */
-  async attach(options: Partial<AttachOptions> = {}): Promise<Keeper> {
-    const keeper = await attachKeeper(this.#options(options));
+  async attach(options: Partial<AttachOptions> = {}): Promise<Supervisor> {
+    const keeper = await attachOrStartSupervisor(this.#options(options));
     this.#keepers.push(keeper);
     return keeper;
   }
 
   /** Attaches and waits until all nodes run. */
-  async up(options: Partial<AttachOptions> = {}): Promise<Keeper> {
+  async up(options: Partial<AttachOptions> = {}): Promise<Supervisor> {
     const keeper = await this.attach(options);
     await reached(keeper, ALL_RUN);
     return keeper;
@@ -97,7 +97,7 @@ export class LocalCluster implements AsyncDisposable {
   }
 
   async down(): Promise<boolean> {
-    return downKeeper({ config: this.config });
+    return stopLocalCluster({ config: this.config });
   }
 
   /** The keepers and nodes that run for this test. */
@@ -120,7 +120,7 @@ export class LocalCluster implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const terminal of this.#terminals) terminal.kill('SIGKILL');
-    await Promise.all(this.#keepers.map((keeper) => keeper.leave()));
+    await Promise.all(this.#keepers.map((keeper) => keeper.detach()));
     // Only after a failed test is anything left here; each of these has this test's own folder in its command line.
     for (const { pid } of [...this.keepers, ...this.running]) {
       try {
@@ -140,7 +140,7 @@ export class LocalCluster implements AsyncDisposable {
 }
 
 /** Resolves when the nodes are in these states, as the keeper pushes them. */
-export async function reached(keeper: Keeper, states: Readonly<Record<string, ProcessState>>): Promise<void> {
+export async function reached(keeper: Supervisor, states: Readonly<Record<string, ProcessState>>): Promise<void> {
   const wanted = Object.entries(states);
   const found = () => keeper.nodes.map(({ id, state, reason }) => `${id} ${state} ${reason}`.trimEnd()).join(', ');
   await until(
@@ -150,7 +150,7 @@ export async function reached(keeper: Keeper, states: Readonly<Record<string, Pr
 }
 
 /** A node as the keeper last pushed it. */
-export function nodeOf(keeper: Keeper, id: string): LocalNode {
+export function nodeOf(keeper: Supervisor, id: string): LocalNode {
   const found = keeper.nodes.find((node) => node.id === id);
   if (found === undefined) throw new Error(`no node ${id}`);
   return found;

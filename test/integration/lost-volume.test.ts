@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { Program } from './program.js';
 
 const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
@@ -51,7 +51,7 @@ describe('a node that has lost its data', () => {
   }
 
   it('stops permanently if it has bootstrapped alone and a member of its original cluster connects @long', async () => {
-    const [first = '', second = ''] = await freeAddresses(2);
+    const [first = '', second = ''] = await findFreeAddresses(2);
     const startFirst = () => start('n1', first, '--peers', `n1=${first}`);
     startFirst();
     start('n2', second, '--join', first);
@@ -64,7 +64,7 @@ describe('a node that has lost its data', () => {
 
   it('rejoins under a new id after its removal, and keeps that id @long', async function () {
     this.timeout(120_000);
-    const addresses = await freeAddresses(3);
+    const addresses = await findFreeAddresses(3);
     const [first = '', second = ''] = addresses;
     const peers = addresses.map((address, i) => `pod-${i}=${address}`).join(',');
     const startPod = (i: number) => start(`pod-${i}`, addresses[i] ?? '', '--peers', peers, '--rejoin');

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { certificateFlags, nodeEnv } from './certified-cluster.js';
 import { useClusters } from './cluster.js';
 
@@ -21,7 +21,7 @@ describe('a local cluster that moves to other machines', () => {
     for (const id of cluster.nodes.keys()) await cluster.stop(id);
 
     const ids = [...cluster.nodes.keys()];
-    const addresses = await freeAddresses(ids.length);
+    const addresses = await findFreeAddresses(ids.length);
     const peers = ids.map((id, i) => `${id}=${addresses[i]}`).join(',');
     const starting = [...cluster.nodes.values()].map((node, i) =>
       node.start({ listen: addresses[i] ?? '', peers, flags: [...node.plan.flags, ...certificateFlags(folder)] }),

@@ -14,7 +14,7 @@ import type { Environment } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/env.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 import { refusal } from './local-cluster.js';
@@ -248,7 +248,7 @@ function clusterFixture(
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'concord-released-'));
-    const free = await freeAddresses(members.size);
+    const free = await findFreeAddresses(members.size);
     const addresses = new Map([...members.values()].map((address, i) => [address, free[i] ?? '']));
     const outside = createRealEnvironment();
     const env = { ...outside, network: elsewhere(outside.network, addresses) };

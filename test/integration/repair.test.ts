@@ -3,7 +3,7 @@ import { closeSync, cpSync, openSync, readdirSync, readSync, renameSync, rmSync,
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster, Damage, NodeState } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { type TestCluster, useClusters } from './cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
@@ -290,7 +290,7 @@ describe('a member whose data directory was copied while it ran', () => {
     const node = cluster.node('n1');
     const data = join(cluster.folder, 'copy');
     copyOf(node, data);
-    const [listen = ''] = await freeAddresses(1);
+    const [listen = ''] = await findFreeAddresses(1);
     const twin = new RealNode({ ...node.plan, data, listen });
     cluster.nodes.set('its twin', twin);
     await twin.start();

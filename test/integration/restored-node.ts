@@ -1,12 +1,12 @@
 /** A cluster of one real node that begins with a backup. */
 import { join } from 'node:path';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { RealNode } from './real-node.js';
 
 /** Restores `<folder>/<backup>`, calls `use` with a client, and kills the node. */
 export async function withRestored(folder: string, backup: string, use: (client: Cluster) => Promise<void>) {
-  const [listen = ''] = await freeAddresses(1);
+  const [listen = ''] = await findFreeAddresses(1);
   const [data, flags] = [join(folder, `${backup}.data`), ['--from', join(folder, backup)]];
   const node = new RealNode({ id: 'm1', listen, data, cluster: 'test', peers: `m1=${listen}`, flags, runtime: [] });
   await node.start();

@@ -16,7 +16,7 @@ import type { Environment } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { isUnknownCommand } from '../../protocol/errors.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 
 const FIXTURES = join(projectRoot(), 'test/unstartable');
@@ -47,7 +47,7 @@ describe('data on which release 0.2.0 could not start', () => {
 
   /** Starts the nodes in this process. The addresses that they have stored are mapped to free ports. */
   async function start(members = new Map(Object.entries(identityOf('n1').addresses))): Promise<Cluster> {
-    const free = await freeAddresses(members.size);
+    const free = await findFreeAddresses(members.size);
     const stored = [...members.values()];
     const mapped = (address: string) => free[stored.indexOf(address)] as string;
     const real = createRealEnvironment();

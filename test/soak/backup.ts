@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { Program } from '../integration/program.js';
 import { RealNode } from '../integration/real-node.js';
@@ -64,7 +64,7 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
     `backup of ${mib(statSync(file).size)}: ${seconds(backed - begun)}; a plain copy of it: ${seconds(copied - backed)}`,
   );
 
-  const [listen = ''] = await freeAddresses(1);
+  const [listen = ''] = await findFreeAddresses(1);
   const { plan } = cluster.node('n1');
   const own = { id: 'm1', listen, data: join(cluster.folder, 'm1'), peers: `m1=${listen}` };
   const restored = new RealNode({ ...plan, ...own, flags: [...plan.flags, '--from', file] });

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { parseConfig, readConfig } from '../../tui/cluster/config.js';
-import { configFile, dataFolder } from '../../tui/cluster/locate.js';
+import { resolveConfigFile, resolveDataDirectory } from '../../tui/cluster/locate.js';
 
 const GOOD = `version: 1
 cluster: test
@@ -31,7 +31,7 @@ function mistake(text: string): string {
 
 describe('local cluster configuration', () => {
   it('reads the default configuration that ships with Concord', () => {
-    const file = configFile(null);
+    const file = resolveConfigFile(null);
     const config = readConfig(file);
     expect(config.cluster).to.equal('local');
     expect(config.data).to.equal(join(file, '../../data/local'));
@@ -185,30 +185,30 @@ describe('the fast lookup of the data directory in a configuration file', () => 
   ]) {
     it(`returns the same directory as the full parser for ${JSON.stringify(line)}`, async () => {
       writeFileSync(file, GOOD.replace('data: ../data/test', line));
-      expect(await dataFolder(file, null)).to.equal(readConfig(file).data);
+      expect(await resolveDataDirectory(file, null)).to.equal(readConfig(file).data);
     });
   }
 
   it('ignores errors in the rest of the file', async () => {
     writeFileSync(file, `${GOOD}colour: red\n`);
-    expect(await dataFolder(file, null)).to.equal(join(home, '../data/test'));
+    expect(await resolveDataDirectory(file, null)).to.equal(join(home, '../data/test'));
   });
 
   it('accepts UTF-16, while the parser rejects invalid UTF-8', async () => {
     const text = GOOD.replace('data/test', 'data/é');
     writeFileSync(file, Buffer.from(`\uFEFF${text}`, 'utf16le'));
-    expect(await dataFolder(file, null)).to.equal(join(home, '../data/é'));
+    expect(await resolveDataDirectory(file, null)).to.equal(join(home, '../data/é'));
     writeFileSync(file, Buffer.from(text, 'latin1'));
     expect(() => readConfig(file)).to.throw(ConcordError, 'line 3, column 15: invalid UTF-8');
   });
 
   it('returns an explicitly given directory without reading the file', async () => {
-    expect(await dataFolder('/nowhere/c.yaml', '/some/data')).to.equal('/some/data');
+    expect(await resolveDataDirectory('/nowhere/c.yaml', '/some/data')).to.equal('/some/data');
   });
 
   it('fails if the `data` option is invalid', async () => {
     writeFileSync(file, GOOD.replace('data: ../data/test', 'data: 5'));
-    const outcome = await dataFolder(file, null).then(
+    const outcome = await resolveDataDirectory(file, null).then(
       () => 'a directory',
       (error: ConcordError) => error.message,
     );
@@ -218,7 +218,7 @@ describe('the fast lookup of the data directory in a configuration file', () => 
 
 describe('the default configuration file', () => {
   it('documents every option', () => {
-    const text = readFileSync(configFile(null), 'utf8');
+    const text = readFileSync(resolveConfigFile(null), 'utf8');
     const settings = ['memory_budget', 'log_budget', 'cache_flush_ms', 'cache_lines', 'cache_bytes'];
     for (const option of ['version', 'cluster', 'data', 'nodes', 'http_offset', 'stop_grace_ms', ...settings]) {
       expect(text).to.match(new RegExp(`^# .*\\n(?:# .*\\n)*${option}:`, 'm'));

@@ -6,7 +6,7 @@ import type { CallOptions } from '../../protocol/client/session/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { readBatch } from '../../tui/batch/read.js';
-import { configFile } from '../../tui/cluster/locate.js';
+import { resolveConfigFile } from '../../tui/cluster/locate.js';
 import { type Call, isKept, judge, type Verb } from '../../tui/drill/judge.js';
 import { Load } from '../../tui/drill/load.js';
 import { type DrillResult, failuresOf, hasPassed, junit, verdictJson, verdictText } from '../../tui/drill/report.js';
@@ -212,7 +212,7 @@ describe('drill report', () => {
 });
 
 describe('bundled drills', () => {
-  const folder = join(dirname(configFile(null)), 'drills');
+  const folder = join(dirname(resolveConfigFile(null)), 'drills');
   for (const name of readdirSync(folder).filter((name) => name.endsWith('.yaml')))
     it(`parses ${name} without errors, with a temporary cluster as its target`, () => {
       expect(readBatch(join(folder, name), { set: new Map() }).target.kind).to.equal('temp');

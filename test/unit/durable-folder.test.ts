@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { createDirectory } from '../../protocol/durable-folder.js';
-import { KnownNodes } from '../../tui/cluster/known-nodes.js';
+import { LocalNodeRegistry } from '../../tui/cluster/known-nodes.js';
 
 describe('durable directory entries', () => {
   const { openSync, fsyncSync, renameSync } = fs;
@@ -54,7 +54,7 @@ describe('durable directory entries', () => {
   });
 
   it('syncs the file and its directory before a node counts as removed', () => {
-    const known = new KnownNodes(home, 'test', [{ id: 'n1', address: '127.0.0.1:1' }]);
+    const known = new LocalNodeRegistry(home, 'test', [{ id: 'n1', address: '127.0.0.1:1' }]);
     known.markRemoved('n1');
     expect(done).to.deep.equal(['sync cluster.json.draft', 'rename cluster.json', 'sync .']);
   });

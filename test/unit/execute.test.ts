@@ -348,7 +348,7 @@ describe('CLI commands for local nodes', () => {
 
   it('fails with an indefinite CANCELLED error if aborted, and with TIMEOUT if the supervisor does not respond', async () => {
     const keeper = new FakeKeeper();
-    keeper.order = () => new Promise(() => {});
+    keeper.control = () => new Promise(() => {});
     const giveUp = new AbortController();
     const pending = execute('stop n1', contextOf(new FakeCluster(), keeper), giveUp.signal);
     giveUp.abort();

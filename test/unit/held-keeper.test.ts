@@ -1,15 +1,15 @@
 /** What a terminal does when the keeper that it is attached to ends: it goes on with the next one. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { HeldKeeper } from '../../tui/cluster/held-keeper.js';
-import type { AttachedKeeper, LocalNode, NodeVerb } from '../../tui/cluster/types.js';
+import { ReconnectingSupervisor } from '../../tui/cluster/held-keeper.js';
+import type { AttachedSupervisor, LocalNode, NodeAction } from '../../tui/cluster/types.js';
 
 /** A keeper of one node that ends when a test says so. */
-class MortalKeeper implements AttachedKeeper {
+class MortalKeeper implements AttachedSupervisor {
   readonly cluster = 'local';
-  lost = false;
+  isDisconnected = false;
   left = false;
-  readonly last = true;
+  readonly isLastAttached = true;
   nodes: readonly LocalNode[];
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
 
@@ -17,24 +17,24 @@ class MortalKeeper implements AttachedKeeper {
     this.nodes = [{ id: 'n1', address: '127.0.0.1:1', data: '/n1', state: 'running', pid, reason: '' }];
   }
 
-  async order(verb: NodeVerb, node: string): Promise<LocalNode> {
-    if (this.lost) throw new ConcordError('NO_KEEPER');
+  async control(verb: NodeAction, node: string): Promise<LocalNode> {
+    if (this.isDisconnected) throw new ConcordError('NO_KEEPER');
     return { ...(this.nodes[0] as LocalNode), id: node, reason: verb };
   }
-  add = (node: string) => this.order('start', node);
-  forget = (node: string) => this.order('stop', node);
+  add = (node: string) => this.control('start', node);
+  forget = (node: string) => this.control('stop', node);
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  async leave(): Promise<void> {
+  async detach(): Promise<void> {
     this.left = true;
   }
 
   die(): void {
-    this.lost = true;
+    this.isDisconnected = true;
     this.nodes = this.nodes.map((node) => ({ ...node, state: 'stopped', pid: null }));
     for (const listener of this.#listeners) listener(this.nodes);
   }
@@ -48,7 +48,7 @@ describe('CLI after its supervisor exits', () => {
   it('attaches to the next supervisor automatically and reports its nodes', async () => {
     const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
     let successor: MortalKeeper | null = null;
-    const held = new HeldKeeper(first, { find: async () => successor, start: never }, 1);
+    const held = new ReconnectingSupervisor(first, { findRunning: async () => successor, findOrStart: never }, 1);
     const pids: (number | null)[] = [];
     const seen = new Promise<void>((resolve) => {
       held.watch(([node]) => {
@@ -60,17 +60,17 @@ describe('CLI after its supervisor exits', () => {
     successor = second;
     await seen;
     expect(pids).to.deep.equal([null, 2]);
-    expect(await held.order('kill', 'n1')).to.include({ pid: 2, reason: 'kill' });
-    await held.leave();
+    expect(await held.control('kill', 'n1')).to.include({ pid: 2, reason: 'kill' });
+    await held.detach();
     expect(second.left).to.equal(true);
   });
 
   it('starts a new supervisor for the `start` command, but not for other commands', async () => {
     const [first, second] = [new MortalKeeper(1), new MortalKeeper(2)];
-    const held = new HeldKeeper(first, { find: async () => null, start: async () => second });
+    const held = new ReconnectingSupervisor(first, { findRunning: async () => null, findOrStart: async () => second });
     first.die();
-    const refused = await held.order('kill', 'n1').catch((error: unknown) => error);
+    const refused = await held.control('kill', 'n1').catch((error: unknown) => error);
     expect(refused).to.have.property('code', 'NO_KEEPER');
-    expect(await held.order('start', 'n1')).to.include({ pid: 2, reason: 'start' });
+    expect(await held.control('start', 'n1')).to.include({ pid: 2, reason: 'start' });
   });
 });

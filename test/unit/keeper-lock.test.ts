@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { hasDeadKeeper, keeperOf, keeperWords, takeLock } from '../../tui/cluster/lock.js';
+import { acquireSupervisorLock, findUsableHolder, hasDeadSupervisor, supervisorArgs } from '../../tui/cluster/lock.js';
 import { refusal } from '../integration/local-cluster.js';
 
 const MODULE = new URL('../../tui/cluster/lock.js', import.meta.url).href;
@@ -26,7 +26,7 @@ describe('supervisor lock on a data directory', () => {
 
   async function start(...before: string[]): Promise<void> {
     const [program = '', ...words] = [...before, process.execPath, '--input-type=module', '-e', KEEPER, '--'];
-    keeper = spawn(program, [...words, ...keeperWords(folder)], { stdio: ['ignore', 'pipe', 'inherit'] });
+    keeper = spawn(program, [...words, ...supervisorArgs(folder)], { stdio: ['ignore', 'pipe', 'inherit'] });
     expect(String(await once(keeper.stdout as NodeJS.ReadableStream, 'data'))).to.equal('true\n');
   }
 
@@ -48,16 +48,16 @@ describe('supervisor lock on a data directory', () => {
 
   it('identifies the supervisor until it dies, and rejects access through another path to the directory', async () => {
     await start();
-    expect(await keeperOf(folder)).to.deep.include({ pid: keeper.pid, socket: '/socket' });
-    expect(await takeLock(folder, '/other')).to.equal(false);
+    expect(await findUsableHolder(folder)).to.deep.include({ pid: keeper.pid, socket: '/socket' });
+    expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
     const renamed = join(home, 'renamed');
     renameSync(folder, renamed);
-    const { message } = await refusal(keeperOf(renamed), 'START_FAILED');
+    const { message } = await refusal(findUsableHolder(renamed), 'START_FAILED');
     expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${folder}`);
-    expect(await hasDeadKeeper(renamed)).to.equal(false);
+    expect(await hasDeadSupervisor(renamed)).to.equal(false);
     await kill();
-    expect(await keeperOf(renamed)).to.equal(null);
-    expect(await hasDeadKeeper(renamed)).to.equal(true);
+    expect(await findUsableHolder(renamed)).to.equal(null);
+    expect(await hasDeadSupervisor(renamed)).to.equal(true);
   });
 
   it("reuses the previous supervisor's lock file, so that locking works on a full disk", async () => {
@@ -66,7 +66,7 @@ describe('supervisor lock on a data directory', () => {
     await kill();
     await start();
     expect(statSync(join(folder, 'keeper.2.lock')).ino).to.equal(ino);
-    expect(await keeperOf(folder)).to.include({ pid: keeper.pid });
+    expect(await findUsableHolder(folder)).to.include({ pid: keeper.pid });
   });
 
   it('stays in effect if the supervisor runs in another container', async function () {
@@ -77,10 +77,10 @@ describe('supervisor lock on a data directory', () => {
       this.skip();
     }
     await start(...CONTAINER);
-    const { message } = await refusal(keeperOf(folder), 'START_FAILED');
+    const { message } = await refusal(findUsableHolder(folder), 'START_FAILED');
     expect(message).to.contain(`${folder} is in use`).and.contain('another container').and.contain('--data');
-    expect(await takeLock(folder, '/other')).to.equal(false);
+    expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
     await kill();
-    expect(await keeperOf(folder)).to.equal(null);
+    expect(await findUsableHolder(folder)).to.equal(null);
   });
 });

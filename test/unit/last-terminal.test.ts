@@ -3,46 +3,46 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { attachAt } from '../../tui/cluster/keeper-link.js';
-import { Terminals } from '../../tui/cluster/terminals.js';
-import type { AttachedKeeper } from '../../tui/cluster/types.js';
+import { connectToSupervisor } from '../../tui/cluster/keeper-link.js';
+import { SupervisorServer } from '../../tui/cluster/terminals.js';
+import type { AttachedSupervisor } from '../../tui/cluster/types.js';
 
 describe('last CLI attached to a supervisor', () => {
   const folder = mkdtempSync(join(tmpdir(), 'concord-last-'));
   const path = join(folder, 'socket');
   let isStaying = false;
-  const order = async () => {
+  const control = async () => {
     throw new Error('there are no nodes');
   };
-  const host = { cluster: 'local', nodes: () => [], order, add: order, forget: order };
-  const terminals = new Terminals(
+  const host = { cluster: 'local', nodes: () => [], control, add: control, forget: control };
+  const terminals = new SupervisorServer(
     {
       ...host,
-      stay: () => {
+      keepNodesRunning: () => {
         isStaying = true;
       },
-      stays: () => isStaying,
+      shouldKeepNodesRunning: () => isStaying,
     },
     () => false,
   );
   before(() => terminals.listen(path));
   after(() => {
-    terminals.shut();
-    terminals.close();
+    terminals.stopAccepting();
+    terminals.closeConnections();
     rmSync(folder, { recursive: true });
   });
 
-  async function attached(stay = false): Promise<AttachedKeeper> {
-    const keeper = await attachAt(path, stay);
+  async function attached(stay = false): Promise<AttachedSupervisor> {
+    const keeper = await connectToSupervisor(path, stay);
     if (keeper === null) throw new Error('no supervisor is listening');
     return keeper;
   }
 
   /** Resolves once the keeper says so. */
-  function told(keeper: AttachedKeeper, last: boolean): Promise<void> {
+  function told(keeper: AttachedSupervisor, last: boolean): Promise<void> {
     return new Promise((resolve) => {
       const look = () => {
-        if (keeper.last === last) resolve();
+        if (keeper.isLastAttached === last) resolve();
       };
       keeper.watch(look);
       look();
@@ -51,15 +51,15 @@ describe('last CLI attached to a supervisor', () => {
 
   it('tracks whether it is the last CLI as others attach and detach', async () => {
     const first = await attached();
-    expect(first.last).to.equal(true);
+    expect(first.isLastAttached).to.equal(true);
     const second = await attached();
-    expect(second.last).to.equal(false);
+    expect(second.isLastAttached).to.equal(false);
     await told(first, false);
-    await second.leave();
+    await second.detach();
     await told(first, true);
     const up = await attached(true);
-    await up.leave();
+    await up.detach();
     await told(first, false);
-    await first.leave();
+    await first.detach();
   });
 });

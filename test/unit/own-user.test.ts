@@ -4,12 +4,12 @@ import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { ownHome, ownUid } from '../../tui/cluster/user-folder.js';
+import { currentUid, homeDirectory } from '../../tui/cluster/user-folder.js';
 
 describe('user of the current process', () => {
   it('returns the UID and the home directory', () => {
-    expect(ownUid()).to.equal(process.getuid?.());
-    expect(ownHome()).to.match(/^\//);
+    expect(currentUid()).to.equal(process.getuid?.());
+    expect(homeDirectory()).to.match(/^\//);
   });
 
   it('derives a data directory and a short socket path for a UID without a name', function () {

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect } from 'chai';
-import { inWords, type PortOwner, portOwner } from '../../tui/cluster/port-owner.js';
+import { describePortOwner, findPortOwner, type PortOwner } from '../../tui/cluster/port-owner.js';
 import { framed } from '../integration/raw-client.js';
 import { welcome } from './greetings.js';
 
@@ -34,7 +34,7 @@ describe('identifying the owner of a port', () => {
     }).listen(0, '127.0.0.1');
     await once(server, 'listening');
     const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-    expect(await portOwner(address)).to.deep.include({ address, cluster: 'shop#1', pid: process.pid, data: null });
+    expect(await findPortOwner(address)).to.deep.include({ address, cluster: 'shop#1', pid: process.pid, data: null });
     server.close();
   });
 
@@ -52,12 +52,12 @@ describe('identifying the owner of a port', () => {
   });
 
   it('describes the owner, with the command to connect if it is another cluster', () => {
-    expect(inWords({ ...other, command: null, pid: null })).to.equal('another process.');
-    expect(inWords(other)).to.equal('"python3 -m http.server" (pid 7).');
-    expect(inWords({ ...other, cluster: 'shop#1' })).to.equal(
+    expect(describePortOwner({ ...other, command: null, pid: null })).to.equal('another process.');
+    expect(describePortOwner(other)).to.equal('"python3 -m http.server" (pid 7).');
+    expect(describePortOwner({ ...other, cluster: 'shop#1' })).to.equal(
       'another cluster, shop. Connect to it with `concord --connect 127.0.0.1:7101`.',
     );
-    expect(inWords({ ...other, cluster: 'shop#1', data: "/home/ada/it's/data" })).to.equal(
+    expect(describePortOwner({ ...other, cluster: 'shop#1', data: "/home/ada/it's/data" })).to.equal(
       "another cluster, shop, with data in /home/ada/it's/data. " +
         "Open it with `concord --data '/home/ada/it'\\''s/data'`, or stop it with `concord down --data '/home/ada/it'\\''s/data'`.",
     );

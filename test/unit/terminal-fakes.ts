@@ -20,7 +20,7 @@ import { decode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
-import type { Keeper, LocalNode, NodeVerb } from '../../tui/cluster/types.js';
+import type { LocalNode, NodeAction, Supervisor } from '../../tui/cluster/types.js';
 import type { Context } from '../../tui/session/call.js';
 import { execute } from '../../tui/session/execute.js';
 import { OwnLocks } from '../../tui/session/own-locks.js';
@@ -188,9 +188,9 @@ export function bodyOf({ argument }: Asked): unknown {
 }
 
 /** A keeper of n1, n2, n3 that carries out every order at once. */
-export class FakeKeeper implements Keeper {
+export class FakeKeeper implements Supervisor {
   readonly cluster = 'local';
-  readonly orders: [NodeVerb, string][] = [];
+  readonly orders: [NodeAction, string][] = [];
   nodes: LocalNode[] = ['n1', 'n2', 'n3'].map((id, i) => ({
     id,
     address: `127.0.0.1:710${i + 1}`,
@@ -200,9 +200,9 @@ export class FakeKeeper implements Keeper {
     reason: '',
   }));
   left = false;
-  readonly last = true;
+  readonly isLastAttached = true;
 
-  async order(verb: NodeVerb, id: string): Promise<LocalNode> {
+  async control(verb: NodeAction, id: string): Promise<LocalNode> {
     this.orders.push([verb, id]);
     this.become(id, verb === 'kill' ? { state: 'killed', pid: null } : {});
     return this.nodes.find((node) => node.id === id) as LocalNode;
@@ -235,13 +235,13 @@ export class FakeKeeper implements Keeper {
     return () => {};
   }
 
-  async leave(): Promise<void> {
+  async detach(): Promise<void> {
     this.left = true;
   }
 }
 
 /** The surroundings of commands on these. */
-export function contextOf(cluster: Cluster | Error, keeper: Keeper | null = null, readonly = false): Context {
+export function contextOf(cluster: Cluster | Error, keeper: Supervisor | null = null, readonly = false): Context {
   return {
     cluster: async () => {
       if (cluster instanceof Error) throw cluster;

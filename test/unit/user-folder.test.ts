@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../protocol/errors.js';
 import { moveData } from '../../tui/cluster/locate.js';
-import { keptFolder } from '../../tui/cluster/user-folder.js';
+import { toPersistentDirectory } from '../../tui/cluster/user-folder.js';
 
 describe('data directory of an installed Concord', () => {
   const kept = (told: string, environment = {}, platform: NodeJS.Platform = 'linux') =>
-    keptFolder(told, { platform, home: '/home/ann', environment });
+    toPersistentDirectory(told, { platform, home: '/home/ann', environment });
   const PACKAGED = '/srv/app/node_modules/concord/data/local';
 
   it("is in the user's data directory, following the platform's convention", () => {

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
-import type { Keeper } from '../../tui/cluster/types.js';
+import type { Supervisor } from '../../tui/cluster/types.js';
 import { renderText } from '../../tui/plain/render.js';
 import { execute } from '../../tui/session/execute.js';
 import { faultWords } from '../../tui/session/faults.js';
@@ -34,7 +34,7 @@ describe('CLI fault injection commands', () => {
     cluster = new FakeCluster({ status, partition: obey, slow: obey, lose: obey, fill: obey, heal: healed });
   });
 
-  function run(line: string, keeper: Keeper | null = null): Promise<Reply> {
+  function run(line: string, keeper: Supervisor | null = null): Promise<Reply> {
     return execute(line, contextOf(cluster, keeper), new AbortController().signal);
   }
 

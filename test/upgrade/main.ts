@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import { freeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
@@ -59,7 +59,7 @@ async function upgrade(release: string): Promise<void> {
 
   const start = async (id: string, isNew: boolean) => {
     if (isNew) {
-      const [http = ''] = await freeAddresses(1);
+      const [http = ''] = await findFreeAddresses(1);
       await cluster.node(id).start({ flags: [...cluster.node(id).plan.flags, '--http', http] });
       await until(`${id} is ready`, async () => (await fetch(`http://${http}/readyz`)).ok, undefined, READY_MS_MAX);
     } else {

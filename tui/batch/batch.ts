@@ -1,6 +1,6 @@
 /** A batch as it is run: every name known, every quantity a number, every command parsed once already. */
 import type { Durability } from '../../protocol/client/types.js';
-import type { FaultsTaken } from '../cluster/types.js';
+import type { FaultMode } from '../cluster/types.js';
 import type { Expectation } from './expectation.js';
 import type { SourceLocation } from './source.js';
 import type { Template } from './template.js';
@@ -38,7 +38,7 @@ export const DEFAULT_DRILL_SETTINGS: DrillSettings = {
 
 /** The cluster a batch wants: one made for it, one by its addresses, or the local one. */
 export type BatchTarget =
-  | { readonly kind: 'temp'; readonly nodes: number; readonly faults?: FaultsTaken }
+  | { readonly kind: 'temp'; readonly nodes: number; readonly faults?: FaultMode }
   | { readonly kind: 'connect'; readonly addresses: readonly string[] }
   | { readonly kind: 'local' };
 

@@ -4,7 +4,7 @@ import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Keeper } from '../cluster/types.js';
+import type { Supervisor } from '../cluster/types.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { Context } from '../session/call.js';
 import { OwnLocks } from '../session/own-locks.js';
@@ -124,7 +124,7 @@ async function closeSession({ cluster }: BatchSession): Promise<void> {
   await cluster.value?.close();
 }
 
-async function waitUntilReady(cluster: Cluster, supervisor: Keeper | null, signal: AbortSignal): Promise<void> {
+async function waitUntilReady(cluster: Cluster, supervisor: Supervisor | null, signal: AbortSignal): Promise<void> {
   const nodes = () => supervisor?.nodes ?? [];
   const isReady = () =>
     cluster.members.filter((member) => member.connected).length === nodes().length &&

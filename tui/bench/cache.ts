@@ -9,7 +9,7 @@ import { FRAME_HEADER_BYTES, FrameDecoder } from '../../protocol/frame.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { MESSAGES, type Message } from '../../protocol/messages.js';
 import { encodeMessage } from '../../protocol/wire.js';
-import { HELLO } from '../cluster/port-owner.js';
+import { ANONYMOUS_HELLO } from '../cluster/port-owner.js';
 import type { BenchStepResult } from './figures.js';
 import { LatencyHistogram } from './histogram.js';
 import { measurePipelined, measureSteps, type StepMeasurement, WARM_UP_MS } from './steps.js';
@@ -133,7 +133,7 @@ function openConnection(address: string): Promise<{ socket: Socket; onReply: (ha
       handleReply = listener;
     };
     socket.on('error', reject);
-    socket.on('connect', () => socket.write(encodeFrame({ ...HELLO, id: 'bench' })));
+    socket.on('connect', () => socket.write(encodeFrame({ ...ANONYMOUS_HELLO, id: 'bench' })));
     onMessage = (type) => {
       if (type === MESSAGES.reply.number) handleReply();
       if (type === MESSAGES.welcome.number) resolve({ socket, onReply });

@@ -4,7 +4,7 @@ import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Keeper } from '../cluster/types.js';
+import type { Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import { countErrors, type FailoverResult, median, roundTo, sampleLoadAverage } from './figures.js';
 import { type BenchTarget, waitUntilSettled } from './target.js';
@@ -79,7 +79,7 @@ async function runTrial(
   undo: 'start' | 'resume',
   cluster: Cluster,
   client: Cluster,
-  supervisor: Keeper,
+  supervisor: Supervisor,
   failures: Map<string, number>,
 ): Promise<number> {
   const commands = new CommandLoop(client, failures);
@@ -87,7 +87,7 @@ async function runTrial(
     await waitForAck('a command sent before the fault', () => commands.acknowledged >= WARM_UP_COMMANDS);
     const leader = cluster.leaderOf(cluster.groupOf());
     const start = performance.now();
-    await supervisor.order(fault, leader);
+    await supervisor.control(fault, leader);
     try {
       // The leader itself may have answered between the order and its end.
       await waitForAck(
@@ -96,7 +96,7 @@ async function runTrial(
       );
       return commands.responder.since_ms - start;
     } finally {
-      await supervisor.order(undo, leader);
+      await supervisor.control(undo, leader);
     }
   } finally {
     await commands.stop();

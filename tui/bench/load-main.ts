@@ -1,7 +1,7 @@
 /** The load process of a bench, started by it, never by hand. */
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import { spoken } from '../cluster/talk.js';
+import { serializeError } from '../cluster/talk.js';
 import type { OtherServerId } from './compare/servers.js';
 import { sampleLoadAverage, summarizeLoad } from './figures.js';
 import type { FromLoadProcess, LoadRequest, ToLoadProcess } from './load.js';
@@ -17,7 +17,7 @@ process.on('message', (message: ToLoadProcess) => {
   else
     measureAllDepths(message.order, interruption.signal).then(
       () => sendAndExit({ type: 'done' }),
-      (error: unknown) => sendAndExit({ type: 'failed', error: spoken(error) }),
+      (error: unknown) => sendAndExit({ type: 'failed', error: serializeError(error) }),
     );
 });
 // Whoever wanted the figures is gone.

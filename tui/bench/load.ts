@@ -2,8 +2,8 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
-import type { SpokenError } from '../cluster/talk.js';
-import { heard } from '../cluster/talk.js';
+import type { SerializedError } from '../cluster/talk.js';
+import { deserializeError } from '../cluster/talk.js';
 import type { OtherServerId } from './compare/servers.js';
 import type { LoadResult } from './figures.js';
 import type { LoadParameters } from './loads.js';
@@ -40,7 +40,7 @@ export type ToLoadProcess =
 export type FromLoadProcess =
   | { readonly type: 'begun'; readonly depth: number }
   | { readonly type: 'measured'; readonly figures: LoadResult }
-  | { readonly type: 'failed'; readonly error: SpokenError }
+  | { readonly type: 'failed'; readonly error: SerializedError }
   | { readonly type: 'done' };
 
 const LOAD_PROGRAM = fileURLToPath(new URL('./load-main.js', import.meta.url));
@@ -67,7 +67,7 @@ export function runLoadProcess(
     let outcome: ConcordError | null = new ConcordError('INTERNAL', 'the load generator process exited unexpectedly');
     child.on('message', (message: FromLoadProcess) => {
       if (message.type === 'done') outcome = null;
-      else if (message.type === 'failed') outcome = heard(message.error);
+      else if (message.type === 'failed') outcome = deserializeError(message.error);
       else onEvent(message);
     });
     child.on('error', (error) => {

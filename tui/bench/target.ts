@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { shardsPerLeaderMax } from '../../protocol/shards.js';
-import type { FaultsTaken, Keeper } from '../cluster/types.js';
+import type { FaultMode, Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
@@ -20,7 +20,7 @@ const POLL_INTERVAL_MS = 20;
 export interface BenchTarget {
   readonly cluster: Cluster;
   /** Of the nodes that were made for this bench and go with it; null for somebody else's. */
-  readonly supervisor: Keeper | null;
+  readonly supervisor: Supervisor | null;
   /** Addresses of the nodes that can be reached. */
   readonly reachableAddresses: readonly string[];
   /** Shown to them, where they ask for one. */
@@ -31,7 +31,7 @@ export interface BenchTarget {
 }
 
 /** Makes a cluster, whose nodes take these faults, or connects to that of --connect. @throws ConcordError */
-export async function openBenchTarget(options: GlobalOptions, faults: FaultsTaken): Promise<BenchTarget> {
+export async function openBenchTarget(options: GlobalOptions, faults: FaultMode): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
   const handle = terminalOf({ ...options, temp, follow: true }, faults);
   try {
@@ -53,7 +53,7 @@ export async function openBenchTarget(options: GlobalOptions, faults: FaultsTake
 }
 
 /** All nodes of a cluster made for the bench, also one whose connection is lost at the moment: the machine may be busy. */
-function listSupervisedNodes({ nodes }: Pick<Keeper, 'nodes'>): Pick<BenchTarget, 'reachableAddresses' | 'pids'> {
+function listSupervisedNodes({ nodes }: Pick<Supervisor, 'nodes'>): Pick<BenchTarget, 'reachableAddresses' | 'pids'> {
   return {
     reachableAddresses: nodes.map(({ address }) => address),
     pids: new Map(nodes.flatMap(({ id, pid }) => (pid === null ? [] : [[id, pid]]))),

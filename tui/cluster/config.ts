@@ -14,13 +14,13 @@ import { findPasteArtifact, findVersionMismatch, findYamlErrors } from '../yaml-
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 /** Version of the format that is read here. */
-const CONFIG_VERSION = 1;
+const CONFIG_FORMAT_VERSION = 1;
 
 /** A larger file is no configuration. */
 const CONFIG_LENGTH_MAX = 65_536;
 
 /** A local cluster as its file describes it. */
-export interface ClusterConfig {
+export interface LocalClusterConfig {
   readonly cluster: string;
   /** Absolute path of the folder of all data. */
   readonly data: string;
@@ -30,13 +30,13 @@ export interface ClusterConfig {
   readonly stop_grace_ms: number;
   /** Each node answers HTTP on the port so far behind its own; null: on none. */
   readonly http_offset: number | null;
-  readonly settings: NodeSettings;
+  readonly settings: LocalNodeSettings;
   /** The zone of each node that has one, by name. It can also name nodes that `add` starts later. */
   readonly zones?: Readonly<Record<string, string>>;
 }
 
 /** What every node is told; null: as a node has it when it is told nothing. */
-export interface NodeSettings {
+export interface LocalNodeSettings {
   /** Messages and what is not in the state store yet, in memory, bytes. */
   readonly memory_budget: number | null;
   /** Log on disk, bytes. */
@@ -61,7 +61,7 @@ const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: AD
 const orNull = (setting: z.ZodType<number>) => setting.nullable().default(null);
 
 const schema = z.strictObject({
-  version: z.literal(CONFIG_VERSION),
+  version: z.literal(CONFIG_FORMAT_VERSION),
   cluster: name,
   data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
   nodes: z
@@ -76,22 +76,26 @@ const schema = z.strictObject({
         });
       }
       const owners = new Map<string, string>();
-      for (const [id, at] of Object.entries(nodes)) {
-        const owner = owners.get(at);
+      for (const [id, nodeAddress] of Object.entries(nodes)) {
+        const owner = owners.get(nodeAddress);
         if (owner !== undefined) {
-          context.addIssue({ code: 'custom', path: [id], message: `${at} is already the address of ${owner}` });
+          context.addIssue({
+            code: 'custom',
+            path: [id],
+            message: `${nodeAddress} is already the address of ${owner}`,
+          });
         }
-        owners.set(at, id);
+        owners.set(nodeAddress, id);
       }
     }),
   stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
-  http_offset: orNull(whole(1, 65_534, 'expected a port offset from 1 to 65534')),
+  http_offset: orNull(integer(1, 65_534, 'expected a port offset from 1 to 65534')),
   memory_budget: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
   log_budget: orNull(quantity('bytes', 64 << 20, 2 ** 40)),
   cache_flush_ms: orNull(quantity('ms', 10, 60_000)),
-  cache_lines: orNull(whole(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
+  cache_lines: orNull(integer(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
   cache_bytes: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
-  replicas: whole(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
+  replicas: integer(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
     .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
@@ -99,23 +103,23 @@ const schema = z.strictObject({
     .optional(),
 });
 
-function whole(min: number, max: number, error: string) {
+function integer(min: number, max: number, error: string) {
   return z.int({ error }).min(min, { error }).max(max, { error });
 }
 
 function quantity(unit: BaseUnit, min: number, max: number) {
   const error = `expected ${unit === 'ms' ? 'milliseconds' : 'bytes'}, ${min} to ${max}, or ${describeUnits(unit, min, max)}`;
   const parse = (value: unknown) => (typeof value === 'string' ? (parseQuantity(value, unit) ?? value) : value);
-  return z.preprocess(parse, whole(min, max, error));
+  return z.preprocess(parse, integer(min, max, error));
 }
 
 /** Reads a configuration file. @throws ConcordError BAD_CONFIG with file, line, column and field in its details */
-export function readConfig(file: string): ClusterConfig {
+export function readConfig(file: string): LocalClusterConfig {
   let text: string;
   try {
     text = decodeTextFile(readFileSync(file));
   } catch (error) {
-    if (error instanceof TextDecodingError) throw mistake(file, error, '', error.problem);
+    if (error instanceof TextDecodingError) throw configError(file, error, '', error.problem);
     throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${describeSystemError(error)}`, {
       details: { file },
     });
@@ -124,7 +128,7 @@ export function readConfig(file: string): ClusterConfig {
 }
 
 /** As `readConfig`, of a text that was read already; a relative data folder counts from `file`. */
-export function parseConfig(text: string, file: string): ClusterConfig {
+export function parseConfig(text: string, file: string): LocalClusterConfig {
   if (text.length > CONFIG_LENGTH_MAX) {
     throw new ConcordError(
       'BAD_CONFIG',
@@ -136,42 +140,43 @@ export function parseConfig(text: string, file: string): ClusterConfig {
   }
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
-  const errorAt = (offset: number, field: string, what: string) => {
+  const errorAtOffset = (offset: number, field: string, message: string) => {
     const { line, col: column } = lines.linePos(offset);
-    return mistake(file, { line, column }, field, what);
+    return configError(file, { line, column }, field, message);
   };
-  const errorIn = (path: readonly PropertyKey[], what: string) =>
-    errorAt(placeOf(document, path), path.join('.'), what);
+  const errorAtPath = (path: readonly PropertyKey[], message: string) =>
+    errorAtOffset(findOffset(document, path), path.join('.'), message);
   const foreign = findPasteArtifact(text, document);
-  if (foreign !== undefined) throw errorAt(foreign.offset, '', foreign.message);
-  const [broken] = findYamlErrors(document);
-  if (broken !== undefined) throw errorAt(broken.offset, '', broken.message + unquotedAddressHint(text));
+  if (foreign !== undefined) throw errorAtOffset(foreign.offset, '', foreign.message);
+  const [syntaxError] = findYamlErrors(document);
+  if (syntaxError !== undefined)
+    throw errorAtOffset(syntaxError.offset, '', syntaxError.message + unquotedAddressHint(text));
   let value: unknown;
   try {
     value = document.toJS({ maxAliasCount: 100 });
   } catch (error) {
-    throw errorIn([], (error as Error).message);
+    throw errorAtPath([], (error as Error).message);
   }
-  const mismatch = findVersionMismatch(value, CONFIG_VERSION);
-  if (mismatch !== null) throw errorIn(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
+  const mismatch = findVersionMismatch(value, CONFIG_FORMAT_VERSION);
+  if (mismatch !== null) throw errorAtPath(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
   const result = schema.safeParse(value);
   if (!result.success) {
     const [issue] = result.error.issues;
     if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');
-    if (issue.code === 'unrecognized_keys') throw errorIn([...issue.path, issue.keys[0] ?? ''], 'unknown option');
-    if (issue.path.length === 0) throw errorIn([], 'expected options such as "version: 1"');
-    if (!document.hasIn(issue.path)) throw errorIn(issue.path, 'this required option is missing');
+    if (issue.code === 'unrecognized_keys') throw errorAtPath([...issue.path, issue.keys[0] ?? ''], 'unknown option');
+    if (issue.path.length === 0) throw errorAtPath([], 'expected options such as "version: 1"');
+    if (!document.hasIn(issue.path)) throw errorAtPath(issue.path, 'this required option is missing');
     const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
-    throw errorIn(issue.path, inner?.message ?? issue.message);
+    throw errorAtPath(issue.path, inner?.message ?? issue.message);
   }
   const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
   // Release 0.2.0 took such a path literally, so a cluster can have its data there.
   const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
-  if (stray !== null) throw errorIn(['data'], stray);
+  if (stray !== null) throw errorAtPath(['data'], stray);
   return {
     cluster,
     data: resolve(dirname(file), data),
-    nodes: Object.entries(nodes).map(([id, at]) => ({ id, address: at })),
+    nodes: Object.entries(nodes).map(([id, nodeAddress]) => ({ id, address: nodeAddress })),
     stop_grace_ms,
     http_offset,
     settings,
@@ -180,12 +185,12 @@ export function parseConfig(text: string, file: string): ClusterConfig {
 }
 
 /** Offset of what a path leads to, or of the innermost part of the path that exists. */
-function placeOf(document: Document, path: readonly PropertyKey[]): number {
+function findOffset(document: Document, path: readonly PropertyKey[]): number {
   let node: unknown = document.contents;
   let offset = 0;
-  for (const step of path) {
+  for (const segment of path) {
     if (!isMap(node)) break;
-    const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(step));
+    const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(segment));
     if (pair === undefined) break;
     if (isScalar(pair.key)) offset = pair.key.range?.[0] ?? offset;
     node = pair.value;
@@ -193,14 +198,14 @@ function placeOf(document: Document, path: readonly PropertyKey[]): number {
   return offset;
 }
 
-function mistake(
+function configError(
   file: string,
   { line, column }: { line: number; column: number },
   field: string,
-  what: string,
+  message: string,
 ): ConcordError {
   const subject = field === '' ? '' : `${field}: `;
-  return new ConcordError('BAD_CONFIG', `${file}, line ${line}, column ${column}: ${subject}${what}`, {
+  return new ConcordError('BAD_CONFIG', `${file}, line ${line}, column ${column}: ${subject}${message}`, {
     details: { file, line, column, field },
   });
 }

@@ -1,55 +1,55 @@
 /** The keeper as a terminal holds it for as long as it lives: after a keeper's death the next one takes its place. */
-import type { AttachedKeeper, Keeper, LocalNode, NodeVerb } from './types.js';
+import type { AttachedSupervisor, LocalNode, NodeAction, Supervisor } from './types.js';
 
 /** How often a terminal without a keeper looks for one, ms. */
-const LOOK_MS = 1000;
+const POLL_INTERVAL_MS = 1000;
 
 /** The ways to another keeper of the same folder. */
-export interface Successors {
+export interface SupervisorSource {
   /** The one that runs now; null when there is none. */
-  find(): Promise<AttachedKeeper | null>;
+  findRunning(): Promise<AttachedSupervisor | null>;
   /** That one, or a new one. @throws ConcordError */
-  start(): Promise<AttachedKeeper>;
+  findOrStart(): Promise<AttachedSupervisor>;
 }
 
-export class HeldKeeper implements Keeper {
-  readonly #successors: Successors;
-  readonly #look_ms: number;
+export class ReconnectingSupervisor implements Supervisor {
+  readonly #source: SupervisorSource;
+  readonly #pollInterval_ms: number;
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
-  #keeper: AttachedKeeper;
-  #left = false;
+  #supervisor: AttachedSupervisor;
+  #isDetached = false;
 
-  constructor(first: AttachedKeeper, successors: Successors, look_ms = LOOK_MS) {
-    this.#successors = successors;
-    this.#look_ms = look_ms;
-    this.#keeper = first;
-    this.#hold(first);
+  constructor(first: AttachedSupervisor, source: SupervisorSource, pollInterval_ms = POLL_INTERVAL_MS) {
+    this.#source = source;
+    this.#pollInterval_ms = pollInterval_ms;
+    this.#supervisor = first;
+    this.#adopt(first);
   }
 
   get cluster(): string {
-    return this.#keeper.cluster;
+    return this.#supervisor.cluster;
   }
 
   get nodes(): readonly LocalNode[] {
-    return this.#keeper.nodes;
+    return this.#supervisor.nodes;
   }
 
-  get last(): boolean {
-    return this.#keeper.last;
+  get isLastAttached(): boolean {
+    return this.#supervisor.isLastAttached;
   }
 
   /** Where no keeper is left, `start` and `restart` start one, and with it all nodes, as a new terminal does. */
-  async order(verb: NodeVerb, node: string): Promise<LocalNode> {
-    const starts = verb === 'start' || verb === 'restart';
-    return (await this.#living(starts)).order(verb, node);
+  async control(action: NodeAction, node: string): Promise<LocalNode> {
+    const shouldStart = action === 'start' || action === 'restart';
+    return (await this.#getLive(shouldStart)).control(action, node);
   }
 
   async add(node: string, address: string): Promise<LocalNode> {
-    return (await this.#living(false)).add(node, address);
+    return (await this.#getLive(false)).add(node, address);
   }
 
   async forget(node: string): Promise<LocalNode> {
-    return (await this.#living(false)).forget(node);
+    return (await this.#getLive(false)).forget(node);
   }
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
@@ -57,42 +57,43 @@ export class HeldKeeper implements Keeper {
     return () => this.#listeners.delete(listener);
   }
 
-  async leave(): Promise<void> {
-    this.#left = true;
-    await this.#keeper.leave();
+  async detach(): Promise<void> {
+    this.#isDetached = true;
+    await this.#supervisor.detach();
   }
 
   /** The keeper, or the next one if it has ended. Where there is none, the dead one, which refuses every order. */
-  async #living(start: boolean): Promise<Keeper> {
-    if (this.#keeper.lost) this.#take(await (start ? this.#successors.start() : this.#successors.find()));
-    return this.#keeper;
+  async #getLive(shouldStart: boolean): Promise<Supervisor> {
+    if (this.#supervisor.isDisconnected)
+      this.#offerSuccessor(await (shouldStart ? this.#source.findOrStart() : this.#source.findRunning()));
+    return this.#supervisor;
   }
 
-  #take(next: AttachedKeeper | null): void {
+  #offerSuccessor(next: AttachedSupervisor | null): void {
     if (next === null) return;
     // Somebody else may have asked for it at the same time.
-    if (this.#left || !this.#keeper.lost) void next.leave();
-    else this.#hold(next);
+    if (this.#isDetached || !this.#supervisor.isDisconnected) void next.detach();
+    else this.#adopt(next);
   }
 
-  #hold(keeper: AttachedKeeper): void {
-    this.#keeper = keeper;
-    const show = (nodes: readonly LocalNode[]) => {
+  #adopt(supervisor: AttachedSupervisor): void {
+    this.#supervisor = supervisor;
+    const notify = (nodes: readonly LocalNode[]) => {
       for (const listener of this.#listeners) listener(nodes);
-      if (keeper.lost) this.#look();
+      if (supervisor.isDisconnected) this.#pollForSuccessor();
     };
-    keeper.watch(show);
-    show(keeper.nodes);
+    supervisor.watch(notify);
+    notify(supervisor.nodes);
   }
 
   /** Looks for the next keeper until there is one. Starts none: somebody may have wanted the nodes to stop. */
-  #look(): void {
-    const again = setTimeout(async () => {
-      if (this.#left || !this.#keeper.lost) return;
+  #pollForSuccessor(): void {
+    const timer = setTimeout(async () => {
+      if (this.#isDetached || !this.#supervisor.isDisconnected) return;
       // Why one lets nobody in is told to whoever gives it an order.
-      this.#take(await this.#successors.find().catch(() => null));
-      if (this.#keeper.lost) this.#look();
-    }, this.#look_ms);
-    again.unref();
+      this.#offerSuccessor(await this.#source.findRunning().catch(() => null));
+      if (this.#supervisor.isDisconnected) this.#pollForSuccessor();
+    }, this.#pollInterval_ms);
+    timer.unref();
   }
 }

@@ -2,98 +2,105 @@
 import { connect, type Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDeferred, type Deferred, withTimeout } from '../control-flow.js';
-import { type FromKeeper, type FromTerminal, heard, readLines, TALK_VERSION, writeLine } from './talk.js';
-import type { AttachedKeeper, LocalNode, NodeVerb } from './types.js';
+import {
+  type CliMessage,
+  deserializeError,
+  IPC_VERSION,
+  readJsonLines,
+  type SupervisorMessage,
+  writeJsonLine,
+} from './talk.js';
+import type { AttachedSupervisor, LocalNode, NodeAction } from './types.js';
 
 /** Longer than any order takes that ends: the keeper itself gives up a start after 60 s. */
-const ORDER_MS_MAX = 70_000;
-const WELCOME_MS_MAX = 5000;
+const REQUEST_TIMEOUT_MS = 70_000;
+const WELCOME_TIMEOUT_MS = 5000;
 
 /** Longer than a keeper takes to stop its nodes. */
-const LEAVE_MS_MAX = 30_000;
+const DETACH_TIMEOUT_MS = 30_000;
 
 /** Attaches to the keeper that listens at `path`. null when none does (any more). @throws ConcordError when it refuses */
-export function attachAt(path: string, stay: boolean): Promise<AttachedKeeper | null> {
-  const { promise, resolve, reject } = createDeferred<AttachedKeeper | null>();
+export function connectToSupervisor(path: string, stay: boolean): Promise<AttachedSupervisor | null> {
+  const { promise, resolve, reject } = createDeferred<AttachedSupervisor | null>();
   const socket = connect(path);
-  socket.once('connect', () => say(socket, { type: 'hello', version: TALK_VERSION, stay }));
+  socket.once('connect', () => send(socket, { type: 'hello', version: IPC_VERSION, stay }));
   socket.on('error', () => socket.destroy());
-  let link: KeeperLink | null = null;
-  socket.once('close', () => (link === null ? resolve(null) : link.end()));
-  const received = (message: FromKeeper) => {
-    if (link !== null) link.received(message);
-    else if (message.type === 'refused') reject(heard(message.error));
+  let client: SupervisorClient | null = null;
+  socket.once('close', () => (client === null ? resolve(null) : client.onClose()));
+  const onMessage = (message: SupervisorMessage) => {
+    if (client !== null) client.onMessage(message);
+    else if (message.type === 'refused') reject(deserializeError(message.error));
     else if (message.type === 'welcome') {
-      link = new KeeperLink(socket, message);
-      resolve(link);
+      client = new SupervisorClient(socket, message);
+      resolve(client);
     }
   };
   // A keeper of this version says nothing but what talk.ts allows: both ends are the same program of the same user.
-  readLines(
+  readJsonLines(
     socket,
-    (value) => received(value as FromKeeper),
+    (value) => onMessage(value as SupervisorMessage),
     () => socket.destroy(),
   );
-  return withTimeout(promise, WELCOME_MS_MAX, () => {
+  return withTimeout(promise, WELCOME_TIMEOUT_MS, () => {
     socket.destroy();
     throw new ConcordError('START_FAILED', `The local cluster's supervisor at ${path} is not responding.`);
   });
 }
 
-class KeeperLink implements AttachedKeeper {
+class SupervisorClient implements AttachedSupervisor {
   readonly cluster: string;
   readonly #socket: Socket;
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
-  readonly #waiting = new Map<number, Deferred<LocalNode>>();
+  readonly #pending = new Map<number, Deferred<LocalNode>>();
   #nodes: readonly LocalNode[];
-  #last: boolean;
-  #orders = 0;
-  #leaving = false;
-  #lost = false;
-  readonly #gone: Promise<void>;
+  #isLast: boolean;
+  #lastRequestId = 0;
+  #isDetaching = false;
+  #isLost = false;
+  readonly #closed: Promise<void>;
 
-  constructor(socket: Socket, { cluster, nodes, last = true }: Extract<FromKeeper, { type: 'welcome' }>) {
+  constructor(socket: Socket, { cluster, nodes, last = true }: Extract<SupervisorMessage, { type: 'welcome' }>) {
     this.#socket = socket;
     this.cluster = cluster;
     this.#nodes = nodes;
-    this.#last = last;
-    this.#gone = new Promise((resolve) => socket.once('close', () => resolve()));
+    this.#isLast = last;
+    this.#closed = new Promise((resolve) => socket.once('close', () => resolve()));
   }
 
   get nodes(): readonly LocalNode[] {
     return this.#nodes;
   }
 
-  get last(): boolean {
-    return this.#last && !this.#lost;
+  get isLastAttached(): boolean {
+    return this.#isLast && !this.#isLost;
   }
 
-  get lost(): boolean {
-    return this.#lost;
+  get isDisconnected(): boolean {
+    return this.#isLost;
   }
 
-  order(verb: NodeVerb, node: string): Promise<LocalNode> {
-    return this.#ask(`${verb} ${node}`, (id) => ({ type: 'order', id, verb, node }));
+  control(verb: NodeAction, node: string): Promise<LocalNode> {
+    return this.#request(`${verb} ${node}`, (id) => ({ type: 'order', id, verb, node }));
   }
 
   add(node: string, address: string): Promise<LocalNode> {
-    return this.#ask(`add ${node}`, (id) => ({ type: 'add', id, node, address }));
+    return this.#request(`add ${node}`, (id) => ({ type: 'add', id, node, address }));
   }
 
   forget(node: string): Promise<LocalNode> {
-    return this.#ask(`remove ${node}`, (id) => ({ type: 'forget', id, node }));
+    return this.#request(`remove ${node}`, (id) => ({ type: 'forget', id, node }));
   }
 
-  async #ask(what: string, message: (id: number) => FromTerminal): Promise<LocalNode> {
-    if (this.#lost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
-    const id = ++this.#orders;
+  async #request(description: string, createMessage: (id: number) => CliMessage): Promise<LocalNode> {
+    if (this.#isLost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
+    const id = ++this.#lastRequestId;
     const response = createDeferred<LocalNode>();
-    this.#waiting.set(id, response);
-    say(this.#socket, message(id));
-    return withTimeout(response.promise, ORDER_MS_MAX, () => {
-      const text = `The local cluster's supervisor did not respond to "${what}" within ${ORDER_MS_MAX / 1000} s.`;
+    this.#pending.set(id, response);
+    send(this.#socket, createMessage(id));
+    return withTimeout(response.promise, REQUEST_TIMEOUT_MS, () => {
+      const text = `The local cluster's supervisor did not respond to "${description}" within ${REQUEST_TIMEOUT_MS / 1000} s.`;
       throw new ConcordError('TIMEOUT', text);
-    }).finally(() => this.#waiting.delete(id));
+    }).finally(() => this.#pending.delete(id));
   }
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
@@ -101,48 +108,48 @@ class KeeperLink implements AttachedKeeper {
     return () => this.#listeners.delete(listener);
   }
 
-  async leave(): Promise<void> {
-    this.#leaving = true;
-    if (!this.#lost) say(this.#socket, { type: 'leave' });
-    const late = setTimeout(() => this.#socket.destroy(), LEAVE_MS_MAX);
-    await this.#gone;
-    clearTimeout(late);
+  async detach(): Promise<void> {
+    this.#isDetaching = true;
+    if (!this.#isLost) send(this.#socket, { type: 'leave' });
+    const timeout = setTimeout(() => this.#socket.destroy(), DETACH_TIMEOUT_MS);
+    await this.#closed;
+    clearTimeout(timeout);
   }
 
-  received(message: FromKeeper): void {
+  onMessage(message: SupervisorMessage): void {
     switch (message.type) {
       case 'nodes':
-        this.#last = message.last ?? true;
-        this.#show(message.nodes);
+        this.#isLast = message.last ?? true;
+        this.#publish(message.nodes);
         break;
       case 'done':
-        this.#waiting.get(message.id)?.resolve(message.node);
+        this.#pending.get(message.id)?.resolve(message.node);
         break;
       case 'failed':
-        this.#waiting.get(message.id)?.reject(heard(message.error));
+        this.#pending.get(message.id)?.reject(deserializeError(message.error));
         break;
     }
   }
 
   /** The keeper has ended: its nodes stop by themselves. */
-  end(): void {
-    this.#lost = true;
+  onClose(): void {
+    this.#isLost = true;
     const error = new ConcordError('NO_KEEPER', "The local cluster's supervisor exited before it responded.", {
       definite: false,
     });
-    for (const { reject } of this.#waiting.values()) reject(error);
-    const reason = this.#leaving ? '' : 'its supervisor exited';
-    this.#show(
+    for (const { reject } of this.#pending.values()) reject(error);
+    const reason = this.#isDetaching ? '' : 'its supervisor exited';
+    this.#publish(
       this.#nodes.map((node) => (node.pid === null ? node : { ...node, state: 'stopped', pid: null, reason })),
     );
   }
 
-  #show(nodes: readonly LocalNode[]): void {
+  #publish(nodes: readonly LocalNode[]): void {
     this.#nodes = nodes;
     for (const listener of this.#listeners) listener(nodes);
   }
 }
 
-function say(socket: Socket, message: FromTerminal): void {
-  writeLine(socket, message);
+function send(socket: Socket, message: CliMessage): void {
+  writeJsonLine(socket, message);
 }

@@ -6,16 +6,16 @@ import { closeSync, writeSync } from 'node:fs';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
-import { type KeeperPlan, NodeKeeper } from './keeper.js';
-import { takeLock } from './lock.js';
-import { freeAddresses } from './ports.js';
-import { socketPath } from './socket-path.js';
-import { spoken } from './talk.js';
-import { sweepTemp } from './temp-folders.js';
-import { FAULTS_TAKEN } from './types.js';
+import { NodeSupervisor, type SupervisorOptions } from './keeper.js';
+import { acquireSupervisorLock } from './lock.js';
+import { findFreeAddresses } from './ports.js';
+import { chooseSocketPath } from './socket-path.js';
+import { serializeError } from './talk.js';
+import { removeAbandonedClusters } from './temp-folders.js';
+import { FAULT_MODES } from './types.js';
 
 /** A temporary cluster without a configuration: as configs/local.yaml has it. */
-const TEMP = {
+const TEMP_DEFAULTS = {
   stop_grace_ms: 5000,
   /** Their ports are drawn: those behind them may be somebody's. */
   http_offset: null,
@@ -38,56 +38,59 @@ const { values } = parseArgs({
 process.stderr.on('error', () => {});
 
 try {
-  const folder = values['keeper-of'];
-  const socket = socketPath(folder);
-  if (!(await takeLock(folder, socket))) {
-    answer({ held: true });
+  const directory = values['keeper-of'];
+  const socket = chooseSocketPath(directory);
+  if (!(await acquireSupervisorLock(directory, socket))) {
+    respond({ held: true });
     process.exit(0);
   }
-  const keeper = new NodeKeeper(await plan(folder, socket), log);
+  const supervisor = new NodeSupervisor(await loadOptions(directory, socket), log);
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
-    process.on(signal, () => keeper.end(`received ${signal}`));
-  await Promise.race([keeper.open(), keeper.ended]);
-  if (keeper.ending) {
-    await keeper.ended;
+    process.on(signal, () => supervisor.shutDown(`received ${signal}`));
+  await Promise.race([supervisor.open(), supervisor.stopped]);
+  if (supervisor.isStopping) {
+    await supervisor.stopped;
     throw new ConcordError('STOPPING', "The local cluster's supervisor was stopped during startup.");
   }
-  answer({ ready: true });
-  const ended = keeper.run();
-  if (values.temp) await sweepTemp(folder);
+  respond({ ready: true });
+  const ended = supervisor.run();
+  if (values.temp) await removeAbandonedClusters(directory);
   await ended;
   process.exit(0);
 } catch (error) {
   log(String(error instanceof Error ? error.stack : error));
-  const known =
+  const failure =
     error instanceof ConcordError
       ? error
       : new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${error}`);
-  answer({ error: spoken(known) });
+  respond({ error: serializeError(failure) });
   process.exit(1);
 }
 
-async function plan(folder: string, socket: string): Promise<KeeperPlan> {
-  const { config, program, temp, stay } = values;
-  const faults = FAULTS_TAKEN.find((one) => one === values.faults) ?? 'off';
-  const rest = { folder, socket, program, temp, stay, faults };
+async function loadOptions(directory: string, socketPath: string): Promise<SupervisorOptions> {
+  const { config, program: nodeScript, temp, stay } = values;
+  const faults = FAULT_MODES.find((mode) => mode === values.faults) ?? 'off';
+  const common = { directory, socketPath, nodeScript, temp, stay, faults };
   if (config === '') {
     const ids = Array.from({ length: Number(values.nodes) }, (_, i) => `n${i + 1}`);
-    return { ...(await tempCluster(folder, ids)), ...TEMP, ...rest };
+    return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, ...common };
   }
   // Loaded only when there is something to read: yaml and zod take longer than everything else here.
   const { readConfig } = await import('./config.js');
   const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
-  if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...rest };
+  if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...common };
   const ids = nodes.map(({ id }) => id);
-  return { ...(await tempCluster(folder, ids)), ...TEMP, stop_grace_ms, settings, zones, ...rest };
+  return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, stop_grace_ms, settings, zones, ...common };
 }
 
 /** Its name is as unique as its folder: no node or client ever takes it for another cluster that had the same ports before. */
-async function tempCluster(folder: string, ids: readonly string[]): Promise<Pick<KeeperPlan, 'cluster' | 'nodes'>> {
-  const addresses = await freeAddresses(ids.length);
+async function createTempCluster(
+  directory: string,
+  ids: readonly string[],
+): Promise<Pick<SupervisorOptions, 'cluster' | 'nodes'>> {
+  const addresses = await findFreeAddresses(ids.length);
   const nodes = ids.map((id, i) => ({ id, address: addresses[i] ?? '' }));
-  return { cluster: `temp-${basename(folder).slice(-6)}`, nodes };
+  return { cluster: `temp-${basename(directory).slice(-6)}`, nodes };
 }
 
 /** A log that cannot be written, on a full disk for instance, is no reason to let go of the nodes. */
@@ -99,7 +102,7 @@ function log(line: string): void {
   }
 }
 
-function answer(message: object): void {
+function respond(message: object): void {
   try {
     writeSync(3, `${JSON.stringify(message)}\n`);
     closeSync(3);

@@ -5,15 +5,15 @@ import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/records.js';
 import { createDeferred } from '../control-flow.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
-import type { ClusterConfig } from './config.js';
-import { type KnownNode, KnownNodes } from './known-nodes.js';
+import type { LocalClusterConfig } from './config.js';
+import { LocalNodeRegistry, type RegisteredNode } from './known-nodes.js';
 import { NodeProcess } from './node-process.js';
-import { httpAddress, nextAddress } from './ports.js';
-import { Terminals } from './terminals.js';
-import { type FaultsTaken, LOCAL_NODES_MAX, type LocalNode } from './types.js';
+import { findNextAddress, httpAddress } from './ports.js';
+import { SupervisorServer } from './terminals.js';
+import { type FaultMode, LOCAL_NODES_MAX, type LocalNode } from './types.js';
 
 /** With these a node ends that has not become a member. */
-const NOT_TAKEN_IN: ReadonlySet<ErrorCode> = new Set([
+const JOIN_FAILURE_CODES: ReadonlySet<ErrorCode> = new Set([
   'BAD_CONFIG',
   'INVALID',
   'MEMBER_LIMIT',
@@ -25,57 +25,57 @@ const NOT_TAKEN_IN: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 /** A keeper whose terminal died before it came has nobody to stay for. */
-const FIRST_TERMINAL_MS_MAX = 10_000;
+const FIRST_ATTACH_TIMEOUT_MS = 10_000;
 
 /** What a keeper is started with. */
-export interface KeeperPlan extends Omit<ClusterConfig, 'data'> {
+export interface SupervisorOptions extends Omit<LocalClusterConfig, 'data'> {
   /** The folder of all data. Its lock is held. */
-  readonly folder: string;
+  readonly directory: string;
   /** Where to listen for terminals. */
-  readonly socket: string;
+  readonly socketPath: string;
   /** Remove the folder at the end. */
   readonly temp: boolean;
   /** Run on when no terminal is attached. */
   readonly stay: boolean;
   /** The JavaScript file of a node. */
-  readonly program: string;
-  readonly faults: FaultsTaken;
+  readonly nodeScript: string;
+  readonly faults: FaultMode;
 }
 
 /** Owner of the local nodes, for the life of one process. */
-export class NodeKeeper {
-  readonly #plan: KeeperPlan;
+export class NodeSupervisor {
+  readonly #options: SupervisorOptions;
   readonly #log: (line: string) => void;
-  readonly #known: KnownNodes;
+  readonly #registry: LocalNodeRegistry;
   readonly #nodes = new Map<string, NodeProcess>();
-  readonly #terminals: Terminals;
-  readonly #logged = new Map<string, string>();
+  readonly #server: SupervisorServer;
+  readonly #lastLogLines = new Map<string, string>();
   #stay: boolean;
-  #ending = false;
-  readonly #ended = createDeferred();
+  #isStopping = false;
+  readonly #stopped = createDeferred();
   /** Resolves when it was told to end, and nothing of it is left running. */
-  readonly ended = this.#ended.promise;
+  readonly stopped = this.#stopped.promise;
 
   /** @throws ConcordError when the folder is another cluster's */
-  constructor(plan: KeeperPlan, log: (line: string) => void) {
-    this.#plan = plan;
+  constructor(options: SupervisorOptions, log: (line: string) => void) {
+    this.#options = options;
     this.#log = log;
-    this.#stay = plan.stay;
-    this.#known = new KnownNodes(plan.folder, plan.cluster, plan.nodes);
-    for (const node of this.#known.all) if (!node.removed) this.#host(node);
-    this.#terminals = new Terminals(
+    this.#stay = options.stay;
+    this.#registry = new LocalNodeRegistry(options.directory, options.cluster, options.nodes);
+    for (const node of this.#registry.all) if (!node.removed) this.#createProcess(node);
+    this.#server = new SupervisorServer(
       {
-        cluster: plan.cluster,
-        nodes: () => this.#views(),
-        order: async (verb, node) => this.#node(node).order(verb),
+        cluster: options.cluster,
+        nodes: () => this.#listNodes(),
+        control: async (action, node) => this.#requireNode(node).perform(action),
         add: (node, address) => this.#add(node, address),
         forget: (node) => this.#forget(node),
-        stay: () => {
+        keepNodesRunning: () => {
           this.#stay = true;
         },
-        stays: () => this.#stay,
+        shouldKeepNodesRunning: () => this.#stay,
       },
-      (others) => this.#left(others),
+      (remaining) => this.#onDetach(remaining),
     );
   }
 
@@ -85,128 +85,139 @@ export class NodeKeeper {
    */
   async open(): Promise<void> {
     const nodes = [...this.#nodes.values()];
-    await Promise.all(nodes.map((node) => node.clearLeftover()));
-    await Promise.all(nodes.map((node) => node.refuseTakenPort()));
-    if (!this.#ending) await this.#terminals.listen(this.#plan.socket);
+    await Promise.all(nodes.map((node) => node.stopOrphan()));
+    await Promise.all(nodes.map((node) => node.checkPort()));
+    if (!this.#isStopping) await this.#server.listen(this.#options.socketPath);
   }
 
   /** Starts the nodes. Resolves when the keeper has ended and nothing of it is left running. */
   async run(): Promise<void> {
-    const lonely = setTimeout(() => {
-      if (!this.#stay && this.#terminals.count === 0)
-        this.end(`no CLI process attached within ${FIRST_TERMINAL_MS_MAX / 1000} s`);
-    }, FIRST_TERMINAL_MS_MAX);
+    const attachTimer = setTimeout(() => {
+      if (!this.#stay && this.#server.attachedCount === 0)
+        this.shutDown(`no CLI process attached within ${FIRST_ATTACH_TIMEOUT_MS / 1000} s`);
+    }, FIRST_ATTACH_TIMEOUT_MS);
     for (const node of this.#nodes.values()) {
       // Why one does not start stands in its state, for everybody to see.
-      node.order('start').catch(() => {});
+      node.perform('start').catch(() => {});
     }
-    await this.ended;
-    clearTimeout(lonely);
+    await this.stopped;
+    clearTimeout(attachTimer);
   }
 
   /** True from the moment it was told to end. */
-  get ending(): boolean {
-    return this.#ending;
+  get isStopping(): boolean {
+    return this.#isStopping;
   }
 
   /** Stops all nodes, then itself. */
-  end(why: string): void {
-    if (this.#ending) return;
-    this.#ending = true;
-    this.#log(`ends: ${why}`);
-    this.#terminals.shut();
+  shutDown(reason: string): void {
+    if (this.#isStopping) return;
+    this.#isStopping = true;
+    this.#log(`ends: ${reason}`);
+    this.#server.stopAccepting();
     void Promise.all([...this.#nodes.values()].map((node) => node.retire())).then(() => {
-      if (this.#plan.temp) rmSync(this.#plan.folder, { recursive: true, force: true });
-      this.#terminals.close();
-      this.#ended.resolve();
+      if (this.#options.temp) rmSync(this.#options.directory, { recursive: true, force: true });
+      this.#server.closeConnections();
+      this.#stopped.resolve();
     });
   }
 
   /** Makes the process of a node. */
-  #host({ id, address, founder }: KnownNode): NodeProcess {
-    const { folder, cluster, program, faults, settings, http_offset, stop_grace_ms: grace_ms } = this.#plan;
-    const others = this.#known.all.filter((node) => node.id !== id && !node.removed).map((node) => node.address);
-    const founders = this.#known.all.filter((node) => node.founder);
-    const way = founder
-      ? (['--peers', founders.map((node) => `${node.id}=${node.address}`).join(',')] as const)
+  #createProcess({ id, address, founder }: RegisteredNode): NodeProcess {
+    const { directory, cluster, nodeScript, faults, settings, http_offset, stop_grace_ms: grace_ms } = this.#options;
+    const others = this.#registry.all.filter((node) => node.id !== id && !node.removed).map((node) => node.address);
+    const initialMembers = this.#registry.all.filter((node) => node.founder);
+    const joinArgs = founder
+      ? (['--peers', initialMembers.map((node) => `${node.id}=${node.address}`).join(',')] as const)
       : // The last one that is left needs nobody: it names itself.
         (['--join', others.join(',') || address] as const);
     const http = httpAddress(address, http_offset);
-    const plan = { id, address, http, data: join(folder, id), cluster, way, program, faults, settings, grace_ms };
-    const zone = ownValue(this.#plan.zones ?? {}, id) ?? '';
-    const process = new NodeProcess({ ...plan, zone }, this.#known, () => this.#changed());
+    const nodeOptions = {
+      id,
+      address,
+      http,
+      data: join(directory, id),
+      cluster,
+      joinArgs,
+      script: nodeScript,
+      faults,
+      settings,
+      grace_ms,
+    };
+    const zone = ownValue(this.#options.zones ?? {}, id) ?? '';
+    const process = new NodeProcess({ ...nodeOptions, zone }, this.#registry, () => this.#onChange());
     this.#nodes.set(id, process);
     return process;
   }
 
-  async #add(id: string, wanted: string): Promise<LocalNode> {
-    if (this.#ending) throw this.#stopping();
+  async #add(id: string, requestedAddress: string): Promise<LocalNode> {
+    if (this.#isStopping) throw this.#stoppingError();
     if (!NAME_PATTERN.test(id)) throw new ConcordError('INVALID', `a node name must have ${NAME_RULE_TEXT}`);
-    const known = this.#known.all.find((node) => node.id === id);
-    if (known !== undefined) {
-      const [code, what] = known.removed
+    const existing = this.#registry.all.find((node) => node.id === id);
+    if (existing !== undefined) {
+      const [code, problem] = existing.removed
         ? (['NAME_TAKEN', 'was removed, and a node name cannot be reused'] as const)
         : (['ALREADY', 'already exists'] as const);
-      throw new ConcordError(code, `${id} ${what}`, { details: { node: id } });
+      throw new ConcordError(code, `${id} ${problem}`, { details: { node: id } });
     }
     if (this.#nodes.size >= LOCAL_NODES_MAX)
       throw new ConcordError(
         'MEMBER_LIMIT',
         `cannot add a node: a local cluster can have at most ${LOCAL_NODES_MAX} nodes`,
       );
-    const address = wanted || (await nextAddress(this.#known.all.map((node) => node.address)));
+    const address = requestedAddress || (await findNextAddress(this.#registry.all.map((node) => node.address)));
     const node = { id, address, founder: false, born: false, removed: false };
-    this.#known.add(node);
+    this.#registry.add(node);
     try {
-      return await this.#host(node).order('start');
+      return await this.#createProcess(node).perform('start');
     } catch (error) {
-      if (error instanceof ConcordError && NOT_TAKEN_IN.has(error.code)) {
-        this.#known.drop(id);
+      if (error instanceof ConcordError && JOIN_FAILURE_CODES.has(error.code)) {
+        this.#registry.drop(id);
         this.#nodes.delete(id);
-        this.#changed();
+        this.#onChange();
       }
       throw error;
     }
   }
 
   async #forget(id: string): Promise<LocalNode> {
-    const node = this.#node(id);
-    this.#known.markRemoved(id);
+    const node = this.#requireNode(id);
+    this.#registry.markRemoved(id);
     await node.retire();
     this.#nodes.delete(id);
-    this.#changed();
-    return node.view;
+    this.#onChange();
+    return node.status;
   }
 
-  #left(others: number): boolean {
-    if (others === 0 && !this.#stay) this.end('the last CLI process detached');
-    return this.#ending;
+  #onDetach(remaining: number): boolean {
+    if (remaining === 0 && !this.#stay) this.shutDown('the last CLI process detached');
+    return this.#isStopping;
   }
 
-  #node(id: string): NodeProcess {
+  #requireNode(id: string): NodeProcess {
     const node = this.#nodes.get(id);
-    if (node !== undefined && !this.#ending) return node;
-    if (this.#ending) throw this.#stopping();
+    if (node !== undefined && !this.#isStopping) return node;
+    if (this.#isStopping) throw this.#stoppingError();
     throw new ConcordError(
       'UNKNOWN_NODE',
       `${id} is not a local node; the local nodes are ${[...this.#nodes.keys()].join(', ')}`,
     );
   }
 
-  #stopping(): ConcordError {
+  #stoppingError(): ConcordError {
     return new ConcordError('STOPPING', 'The local cluster is shutting down.');
   }
 
-  #views(): LocalNode[] {
-    return [...this.#nodes.values()].map((node) => node.view);
+  #listNodes(): LocalNode[] {
+    return [...this.#nodes.values()].map((node) => node.status);
   }
 
-  #changed(): void {
-    for (const { id, state, pid, reason } of this.#views()) {
+  #onChange(): void {
+    for (const { id, state, pid, reason } of this.#listNodes()) {
       const line = `${id} ${state}${pid === null ? '' : ` (pid ${pid})`}${reason === '' ? '' : `: ${reason}`}`;
-      if (this.#logged.get(id) !== line) this.#log(line);
-      this.#logged.set(id, line);
+      if (this.#lastLogLines.get(id) !== line) this.#log(line);
+      this.#lastLogLines.set(id, line);
     }
-    this.#terminals.push();
+    this.#server.broadcastStates();
   }
 }

@@ -6,29 +6,34 @@ import { createDirectory, syncDirectory } from '../../protocol/durable-folder.js
 import { ConcordError } from '../../protocol/errors.js';
 import { tryOr } from '../control-flow.js';
 import { CLUSTER_FILE } from './known-nodes.js';
-import { holderOf } from './lock.js';
-import { keptFolder, ownHome } from './user-folder.js';
+import { findLiveLockHolder } from './lock.js';
+import { homeDirectory, toPersistentDirectory } from './user-folder.js';
 
 /** The configuration that is used when none is named. */
 const DEFAULT_CONFIG = 'configs/local.yaml';
 
 /** Absolute path of the configuration `named` (relative to the current folder), or of the one that comes with Concord. */
-export function configFile(named: string | null): string {
-  if (named !== null) return resolve(named);
-  let folder = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(resolve(folder, DEFAULT_CONFIG)) && dirname(folder) !== folder) folder = dirname(folder);
-  return resolve(folder, DEFAULT_CONFIG);
+export function resolveConfigFile(override: string | null): string {
+  if (override !== null) return resolve(override);
+  let directory = dirname(fileURLToPath(import.meta.url));
+  while (!existsSync(resolve(directory, DEFAULT_CONFIG)) && dirname(directory) !== directory)
+    directory = dirname(directory);
+  return resolve(directory, DEFAULT_CONFIG);
 }
 
 /** The data folder of a cluster: `named`, else where it keeps what its configuration says. @throws ConcordError BAD_CONFIG */
-export async function dataFolder(file: string, named: string | null): Promise<string> {
-  if (named !== null) return resolve(named);
-  return keptFolder(await toldFolder(file), { platform: process.platform, home: ownHome(), environment: process.env });
+export async function resolveDataDirectory(file: string, override: string | null): Promise<string> {
+  if (override !== null) return resolve(override);
+  return toPersistentDirectory(await readConfiguredDirectory(file), {
+    platform: process.platform,
+    home: homeDirectory(),
+    environment: process.env,
+  });
 }
 
 /** The data folder as the configuration says it. @throws ConcordError BAD_CONFIG */
-export async function toldFolder(file: string): Promise<string> {
-  const plain = plainDataFolder(file);
+export async function readConfiguredDirectory(file: string): Promise<string> {
+  const plain = scanDataDirectory(file);
   if (plain !== null) return plain;
   // yaml and zod take 60 ms to load: only for a file whose data folder cannot be read off.
   const { readConfig } = await import('./config.js');
@@ -40,7 +45,7 @@ export async function toldFolder(file: string): Promise<string> {
  * other YAML value looks like that) and a comment.
  * In any valid configuration that line is the option: YAML lets nothing else of a mapping start in the first column.
  */
-function plainDataFolder(file: string): string | null {
+function scanDataDirectory(file: string): string | null {
   const text = tryOr(() => readFileSync(file, 'utf8'), '');
   const lines = text.match(/^["']?data["']?\s*:.*$/gm) ?? [];
   const path = /^data: +([A-Za-z0-9_.-]*\/[A-Za-z0-9_./-]*)\s*(?: #.*)?$/.exec(lines[0] ?? '')?.[1];
@@ -51,23 +56,23 @@ function plainDataFolder(file: string): string | null {
  * Moves the cluster in `old`, if there is one, to `folder`: the next installation deletes data inside the package.
  * @throws ConcordError START_FAILED with the location of the data
  */
-export async function moveData(old: string, folder: string): Promise<void> {
-  if (old === folder || !existsSync(join(old, CLUSTER_FILE))) return;
-  const holder = await holderOf(old);
-  if (holder !== null) throw refusal(old, `is in use: stop process ${holder.pid}, then try again`);
+export async function moveData(old: string, directory: string): Promise<void> {
+  if (old === directory || !existsSync(join(old, CLUSTER_FILE))) return;
+  const holder = await findLiveLockHolder(old);
+  if (holder !== null) throw moveError(old, `is in use: stop process ${holder.pid}, then try again`);
   try {
-    createDirectory(dirname(folder));
-    renameSync(old, folder);
-    syncDirectory(dirname(folder));
+    createDirectory(dirname(directory));
+    renameSync(old, directory);
+    syncDirectory(dirname(directory));
   } catch (error) {
     // Another terminal was faster.
     if (!existsSync(old)) return;
-    const why = error instanceof Error ? error.message : error;
-    throw refusal(old, `could not be moved (${why}): move it yourself, and pass the new directory with --data`);
+    const reason = error instanceof Error ? error.message : error;
+    throw moveError(old, `could not be moved (${reason}): move it yourself, and pass the new directory with --data`);
   }
 }
 
-function refusal(old: string, what: string): ConcordError {
-  const message = `The cluster data in ${old} would be deleted when Concord is next installed, so it must be moved. The directory ${what}.`;
+function moveError(old: string, problem: string): ConcordError {
+  const message = `The cluster data in ${old} would be deleted when Concord is next installed, so it must be moved. The directory ${problem}.`;
   return new ConcordError('START_FAILED', message, { details: { folder: old } });
 }

@@ -6,13 +6,13 @@ import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, truncateSy
 import { join } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked, lockDirectory } from '../../protocol/folder-lock.js';
-import { isRunning } from './processes.js';
+import { isRunningWithArgs } from './processes.js';
 
 /** The name of the lock among those of a folder. */
-const LOCK = 'cluster';
+const LOCK_NAME = 'cluster';
 
 /** A keeper that owns a folder. */
-export interface Holder {
+export interface SupervisorRecord {
   readonly pid: number;
   /** Path of the socket that it listens on, or will in a moment. */
   readonly socket: string;
@@ -23,57 +23,57 @@ export interface Holder {
 }
 
 /** The words in its command line by which a process is known to be a keeper of the folder. */
-export function keeperWords(folder: string): readonly [string, string] {
-  return ['--keeper-of', folder];
+export function supervisorArgs(directory: string): readonly [string, string] {
+  return ['--keeper-of', directory];
 }
 
 /** The living keeper of a folder, or null. */
-export async function holderOf(folder: string): Promise<Holder | null> {
-  const holder = newestHolder(folder);
+export async function findLiveLockHolder(directory: string): Promise<SupervisorRecord | null> {
+  const holder = readNewestRecord(directory);
   if (holder === null || holder.pid === process.pid) return null;
-  const lives =
-    holder.place === ownPlace()
-      ? isRunning(holder.pid, keeperWords(holder.folder))
-      : await isDirectoryLocked(folder, LOCK);
-  return lives ? holder : null;
+  const isAlive =
+    holder.place === readNamespaces()
+      ? isRunningWithArgs(holder.pid, supervisorArgs(holder.folder))
+      : await isDirectoryLocked(directory, LOCK_NAME);
+  return isAlive ? holder : null;
 }
 
 /** The keeper of a folder that this process can work with, or null when there is none. @throws ConcordError START_FAILED */
-export async function keeperOf(folder: string): Promise<Holder | null> {
-  const holder = await holderOf(folder);
-  if (holder === null || (holder.place === ownPlace() && holder.folder === folder)) return holder;
-  const where = holder.place === ownPlace() ? `through another path, ${holder.folder}` : 'in another container';
+export async function findUsableHolder(directory: string): Promise<SupervisorRecord | null> {
+  const holder = await findLiveLockHolder(directory);
+  if (holder === null || (holder.place === readNamespaces() && holder.folder === directory)) return holder;
+  const where = holder.place === readNamespaces() ? `through another path, ${holder.folder}` : 'in another container';
   const advice =
     'Use that cluster or run "concord down" where it was started, or choose another data directory with --data.';
-  throw new ConcordError('START_FAILED', `${folder} is in use by a cluster that was started ${where}. ${advice}`);
+  throw new ConcordError('START_FAILED', `${directory} is in use by a cluster that was started ${where}. ${advice}`);
 }
 
 /** True when a keeper had this folder and is dead. */
-export async function hasDeadKeeper(folder: string): Promise<boolean> {
-  return newestNumber(folder) > 0 && (await holderOf(folder)) === null;
+export async function hasDeadSupervisor(directory: string): Promise<boolean> {
+  return newestLockNumber(directory) > 0 && (await findLiveLockHolder(directory)) === null;
 }
 
 /** Takes the folder for this process, to its end. False when another keeper has it. */
-export async function takeLock(folder: string, socket: string): Promise<boolean> {
-  if (!(await lockDirectory(folder, LOCK)) || (await holderOf(folder)) !== null) return false;
-  const holder: Holder = { pid: process.pid, socket, folder, place: ownPlace() };
-  const newest = newestNumber(folder);
+export async function acquireSupervisorLock(folder: string, socket: string): Promise<boolean> {
+  if (!(await lockDirectory(folder, LOCK_NAME)) || (await findLiveLockHolder(folder)) !== null) return false;
+  const holder: SupervisorRecord = { pid: process.pid, socket, folder, place: readNamespaces() };
+  const newest = newestLockNumber(folder);
   const file = lockFile(folder, newest + 1);
   // Written over, it needs no room: on a full disk a cluster has to start, for somebody to take something out.
   if (newest > 0) renameSync(lockFile(folder, newest), file);
   const text = JSON.stringify(holder);
   writeFileSync(file, text, { flag: newest > 0 ? 'r+' : 'w' });
   truncateSync(file, Buffer.byteLength(text));
-  for (const old of numbers(folder)) if (old <= newest) rmSync(lockFile(folder, old), { force: true });
+  for (const old of listLockNumbers(folder)) if (old <= newest) rmSync(lockFile(folder, old), { force: true });
   return true;
 }
 
-function newestHolder(folder: string): Holder | null {
+function readNewestRecord(directory: string): SupervisorRecord | null {
   for (;;) {
-    const number = newestNumber(folder);
+    const number = newestLockNumber(directory);
     if (number === 0) return null;
     try {
-      return parsed(readFileSync(lockFile(folder, number), 'utf8'), folder);
+      return parseRecord(readFileSync(lockFile(directory, number), 'utf8'), directory);
     } catch (error) {
       // Removed by the keeper that wrote the next number: look again.
       if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
@@ -82,31 +82,31 @@ function newestHolder(folder: string): Holder | null {
 }
 
 /** null when it is not written to its end, or makes no sense. Version 0.1.0 wrote neither folder nor place. */
-function parsed(text: string, of: string): Holder | null {
+function parseRecord(text: string, defaultDirectory: string): SupervisorRecord | null {
   try {
-    const { pid, socket, folder = of, place = ownPlace() } = JSON.parse(text);
-    const strings = [socket, folder, place].every((word) => typeof word === 'string');
-    return Number.isInteger(pid) && pid > 0 && strings ? { pid, socket, folder, place } : null;
+    const { pid, socket, folder = defaultDirectory, place = readNamespaces() } = JSON.parse(text);
+    const areStrings = [socket, folder, place].every((field) => typeof field === 'string');
+    return Number.isInteger(pid) && pid > 0 && areStrings ? { pid, socket, folder, place } : null;
   } catch {
     return null;
   }
 }
 
 /** The namespaces of this process: those of a container, of which the others know neither pids nor ports. */
-function ownPlace(): string {
+function readNamespaces(): string {
   if (process.platform !== 'linux') return '';
   return ['pid', 'net'].map((kind) => readlinkSync(`/proc/self/ns/${kind}`)).join(' ');
 }
 
-function newestNumber(folder: string): number {
-  return Math.max(0, ...numbers(folder));
+function newestLockNumber(directory: string): number {
+  return Math.max(0, ...listLockNumbers(directory));
 }
 
-function numbers(folder: string): number[] {
-  const names = readdirSync(folder);
+function listLockNumbers(directory: string): number[] {
+  const names = readdirSync(directory);
   return names.map((name) => Number(/^keeper\.(\d{1,9})\.lock$/.exec(name)?.[1] ?? 0)).filter((number) => number > 0);
 }
 
-function lockFile(folder: string, number: number): string {
-  return join(folder, `keeper.${number}.lock`);
+function lockFile(directory: string, number: number): string {
+  return join(directory, `keeper.${number}.lock`);
 }

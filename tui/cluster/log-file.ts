@@ -6,7 +6,7 @@ import { devNull } from 'node:os';
 const LOG_BYTES_MAX = 1 << 20;
 
 /** How far back from its end a log is searched. */
-const TAIL_BYTES = 16_384;
+const SEARCHED_TAIL_BYTES = 16_384;
 
 const REASON_LENGTH_MAX = 300;
 
@@ -26,8 +26,8 @@ export function openLog(file: string): { readonly fd: number; readonly size: num
 }
 
 /** The last line from byte `from` on that names an error, else the last line, without control characters; '' when there is none. */
-export function lastError(file: string, from: number): string {
-  const lines = tail(file, from)
+export function readLastError(file: string, from: number): string {
+  const lines = readTail(file, from)
     .split('\n')
     .map((line) => line.replace(/\p{Cc}/gu, ' ').trim())
     .filter((line) => line !== '');
@@ -35,12 +35,12 @@ export function lastError(file: string, from: number): string {
   return (error ?? lines.at(-1) ?? '').slice(0, REASON_LENGTH_MAX);
 }
 
-function tail(file: string, from: number): string {
+function readTail(file: string, from: number): string {
   let fd: number | null = null;
   try {
     fd = openSync(file, 'r');
     const end = fstatSync(fd).size;
-    const start = Math.max(from, end - TAIL_BYTES);
+    const start = Math.max(from, end - SEARCHED_TAIL_BYTES);
     const bytes = Buffer.alloc(Math.max(0, end - start));
     return bytes.toString('utf8', 0, readSync(fd, bytes, 0, bytes.length, start));
   } catch {

@@ -7,25 +7,25 @@ import { createDirectory } from '../../protocol/durable-folder.js';
 import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
 import { ENV_VAR_PREFIX } from '../../protocol/settings.js';
 import { createDeferred, type Deferred } from '../control-flow.js';
-import type { NodeSettings } from './config.js';
-import { KEEPER_FILES, type KnownNodes } from './known-nodes.js';
-import { lastError, openLog } from './log-file.js';
-import { refuseTakenPort } from './ports.js';
-import { endNode, leftoverOf } from './processes.js';
-import { readLines } from './talk.js';
-import type { FaultsTaken, LocalNode, NodeVerb, ProcessState } from './types.js';
+import type { LocalNodeSettings } from './config.js';
+import { type LocalNodeRegistry, SUPERVISOR_FILES } from './known-nodes.js';
+import { openLog, readLastError } from './log-file.js';
+import { assertPortFree } from './ports.js';
+import { findOrphan, stopOrphanedNode } from './processes.js';
+import { readJsonLines } from './talk.js';
+import type { FaultMode, LocalNode, NodeAction, ProcessState } from './types.js';
 
 /** After this `start` is told that the node still is not ready. The node may get there yet: a long log takes time to read. */
-const READY_MS_MAX = 60_000;
+const READY_TIMEOUT_MS = 60_000;
 
-const FAULT_FLAGS: Readonly<Record<FaultsTaken, readonly string[]>> = {
+const FAULT_FLAGS: Readonly<Record<FaultMode, readonly string[]>> = {
   off: [],
   on: ['--faults'],
   'hold-writes': ['--faults-hold-writes'],
 };
 
 /** What a node is started with. */
-export interface NodePlan {
+export interface NodeProcessOptions {
   readonly id: string;
   readonly address: string;
   /** Where it answers HTTP; null: nowhere. */
@@ -34,11 +34,11 @@ export interface NodePlan {
   readonly data: string;
   readonly cluster: string;
   /** How it comes to its cluster: `--peers n1=127.0.0.1:7101,n2=...` of a first member, `--join 127.0.0.1:7101,...` of another. */
-  readonly way: readonly [flag: '--peers' | '--join', members: string];
+  readonly joinArgs: readonly [flag: '--peers' | '--join', members: string];
   /** The JavaScript file of the node. */
-  readonly program: string;
-  readonly faults: FaultsTaken;
-  readonly settings: NodeSettings;
+  readonly script: string;
+  readonly faults: FaultMode;
+  readonly settings: LocalNodeSettings;
   /** Default, also for '': none. */
   readonly zone?: string;
   /** Time to stop by itself before it is killed, ms. */
@@ -46,42 +46,42 @@ export interface NodePlan {
 }
 
 /** From the order to start until the end of the process. */
-interface Run {
+interface ProcessRun {
   /** null before it is spawned. */
   child: ChildProcess | null;
   /** The state that an end of this process leads to by order; null while an end would be a failure. */
-  ending: 'stopped' | 'killed' | null;
+  exitState: 'stopped' | 'killed' | null;
   /** What the node itself said was wrong. */
-  error: { readonly code: ErrorCode; readonly message: string } | null;
+  reportedError: { readonly code: ErrorCode; readonly message: string } | null;
   readonly ready: Deferred;
-  readonly ended: Deferred;
+  readonly exited: Deferred;
 }
 
 /** A node that can be started, stopped and mistreated. */
 export class NodeProcess {
-  readonly #plan: NodePlan;
-  readonly #known: KnownNodes;
-  readonly #changed: () => void;
+  readonly #options: NodeProcessOptions;
+  readonly #registry: LocalNodeRegistry;
+  readonly #onStatusChange: () => void;
   #state: ProcessState = 'stopped';
   #reason = '';
-  #run: Run | null = null;
-  #retired = false;
+  #run: ProcessRun | null = null;
+  #isRetired = false;
 
   /** `changed` is called after each change of `view`. */
-  constructor(plan: NodePlan, known: KnownNodes, changed: () => void) {
-    this.#plan = plan;
-    this.#known = known;
-    this.#changed = changed;
+  constructor(options: NodeProcessOptions, registry: LocalNodeRegistry, onStatusChange: () => void) {
+    this.#options = options;
+    this.#registry = registry;
+    this.#onStatusChange = onStatusChange;
   }
 
-  get view(): LocalNode {
-    const { id, address, data } = this.#plan;
+  get status(): LocalNode {
+    const { id, address, data } = this.#options;
     return { id, address, data, state: this.#state, pid: this.#run?.child?.pid ?? null, reason: this.#reason };
   }
 
   /** Carries out a verb. Resolves when the process is in its new state. @throws ConcordError */
-  async order(verb: NodeVerb): Promise<LocalNode> {
-    switch (verb) {
+  async perform(action: NodeAction): Promise<LocalNode> {
+    switch (action) {
       case 'start':
         await this.#start();
         break;
@@ -102,246 +102,256 @@ export class NodeProcess {
         this.#resume();
         break;
     }
-    return this.view;
+    return this.status;
   }
 
   /** Stops the process, if there is one, for good: no order under way starts it again. Resolves when it is gone. */
   async retire(): Promise<void> {
-    this.#retired = true;
+    this.#isRetired = true;
     if (this.#run !== null) await this.#stop();
   }
 
   /** Ends the process that a dead keeper may have left in this node's place; a paused one cannot notice that death by itself. */
-  async clearLeftover(): Promise<void> {
-    const left = leftoverOf(this.#plan.data);
-    if (left !== null) await endNode(left, this.#plan.grace_ms);
-    rmSync(join(this.#plan.data, KEEPER_FILES.pid), { force: true });
+  async stopOrphan(): Promise<void> {
+    const orphan = findOrphan(this.#options.data);
+    if (orphan !== null) await stopOrphanedNode(orphan, this.#options.grace_ms);
+    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
   }
 
   /** @throws ConcordError PORT_TAKEN, START_FAILED */
-  async refuseTakenPort(): Promise<void> {
-    await refuseTakenPort(this.#plan.id, this.#plan.address);
+  async checkPort(): Promise<void> {
+    await assertPortFree(this.#options.id, this.#options.address);
   }
 
   async #start(): Promise<void> {
-    if (this.#state === 'stopping') await this.#run?.ended.promise;
-    if (this.#retired) throw this.#refusal('STOPPING', 'cannot be started: the local cluster is shutting down');
+    if (this.#state === 'stopping') await this.#run?.exited.promise;
+    if (this.#isRetired) throw this.#createError('STOPPING', 'cannot be started: the local cluster is shutting down');
     if (this.#run !== null && this.#state === 'starting') return this.#run.ready.promise;
-    if (this.#run !== null) throw this.#refusal('ALREADY', `is already ${this.#state}`);
-    const run: Run = { child: null, ending: null, error: null, ready: createDeferred(), ended: createDeferred() };
+    if (this.#run !== null) throw this.#createError('ALREADY', `is already ${this.#state}`);
+    const run: ProcessRun = {
+      child: null,
+      exitState: null,
+      reportedError: null,
+      ready: createDeferred(),
+      exited: createDeferred(),
+    };
     this.#run = run;
-    this.#enter('starting');
+    this.#setState('starting');
     try {
-      this.#known.refuseLost(this.#plan.id, this.#plan.data);
-      await this.refuseTakenPort();
-      if (run.ending === null) this.#spawn(run);
-      else this.#end(run, run.ending, '');
+      this.#registry.assertDataExists(this.#options.id, this.#options.data);
+      await this.checkPort();
+      if (run.exitState === null) this.#spawn(run);
+      else this.#finishRun(run, run.exitState, '');
     } catch (error) {
       run.child?.kill('SIGKILL');
-      const refusal = error instanceof ConcordError ? error : this.#refusal('START_FAILED', (error as Error).message);
-      this.#end(run, 'failed', refusal.message, refusal);
+      const failure =
+        error instanceof ConcordError ? error : this.#createError('START_FAILED', (error as Error).message);
+      this.#finishRun(run, 'failed', failure.message, failure);
     }
-    const late = setTimeout(() => {
-      run.ready.reject(this.#refusal('START_FAILED', `is still not ready after ${READY_MS_MAX / 1000} s`, false));
-    }, READY_MS_MAX);
-    await run.ready.promise.finally(() => clearTimeout(late));
+    const timeout = setTimeout(() => {
+      run.ready.reject(
+        this.#createError('START_FAILED', `is still not ready after ${READY_TIMEOUT_MS / 1000} s`, false),
+      );
+    }, READY_TIMEOUT_MS);
+    await run.ready.promise.finally(() => clearTimeout(timeout));
   }
 
   async #stop(): Promise<void> {
-    const run = this.#running();
-    run.ending ??= 'stopped';
+    const run = this.#requireRun();
+    run.exitState ??= 'stopped';
     // A paused process gets no SIGTERM before it goes on.
     if (this.#state === 'paused') run.child?.kill('SIGCONT');
     run.child?.kill('SIGTERM');
-    this.#enter('stopping');
-    const late = setTimeout(() => {
-      run.ending = 'killed';
-      this.#reason = `did not stop within ${this.#plan.grace_ms} ms and was killed`;
+    this.#setState('stopping');
+    const timeout = setTimeout(() => {
+      run.exitState = 'killed';
+      this.#reason = `did not stop within ${this.#options.grace_ms} ms and was killed`;
       run.child?.kill('SIGKILL');
-    }, this.#plan.grace_ms);
-    await run.ended.promise;
-    clearTimeout(late);
+    }, this.#options.grace_ms);
+    await run.exited.promise;
+    clearTimeout(timeout);
   }
 
   async #kill(): Promise<void> {
-    const run = this.#running();
-    run.ending = 'killed';
+    const run = this.#requireRun();
+    run.exitState = 'killed';
     run.child?.kill('SIGKILL');
-    this.#enter('stopping');
-    await run.ended.promise;
+    this.#setState('stopping');
+    await run.exited.promise;
   }
 
   #pause(): void {
-    const run = this.#running();
-    if (this.#state === 'paused') throw this.#refusal('ALREADY', 'is already paused');
-    if (this.#state !== 'running') throw this.#refusal('NOT_RUNNING', `cannot be paused: it is ${this.#state}`);
+    const run = this.#requireRun();
+    if (this.#state === 'paused') throw this.#createError('ALREADY', 'is already paused');
+    if (this.#state !== 'running') throw this.#createError('NOT_RUNNING', `cannot be paused: it is ${this.#state}`);
     run.child?.kill('SIGSTOP');
-    this.#enter('paused');
+    this.#setState('paused');
   }
 
   #resume(): void {
-    const run = this.#running();
-    if (this.#state !== 'paused') throw this.#refusal('ALREADY', `is not paused: it is ${this.#state}`);
+    const run = this.#requireRun();
+    if (this.#state !== 'paused') throw this.#createError('ALREADY', `is not paused: it is ${this.#state}`);
     run.child?.kill('SIGCONT');
-    this.#enter('running');
+    this.#setState('running');
   }
 
-  #running(): Run {
-    if (this.#run === null) throw this.#refusal('NOT_RUNNING', `is not running: it is ${this.#state}`);
+  #requireRun(): ProcessRun {
+    if (this.#run === null) throw this.#createError('NOT_RUNNING', `is not running: it is ${this.#state}`);
     return this.#run;
   }
 
-  #spawn(run: Run): void {
-    const { id, address, http, data, cluster, way, program, faults, settings, zone = '' } = this.#plan;
+  #spawn(run: ProcessRun): void {
+    const { id, address, http, data, cluster, joinArgs, script, faults, settings, zone = '' } = this.#options;
     createDirectory(data);
-    const logFile = join(data, KEEPER_FILES.log);
-    const { fd: log, size: before } = openLog(logFile);
-    const words = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...way];
-    if (http !== null) words.push('--http', http);
-    if (zone !== '') words.push('--zone', zone);
-    words.push(...settingFlags(settings), ...FAULT_FLAGS[faults]);
+    const logFile = join(data, SUPERVISOR_FILES.log);
+    const { fd: log, size: logOffset } = openLog(logFile);
+    const args = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...joinArgs];
+    if (http !== null) args.push('--http', http);
+    if (zone !== '') args.push('--zone', zone);
+    args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
     // Detached: a session of its own, which no key pressed in a terminal reaches. Descriptor 3 tells us that it is ready; its end
     // tells the node that its keeper is gone.
-    const child = spawn(
-      process.execPath,
-      [...heapFlags(settings.memory_budget), program, ...words, '--keeper-fd', '3'],
-      {
-        detached: true,
-        cwd: data,
-        env: nodeEnvironment(),
-        stdio: ['ignore', log, log, 'pipe'],
-      },
-    );
+    const child = spawn(process.execPath, [...heapFlags(settings.memory_budget), script, ...args, '--keeper-fd', '3'], {
+      detached: true,
+      cwd: data,
+      env: nodeEnvironment(),
+      stdio: ['ignore', log, log, 'pipe'],
+    });
     closeSync(log);
     run.child = child;
     child.on('error', (error) => {
-      if (child.pid === undefined) this.#end(run, 'failed', `failed to start: ${error.message}`);
+      if (child.pid === undefined) this.#finishRun(run, 'failed', `failed to start: ${error.message}`);
     });
     child.on('close', (code, signal) => {
-      if (run.ending !== null) this.#end(run, run.ending, this.#reason);
-      else if (run.error?.code === 'REMOVED') this.#leave(run);
-      else this.#end(run, 'failed', endReason(code, signal, run.error?.message ?? lastError(logFile, before)));
+      if (run.exitState !== null) this.#finishRun(run, run.exitState, this.#reason);
+      else if (run.reportedError?.code === 'REMOVED') this.#onRemoved(run);
+      else
+        this.#finishRun(
+          run,
+          'failed',
+          describeExit(code, signal, run.reportedError?.message ?? readLastError(logFile, logOffset)),
+        );
     });
     if (child.pid === undefined) return;
-    this.#notePid(child.pid);
+    this.#writePidFile(child.pid);
     const pipe = child.stdio[3] as Socket;
-    readLines(
+    readJsonLines(
       pipe,
-      (value) => this.#told(run, value),
+      (value) => this.#onMessage(run, value),
       () => pipe.destroy(),
     );
-    this.#changed();
+    this.#onStatusChange();
   }
 
   /** For the next keeper, should this one die. On a full disk the node is worth more than the note. */
-  #notePid(pid: number): void {
+  #writePidFile(pid: number): void {
     try {
-      writeFileSync(join(this.#plan.data, KEEPER_FILES.pid), `${pid}\n`);
+      writeFileSync(join(this.#options.data, SUPERVISOR_FILES.pid), `${pid}\n`);
     } catch {
       // A paused node without a note is found by its port.
     }
   }
 
   /** A line of the node: that it is ready, or why it is about to end. */
-  #told(run: Run, value: unknown): void {
+  #onMessage(run: ProcessRun, value: unknown): void {
     if (!(value instanceof Object)) return;
-    if ('ready' in value) this.#serves(run);
+    if ('ready' in value) this.#onReady(run);
     else if ('error' in value && value.error instanceof Object) {
       const { code, message } = value.error as { code?: unknown; message?: unknown };
-      run.error = {
+      run.reportedError = {
         code: typeof code === 'string' && isErrorCode(code) ? code : 'START_FAILED',
         message: typeof message === 'string' ? message : 'unknown',
       };
     }
   }
 
-  #serves(run: Run): void {
+  #onReady(run: ProcessRun): void {
     if (this.#state !== 'starting') return;
     try {
-      this.#known.markBorn(this.#plan.id);
+      this.#registry.markServed(this.#options.id);
     } catch (error) {
-      run.error = {
+      run.reportedError = {
         code: 'START_FAILED',
         message: `cannot record the node's first start: ${(error as Error).message}`,
       };
       run.child?.kill('SIGTERM');
       return;
     }
-    this.#enter('running');
+    this.#setState('running');
     run.ready.resolve();
   }
 
   /** The cluster has let go of it, whoever asked for that. */
-  #leave(run: Run): void {
-    this.#known.markRemoved(this.#plan.id);
-    this.#end(run, 'stopped', 'it was removed from the cluster');
+  #onRemoved(run: ProcessRun): void {
+    this.#registry.markRemoved(this.#options.id);
+    this.#finishRun(run, 'stopped', 'it was removed from the cluster');
   }
 
-  #end(run: Run, state: 'stopped' | 'killed' | 'failed', reason: string, why?: ConcordError): void {
+  #finishRun(run: ProcessRun, state: 'stopped' | 'killed' | 'failed', reason: string, error?: ConcordError): void {
     if (this.#run !== run) return;
     this.#run = null;
-    rmSync(join(this.#plan.data, KEEPER_FILES.pid), { force: true });
-    this.#enter(state, reason);
-    const what = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
-    run.ready.reject(why ?? this.#refusal(run.error?.code ?? 'START_FAILED', what));
-    run.ended.resolve();
+    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
+    this.#setState(state, reason);
+    const problem = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
+    run.ready.reject(error ?? this.#createError(run.reportedError?.code ?? 'START_FAILED', problem));
+    run.exited.resolve();
   }
 
-  #enter(state: ProcessState, reason = ''): void {
+  #setState(state: ProcessState, reason = ''): void {
     this.#state = state;
     this.#reason = reason;
-    this.#changed();
+    this.#onStatusChange();
   }
 
-  #refusal(code: ErrorCode, what: string, definite = true): ConcordError {
-    return new ConcordError(code, `${this.#plan.id} ${what}`, { definite, details: { node: this.#plan.id } });
+  #createError(code: ErrorCode, problem: string, definite = true): ConcordError {
+    return new ConcordError(code, `${this.#options.id} ${problem}`, { definite, details: { node: this.#options.id } });
   }
 }
 
 /** `memory_budget` as `--memory-budget`, and so on. */
-function settingFlags(settings: NodeSettings): string[] {
-  const told = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
-  return told.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
+function toSettingFlags(settings: LocalNodeSettings): string[] {
+  const defined = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
+  return defined.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
 }
 
 /** Why a process that nobody ended has ended. */
-function endReason(code: number | null, signal: NodeJS.Signals | null, said: string): string {
-  const end = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
-  return said === '' ? end : `${end}: ${said}`;
+function describeExit(code: number | null, signal: NodeJS.Signals | null, detail: string): string {
+  const cause = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
+  return detail === '' ? cause : `${cause}: ${detail}`;
 }
 
 /**
  * Most of what a node holds and drops are Buffers. V8 counts them to a heap that it thinks small and collects all of it for every few
  * megabytes, several times a second under load; below this it does not, MiB. As in the second line of node/main.ts.
  */
-const HEAP_MIB_MAX = 64;
+const INITIAL_HEAP_MIB_MAX = 64;
 /** A node that is to make do with little memory gets a head start of this part of its budget. */
 const HEAP_SHARE = 1 / 4;
 
 /** What is young has three times this at most, MiB: V8's own measure, which is much beside a small budget. */
-const YOUNG_MIB_MAX = 16;
+const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
 export function heapFlags(memory_budget: number | null): string[] {
   const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_SHARE) / 2 ** 20);
-  const atMost = (limit: number) => Math.min(Math.max(mib, 1), limit);
-  const young = atMost(YOUNG_MIB_MAX);
+  const clamp = (limit: number) => Math.min(Math.max(mib, 1), limit);
+  const semiSpace = clamp(SEMI_SPACE_MIB_MAX);
   // With options that are none V8 does not take what it has compiled before (node/compiled.ts).
   return [
-    `--initial-old-space-size=${atMost(HEAP_MIB_MAX)}`,
-    ...(young < YOUNG_MIB_MAX ? [`--max-semi-space-size=${young}`] : []),
+    `--initial-old-space-size=${clamp(INITIAL_HEAP_MIB_MAX)}`,
+    ...(semiSpace < SEMI_SPACE_MIB_MAX ? [`--max-semi-space-size=${semiSpace}`] : []),
   ];
 }
 
 /** Its environment: what is set for this process, and else what suits a node. What a local node is told stands in its command line alone, and a secret is not for it. */
 export function nodeEnvironment(): NodeJS.ProcessEnv {
-  const isForOthers = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
+  const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
   return {
     /** Node reads and writes files in this many threads at once. */
     UV_THREADPOOL_SIZE: '8',
     /** glibc gives each thread a heap of its own, from which hardly anything comes back. */
     MALLOC_ARENA_MAX: '2',
-    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !isForOthers(name))),
+    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !isExcluded(name))),
     /** Node would read these certificates at every start. A node needs none. */
     NODE_EXTRA_CA_CERTS: undefined,
   };

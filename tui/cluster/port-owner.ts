@@ -7,14 +7,14 @@ import { dial } from '../../protocol/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { realEnv } from '../../protocol/tcp.js';
 import { tryOr } from '../control-flow.js';
-import { commandLine } from './processes.js';
+import { readCommandLine } from './processes.js';
 
 /** A node that does not say within this time who it is counts as any other program, ms. */
-const ANSWER_MS_MAX = 1000;
+const HANDSHAKE_TIMEOUT_MS = 1000;
 const COMMAND_LENGTH_MAX = 200;
 
 /** The hello of a client without a session or a login. */
-export const HELLO: MessageOf<'hello'> = {
+export const ANONYMOUS_HELLO: MessageOf<'hello'> = {
   kind: 'hello',
   protocol: PROTOCOL_VERSION,
   cluster: '',
@@ -42,11 +42,11 @@ export interface PortOwner {
 }
 
 /** Asks the port and the system. */
-export async function portOwner(address: string): Promise<PortOwner> {
-  const cluster = await clusterAt(address);
-  const pid = tryOr(() => listener(parseAddress(address).port), null);
+export async function findPortOwner(address: string): Promise<PortOwner> {
+  const cluster = await probeClusterName(address);
+  const pid = tryOr(() => findListenerPid(parseAddress(address).port), null);
   // Control characters in a command could otherwise drive the terminal that shows it.
-  const command = pid === null ? null : (commandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');
+  const command = pid === null ? null : (readCommandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');
   // As the keeper of a local cluster starts its nodes (node-process.ts), each in a folder of its own within that of all.
   const [, data] = / --data (.+) --cluster .* --keeper-fd /.exec(command ?? '') ?? [];
   return {
@@ -56,63 +56,63 @@ export async function portOwner(address: string): Promise<PortOwner> {
 }
 
 /** Who it is, and what to do about it. */
-export function inWords({ pid, command, cluster, data, address }: PortOwner): string {
+export function describePortOwner({ pid, command, cluster, data, address }: PortOwner): string {
   if (cluster === null) return command === null ? 'another process.' : `"${command}" (pid ${pid}).`;
   const name = cluster.split('#')[0];
   if (data === null) return `another cluster, ${name}. Connect to it with \`concord --connect ${address}\`.`;
-  const folder = /^[\w./-]+$/.test(data) ? data : `'${data.replaceAll("'", "'\\''")}'`;
-  const commands = `Open it with \`concord --data ${folder}\`, or stop it with \`concord down --data ${folder}\``;
+  const directory = /^[\w./-]+$/.test(data) ? data : `'${data.replaceAll("'", "'\\''")}'`;
+  const commands = `Open it with \`concord --data ${directory}\`, or stop it with \`concord down --data ${directory}\``;
   return `another cluster, ${name}, with data in ${data}. ${commands}.`;
 }
 
 /** The name of the cluster whose node answers there. */
-function clusterAt(address: string): Promise<string | null> {
+function probeClusterName(address: string): Promise<string | null> {
   const env = realEnv();
   return new Promise((resolve) => {
-    const connection = dial(env, address, HELLO, {
+    const connection = dial(env, address, ANONYMOUS_HELLO, {
       onReady(_, { cluster }) {
         resolve(cluster);
         connection.destroy();
       },
       onMessage() {},
       onClose() {
-        late.cancel();
+        timeout.cancel();
         resolve(null);
       },
     });
-    const late = env.scheduler.after(ANSWER_MS_MAX, () => connection.destroy());
+    const timeout = env.scheduler.after(HANDSHAKE_TIMEOUT_MS, () => connection.destroy());
   });
 }
 
 /** The process that listens on a TCP port, as far as this user may know. */
-function listener(port: number): number | null {
-  if (process.platform === 'linux') return holderOf(inodes(port));
-  const words = ['-nP', `-iTCP:${port}`, '-sTCP:LISTEN', '-t'];
-  return Number.parseInt(execFileSync('lsof', words, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }), 10);
+function findListenerPid(port: number): number | null {
+  if (process.platform === 'linux') return findPidWithSocket(findSocketInodes(port));
+  const args = ['-nP', `-iTCP:${port}`, '-sTCP:LISTEN', '-t'];
+  return Number.parseInt(execFileSync('lsof', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] }), 10);
 }
 
 /** The process that has one of these sockets open. */
-function holderOf(sockets: readonly string[]): number | null {
-  const names = new Set(sockets.map((inode) => `socket:[${inode}]`));
-  const has = (pid: string) => {
-    const folder = `/proc/${pid}/fd`;
-    return tryOr(() => readdirSync(folder), []).some((file) =>
-      names.has(tryOr(() => readlinkSync(`${folder}/${file}`), '')),
+function findPidWithSocket(socketInodes: readonly string[]): number | null {
+  const names = new Set(socketInodes.map((inode) => `socket:[${inode}]`));
+  const hasSocket = (pid: string) => {
+    const directory = `/proc/${pid}/fd`;
+    return tryOr(() => readdirSync(directory), []).some((file) =>
+      names.has(tryOr(() => readlinkSync(`${directory}/${file}`), '')),
     );
   };
-  const pid = readdirSync('/proc').find((name) => /^\d+$/.test(name) && has(name));
+  const pid = readdirSync('/proc').find((name) => /^\d+$/.test(name) && hasSocket(name));
   return pid === undefined ? null : Number(pid);
 }
 
 /** Inodes of the sockets on a port, from the kernel's tables. */
-function inodes(port: number): string[] {
+function findSocketInodes(port: number): string[] {
   const tables = ['/proc/net/tcp', '/proc/net/tcp6'].map((file) => tryOr(() => readFileSync(file, 'utf8'), ''));
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, '0')}`;
   const lines = tables.flatMap((table) => table.split('\n').slice(1));
-  const mine = lines.flatMap((line) => {
+  const matching = lines.flatMap((line) => {
     const [, local, , state, , , , , , inode = ''] = line.trim().split(/\s+/);
     return local?.endsWith(suffix) && inode !== '0' ? [{ state, inode }] : [];
   });
-  const listening = mine.filter(({ state }) => state === '0A');
-  return (listening.length > 0 ? listening : mine).map(({ inode }) => inode);
+  const listening = matching.filter(({ state }) => state === '0A');
+  return (listening.length > 0 ? listening : matching).map(({ inode }) => inode);
 }

@@ -2,175 +2,176 @@
 import type { Socket } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
 import {
-  type FromKeeper,
-  type FromTerminal,
-  fromTerminal,
-  readLines,
-  spoken,
-  TALK_VERSION,
-  writeLine,
+  type CliMessage,
+  IPC_VERSION,
+  parseCliMessage,
+  readJsonLines,
+  type SupervisorMessage,
+  serializeError,
+  writeJsonLine,
 } from './talk.js';
-import type { Keeper, LocalNode } from './types.js';
+import type { LocalNode, Supervisor } from './types.js';
 
-const HELLO_MS_MAX = 5000;
+const HELLO_TIMEOUT_MS = 5000;
 
 /** Orders of one terminal under way; more are refused. */
-const ORDERS_MAX = 16;
+const PENDING_REQUESTS_MAX = 16;
 
 /** A terminal with more bytes unread gets no states until it has read on: then it gets the newest. */
 const UNREAD_BYTES_MAX = 65_536;
 
 /** The keeper as its terminals need it. */
-export interface Host extends Pick<Keeper, 'cluster' | 'order' | 'add' | 'forget'> {
+export interface SupervisorHost extends Pick<Supervisor, 'cluster' | 'control' | 'add' | 'forget'> {
   nodes(): readonly LocalNode[];
   /** A terminal asked that the nodes outlive it. */
-  stay(): void;
+  keepNodesRunning(): void;
   /** True once one has asked that. */
-  stays(): boolean;
+  shouldKeepNodesRunning(): boolean;
 }
 
 /** What a link tells of itself. */
-export interface LinkEvents {
+export interface CliConnectionEvents {
   /** It is attached. */
-  came(): void;
+  onAttach(): void;
   /** True when no other is attached, and the nodes do not stay. */
   isLast(): boolean;
   /** It was attached and said that it leaves. */
-  leaves(link: TerminalLink): void;
+  onDetachRequest(connection: CliConnection): void;
   /** The connection is closed. */
-  closed(link: TerminalLink): void;
+  onClose(connection: CliConnection): void;
 }
 
-export class TerminalLink {
+export class CliConnection {
   readonly #socket: Socket;
-  readonly #host: Host;
-  readonly #events: LinkEvents;
+  readonly #host: SupervisorHost;
+  readonly #events: CliConnectionEvents;
   #stage: 'new' | 'attached' | 'past' = 'new';
-  #orders = 0;
+  #pendingRequests = 0;
   /** It was not told of the newest states. */
-  #behind = false;
+  #isStale = false;
 
-  constructor(socket: Socket, host: Host, events: LinkEvents) {
+  constructor(socket: Socket, host: SupervisorHost, events: CliConnectionEvents) {
     this.#socket = socket;
     this.#host = host;
     this.#events = events;
-    const late = setTimeout(() => {
-      if (this.#stage === 'new') this.refuse(new ConcordError('HELLO_EXPECTED'));
-    }, HELLO_MS_MAX);
+    const helloTimer = setTimeout(() => {
+      if (this.#stage === 'new') this.rejectAndClose(new ConcordError('HELLO_EXPECTED'));
+    }, HELLO_TIMEOUT_MS);
     socket.on('error', () => socket.destroy());
     socket.on('drain', () => {
-      if (this.#behind) this.push();
+      if (this.#isStale) this.sendStates();
     });
     socket.on('close', () => {
-      clearTimeout(late);
-      events.closed(this);
+      clearTimeout(helloTimer);
+      events.onClose(this);
     });
-    readLines(
+    readJsonLines(
       socket,
-      (value) => this.#received(value),
-      (why) => this.refuse(new ConcordError('BAD_MESSAGE', `The local cluster's supervisor received ${why}.`)),
+      (value) => this.#onMessage(value),
+      (reason) =>
+        this.rejectAndClose(new ConcordError('BAD_MESSAGE', `The local cluster's supervisor received ${reason}.`)),
     );
   }
 
   /** Between its hello and its leave. */
-  get attached(): boolean {
+  get isAttached(): boolean {
     return this.#stage === 'attached';
   }
 
   /** Before its hello. */
-  get new(): boolean {
+  get isAwaitingHello(): boolean {
     return this.#stage === 'new';
   }
 
   /** Tells it how the nodes are. */
-  push(): void {
-    this.#behind = this.#socket.writableLength > UNREAD_BYTES_MAX;
-    if (this.attached && !this.#behind) this.#say({ type: 'nodes', ...this.#states() });
+  sendStates(): void {
+    this.#isStale = this.#socket.writableLength > UNREAD_BYTES_MAX;
+    if (this.isAttached && !this.#isStale) this.#send({ type: 'nodes', ...this.#getStates() });
   }
 
   /** Says why and closes. */
-  refuse(error: ConcordError): void {
-    this.#say({ type: 'refused', error: spoken(error) });
+  rejectAndClose(error: ConcordError): void {
+    this.#send({ type: 'refused', error: serializeError(error) });
     this.#stage = 'past';
-    this.end();
+    this.close();
   }
 
   /** Closes when all that was said has left. */
-  end(): void {
+  close(): void {
     this.#socket.destroySoon();
   }
 
-  #received(value: unknown): void {
-    let message: FromTerminal;
+  #onMessage(value: unknown): void {
+    let message: CliMessage;
     try {
-      message = fromTerminal(value);
+      message = parseCliMessage(value);
     } catch (error) {
-      this.refuse(
+      this.rejectAndClose(
         new ConcordError('BAD_MESSAGE', `The local cluster's supervisor received an invalid message: ${error}`),
       );
       return;
     }
-    if (message.type !== 'hello' && !this.attached) {
-      this.refuse(new ConcordError('HELLO_EXPECTED'));
+    if (message.type !== 'hello' && !this.isAttached) {
+      this.rejectAndClose(new ConcordError('HELLO_EXPECTED'));
       return;
     }
     switch (message.type) {
       case 'hello':
-        this.#greet(message.version, message.stay);
+        this.#onHello(message.version, message.stay);
         break;
       case 'order':
-        void this.#carryOut(message.id, () => this.#host.order(message.verb, message.node));
+        void this.#handleRequest(message.id, () => this.#host.control(message.verb, message.node));
         break;
       case 'add':
-        void this.#carryOut(message.id, () => this.#host.add(message.node, message.address));
+        void this.#handleRequest(message.id, () => this.#host.add(message.node, message.address));
         break;
       case 'forget':
-        void this.#carryOut(message.id, () => this.#host.forget(message.node));
+        void this.#handleRequest(message.id, () => this.#host.forget(message.node));
         break;
       case 'leave':
         this.#stage = 'past';
-        this.#events.leaves(this);
+        this.#events.onDetachRequest(this);
         break;
     }
   }
 
-  #greet(version: number, stay: boolean): void {
-    if (version !== TALK_VERSION) {
+  #onHello(version: number, stay: boolean): void {
+    if (version !== IPC_VERSION) {
       const advice = 'use the Concord release that started the cluster, or stop the cluster first with `concord down`';
-      const message = `The local cluster's supervisor (pid ${process.pid}) uses protocol version ${TALK_VERSION}, but this CLI uses version ${version}: ${advice}.`;
-      this.refuse(new ConcordError('VERSION', message));
+      const message = `The local cluster's supervisor (pid ${process.pid}) uses protocol version ${IPC_VERSION}, but this CLI uses version ${version}: ${advice}.`;
+      this.rejectAndClose(new ConcordError('VERSION', message));
       return;
     }
     this.#stage = 'attached';
-    if (stay) this.#host.stay();
-    this.#say({ type: 'welcome', version, cluster: this.#host.cluster, ...this.#states() });
-    this.#events.came();
+    if (stay) this.#host.keepNodesRunning();
+    this.#send({ type: 'welcome', version, cluster: this.#host.cluster, ...this.#getStates() });
+    this.#events.onAttach();
   }
 
-  #states() {
+  #getStates() {
     return { nodes: this.#host.nodes(), last: this.#events.isLast() };
   }
 
-  async #carryOut(id: number, order: () => Promise<LocalNode>): Promise<void> {
-    let answer: FromKeeper;
+  async #handleRequest(id: number, perform: () => Promise<LocalNode>): Promise<void> {
+    let response: SupervisorMessage;
     try {
-      if (this.#orders >= ORDERS_MAX)
+      if (this.#pendingRequests >= PENDING_REQUESTS_MAX)
         throw new ConcordError(
           'OVERLOADED',
-          `too many requests to the local cluster's supervisor: ${ORDERS_MAX} are already in progress`,
+          `too many requests to the local cluster's supervisor: ${PENDING_REQUESTS_MAX} are already in progress`,
         );
-      this.#orders++;
-      answer = { type: 'done', id, node: await order().finally(() => this.#orders--) };
+      this.#pendingRequests++;
+      response = { type: 'done', id, node: await perform().finally(() => this.#pendingRequests--) };
     } catch (error) {
-      const known = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
-      answer = { type: 'failed', id, error: spoken(known) };
+      const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
+      response = { type: 'failed', id, error: serializeError(failure) };
     }
     // First the states: whoever has the answer must not see older ones.
-    this.push();
-    this.#say(answer);
+    this.sendStates();
+    this.#send(response);
   }
 
-  #say(message: FromKeeper): void {
-    writeLine(this.#socket, message);
+  #send(message: SupervisorMessage): void {
+    writeJsonLine(this.#socket, message);
   }
 }

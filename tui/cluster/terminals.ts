@@ -2,42 +2,42 @@
 import { rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Host, TerminalLink } from './terminal-link.js';
+import { CliConnection, type SupervisorHost } from './terminal-link.js';
 
-const TERMINALS_MAX = 64;
+const CONNECTIONS_MAX = 64;
 
 /** The listening side of the keeper's socket. */
-export class Terminals {
+export class SupervisorServer {
   readonly #server: Server;
-  readonly #links = new Set<TerminalLink>();
-  #pushing = false;
+  readonly #connections = new Set<CliConnection>();
+  #isBroadcastScheduled = false;
 
   /**
    * `left` is called when a terminal has left, by word or by its end, with the number of those that are still attached. True tells
    * that the keeper ends: the one that left hears when it is done.
    */
-  constructor(host: Host, left: (others: number) => boolean) {
+  constructor(host: SupervisorHost, onDetach: (remaining: number) => boolean) {
     this.#server = createServer((socket) => {
-      const link = new TerminalLink(socket, host, {
-        came: () => this.push(),
-        isLast: () => this.count === 1 && !host.stays(),
-        leaves: () => {
-          if (!left(this.count)) link.end();
-          this.push();
+      const connection = new CliConnection(socket, host, {
+        onAttach: () => this.broadcastStates(),
+        isLast: () => this.attachedCount === 1 && !host.shouldKeepNodesRunning(),
+        onDetachRequest: () => {
+          if (!onDetach(this.attachedCount)) connection.close();
+          this.broadcastStates();
         },
-        closed: () => {
-          this.#links.delete(link);
-          if (!link.attached) return;
-          left(this.count);
-          this.push();
+        onClose: () => {
+          this.#connections.delete(connection);
+          if (!connection.isAttached) return;
+          onDetach(this.attachedCount);
+          this.broadcastStates();
         },
       });
-      this.#links.add(link);
-      if (this.#links.size > TERMINALS_MAX) {
-        link.refuse(
+      this.#connections.add(connection);
+      if (this.#connections.size > CONNECTIONS_MAX) {
+        connection.rejectAndClose(
           new ConcordError(
             'TOO_MANY_CONNECTIONS',
-            `At most ${TERMINALS_MAX} CLI processes can attach to a local cluster. Close one, or use --connect.`,
+            `At most ${CONNECTIONS_MAX} CLI processes can attach to a local cluster. Close one, or use --connect.`,
           ),
         );
       }
@@ -45,8 +45,8 @@ export class Terminals {
   }
 
   /** How many are attached. */
-  get count(): number {
-    return [...this.#links].filter((link) => link.attached).length;
+  get attachedCount(): number {
+    return [...this.#connections].filter((connection) => connection.isAttached).length;
   }
 
   /** Listens at `path`, where a dead keeper may have left its socket: only for the holder of the lock. */
@@ -59,23 +59,23 @@ export class Terminals {
   }
 
   /** Tells all terminals how the nodes are, and which of them is the last, once for all changes of a turn. */
-  push(): void {
-    if (this.#pushing) return;
-    this.#pushing = true;
+  broadcastStates(): void {
+    if (this.#isBroadcastScheduled) return;
+    this.#isBroadcastScheduled = true;
     setImmediate(() => {
-      this.#pushing = false;
-      for (const link of this.#links) link.push();
+      this.#isBroadcastScheduled = false;
+      for (const connection of this.#connections) connection.sendStates();
     });
   }
 
   /** Lets nobody in any more: whoever comes now waits until this keeper is gone. */
-  shut(): void {
+  stopAccepting(): void {
     this.#server.close();
-    for (const link of this.#links) if (link.new) link.end();
+    for (const connection of this.#connections) if (connection.isAwaitingHello) connection.close();
   }
 
   /** Closes all connections. */
-  close(): void {
-    for (const link of this.#links) link.end();
+  closeConnections(): void {
+    for (const connection of this.#connections) connection.close();
   }
 }

@@ -4,35 +4,35 @@ import { basename, isAbsolute, join, sep } from 'node:path';
 import { tryOr } from '../control-flow.js';
 
 /** What tells a user's data folder. */
-export interface User {
+export interface UserEnvironment {
   readonly platform: NodeJS.Platform;
   readonly home: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
 /** The folder that `told` stands for: itself, but outside of packages, for npm deletes those with all that is in them. */
-export function keptFolder(told: string, user: User): string {
-  return isPackaged(told) ? join(userDataFolder(user), 'concord', basename(told)) : told;
+export function toPersistentDirectory(configured: string, user: UserEnvironment): string {
+  return isInNodeModules(configured) ? join(userDataDirectory(user), 'concord', basename(configured)) : configured;
 }
 
 /** True when npm put the folder there, or what it stands in. */
-function isPackaged(folder: string): boolean {
-  return folder.split(sep).includes('node_modules');
+function isInNodeModules(directory: string): boolean {
+  return directory.split(sep).includes('node_modules');
 }
 
 /** By the customs of the system. XDG has relative paths ignored. */
-function userDataFolder({ platform, home, environment }: User): string {
-  const named = environment['XDG_DATA_HOME'];
-  if (named !== undefined && isAbsolute(named)) return named;
+function userDataDirectory({ platform, home, environment }: UserEnvironment): string {
+  const xdgDataHome = environment['XDG_DATA_HOME'];
+  if (xdgDataHome !== undefined && isAbsolute(xdgDataHome)) return xdgDataHome;
   return platform === 'darwin' ? join(home, 'Library', 'Application Support') : join(home, '.local', 'share');
 }
 
 /** The owner of the files that this process creates. `os.userInfo` fails in a container whose user has no name. */
-export function ownUid(): number | undefined {
+export function currentUid(): number | undefined {
   return process.geteuid?.();
 }
 
 /** The home directory. `os.homedir` fails in a container whose user has none; Docker uses `/` then. */
-export function ownHome(): string {
+export function homeDirectory(): string {
   return tryOr(homedir, '/');
 }

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { MetricRow } from '../../protocol/metrics.js';
-import type { Keeper, LocalNode } from '../cluster/types.js';
+import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { reduceScreen } from '../session/reducer.js';
 import { isLive, nodesInOrder, titleOf } from '../session/selectors.js';
 import { emptyScreen, type ScreenState } from '../session/state.js';
@@ -24,7 +24,7 @@ export interface Watched {
   readonly ascii: boolean;
   readonly cluster: Cluster;
   /** Of local nodes, whose logs are shown; null where there are none. */
-  readonly keeper: Keeper | null;
+  readonly keeper: Supervisor | null;
   readonly clock: ScreenClock;
   /** Calls back when the program is told to end. Returns the way to stop listening. */
   onInterrupt(listener: () => void): () => void;

@@ -9,8 +9,8 @@ import { SETTINGS } from '../../protocol/settings.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
 import { readConfig } from '../cluster/config.js';
-import { configFile, dataFolder } from '../cluster/locate.js';
-import { httpAddress, refuseTakenPort } from '../cluster/ports.js';
+import { resolveConfigFile, resolveDataDirectory } from '../cluster/locate.js';
+import { assertPortFree, httpAddress } from '../cluster/ports.js';
 import { tryOr } from '../control-flow.js';
 import { readOwnNode } from '../own-node.js';
 import { readProcFile } from '../proc-text.js';
@@ -61,9 +61,9 @@ export async function localMachine(
   { config, data }: { readonly config: string | null; readonly data: string | null },
   running: Running,
 ): Promise<MachineFacts> {
-  const file = configFile(config);
+  const file = resolveConfigFile(config);
   const { nodes, settings, http_offset } = readConfig(file);
-  const folder = await dataFolder(file, data);
+  const folder = await resolveDataDirectory(file, data);
   return {
     ...(await surroundings(folder)),
     file,
@@ -107,7 +107,7 @@ async function nodeFacts(id: string, data: string, addresses: readonly string[],
   if (pid !== undefined) return { id, answers: true, ports: [], files: filesOf(pid) };
   // The owner of the ports is then the node itself.
   if (await hasProcess(data)) return { id, answers: false, ports: [], files: null };
-  const tries = addresses.filter((address) => address !== '').map((address) => refuseTakenPort(id, address));
+  const tries = addresses.filter((address) => address !== '').map((address) => assertPortFree(id, address));
   const ports = (await Promise.allSettled(tries)).flatMap((tried) =>
     tried.status === 'rejected' ? [(tried.reason as Error).message] : [],
   );

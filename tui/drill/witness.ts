@@ -1,5 +1,5 @@
 /** Listens beside a drill as a screen would, and makes a recording of that: with the steps of the drill, and what went wrong, where it happened. */
-import type { Keeper } from '../cluster/types.js';
+import type { Supervisor } from '../cluster/types.js';
 import type { Context } from '../session/call.js';
 import { execute } from '../session/execute.js';
 import { type Recording, recordingOf } from '../session/recording.js';
@@ -77,7 +77,7 @@ export class Witness {
     if (!this.#ended.signal.aborted) this.#told.push({ at: performance.now(), wall: Date.now(), told });
   }
 
-  #watch(keeper: Keeper): () => void {
+  #watch(keeper: Supervisor): () => void {
     this.#tell({ kind: 'processes', nodes: keeper.nodes });
     return keeper.watch((nodes) => this.#tell({ kind: 'processes', nodes }));
   }

@@ -1,7 +1,7 @@
 /** Runs lines of `concord`, from standard input or from the arguments: opens the cluster, runs the lines, and closes it. */
 import type { Readable } from 'node:stream';
 import { debounceSignal } from '../../protocol/signal-echoes.js';
-import type { FaultsTaken } from '../cluster/types.js';
+import type { FaultMode } from '../cluster/types.js';
 import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
 import { formatNames } from '../names.js';
@@ -29,7 +29,7 @@ export function runGiven(lines: readonly string[], options: GlobalOptions): Prom
 }
 
 /** The terminal that the options ask for. If they ask for no faults its nodes take `faults`. */
-export function terminalOf(options: GlobalOptions, faults?: FaultsTaken): Terminal {
+export function terminalOf(options: GlobalOptions, faults?: FaultMode): Terminal {
   const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
   const taken = faultModeOf(options) ?? faults;
   return new Terminal({

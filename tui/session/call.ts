@@ -3,7 +3,7 @@ import type { Readable } from 'node:stream';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/fence.js';
-import type { Keeper } from '../cluster/types.js';
+import type { Supervisor } from '../cluster/types.js';
 import { WAIT_MS_MAX } from '../grammar/limits.js';
 import { nearest } from '../grammar/nearest.js';
 import { compareNames } from '../names.js';
@@ -20,7 +20,7 @@ export interface Context {
   /** Resolves when the cluster can be asked. @throws ConcordError when it cannot be reached or started */
   cluster(): Promise<Cluster>;
   /** The keeper of the local nodes, or null when they were not started from here. @throws ConcordError */
-  keeper(): Promise<Keeper | null>;
+  keeper(): Promise<Supervisor | null>;
   readonly view: View;
   /** What secrets of new users have in common with the one that this terminal has shown; null, or left out, where nobody asks for one. */
   readonly common?: Common | null;
@@ -239,7 +239,7 @@ export class Call {
   }
 
   /** The keeper, or null. */
-  keeper(): Promise<Keeper | null> {
+  keeper(): Promise<Supervisor | null> {
     return this.untilAborted(this.#context.keeper(), true);
   }
 

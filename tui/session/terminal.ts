@@ -4,9 +4,9 @@ import { connect } from '../../protocol/client/index.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { realEnv } from '../../protocol/tcp.js';
-import { attachKeeper, findKeeper } from '../cluster/attach.js';
-import { HeldKeeper } from '../cluster/held-keeper.js';
-import type { FaultsTaken, Keeper, LocalNode } from '../cluster/types.js';
+import { attachOrStartSupervisor, findSupervisor } from '../cluster/attach.js';
+import { ReconnectingSupervisor } from '../cluster/held-keeper.js';
+import type { FaultMode, LocalNode, Supervisor } from '../cluster/types.js';
 import type { Context } from './call.js';
 import { type Login, loggedIn } from './login.js';
 import { OwnLocks } from './own-locks.js';
@@ -60,7 +60,7 @@ export interface TerminalOptions {
   readonly config?: string | null;
   readonly data?: string | null;
   /** Which faults may be injected into nodes that this terminal starts. Default: all in a temporary cluster, none in any other. */
-  readonly faults?: FaultsTaken;
+  readonly faults?: FaultMode;
   /** Number of nodes of a new local cluster. Default: 3. */
   readonly nodes?: number;
   /** Follow redirects and wait out elections. */
@@ -104,14 +104,14 @@ export class Terminal {
   }
 
   /** The keeper, if there is one and it is already attached. */
-  get keeper(): Keeper | undefined {
+  get keeper(): Supervisor | undefined {
     return this.#keeper.value ?? undefined;
   }
 
   /** The local nodes that stop when this terminal leaves. */
   get stops(): readonly string[] {
     const { keeper } = this;
-    return keeper?.last === true ? keeper.nodes.filter(({ pid }) => pid !== null).map(({ id }) => id) : [];
+    return keeper?.isLastAttached === true ? keeper.nodes.filter(({ pid }) => pid !== null).map(({ id }) => id) : [];
   }
 
   /** Opens the cluster ahead of the first command. If that fails, the first command gets the error. */
@@ -122,17 +122,20 @@ export class Terminal {
   /** Closes the connections that are open. One that is still being opened ends with the process. */
   async leave(): Promise<void> {
     await this.cluster?.close();
-    await this.keeper?.leave();
+    await this.keeper?.detach();
   }
 
-  async #attach(): Promise<Keeper | null> {
+  async #attach(): Promise<Supervisor | null> {
     const { connect, temp, config = null, data = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
     if (connect.length > 0) return null;
     const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
-    const keeper = await attachKeeper(options);
+    const keeper = await attachOrStartSupervisor(options);
     // No other terminal uses a temporary cluster, so none can take over its keeper's work.
     if (temp) return keeper;
-    return new HeldKeeper(keeper, { find: () => findKeeper(options), start: () => attachKeeper(options) });
+    return new ReconnectingSupervisor(keeper, {
+      findRunning: () => findSupervisor(options),
+      findOrStart: () => attachOrStartSupervisor(options),
+    });
   }
 
   async #connect(): Promise<Cluster> {
@@ -159,7 +162,7 @@ export class Terminal {
 }
 
 /** Resolves when one of the keeper's nodes runs: a client that connects earlier fails and then pauses. @throws ConcordError START_FAILED */
-function oneRuns(keeper: Keeper): Promise<void> {
+function oneRuns(keeper: Supervisor): Promise<void> {
   let stop = () => {};
   const running = new Promise<void>((resolve, reject) => {
     const look = (nodes: readonly LocalNode[]) => {

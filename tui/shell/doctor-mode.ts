@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
-import { findKeeper } from '../cluster/attach.js';
+import { findSupervisor } from '../cluster/attach.js';
 import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
 import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
 import { hasProcess, hasSystemd, lacksIdentity, localMachine, ownMachine, type Running } from '../doctor/machine.js';
@@ -72,13 +72,13 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   }
   if (connect.length > 0) return diagnosis(await askCluster(options), null);
   // One that does not run is not started: that it does not may be the question.
-  const keeper = await findKeeper(options);
+  const keeper = await findSupervisor(options);
   if (keeper === null) return diagnosis(null, await localMachine(options, new Map()));
   try {
     const asked = await askCluster(options);
     return diagnosis(asked, await localMachine(options, asked.running));
   } finally {
-    await keeper.leave();
+    await keeper.detach();
   }
 }
 

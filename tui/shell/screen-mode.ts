@@ -1,6 +1,6 @@
 /** `concord` with the screen. */
 import { join } from 'node:path';
-import { configFile, dataFolder } from '../cluster/locate.js';
+import { resolveConfigFile, resolveDataDirectory } from '../cluster/locate.js';
 import type { GlobalOptions } from '../options.js';
 import { terminalOf } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
@@ -45,5 +45,5 @@ export async function runOnScreen(options: GlobalOptions): Promise<number> {
 
 /** A temporary cluster leaves nothing behind, its history neither. */
 async function historyFile({ temp, config, data }: GlobalOptions): Promise<string | null> {
-  return temp ? null : join(await dataFolder(configFile(config), data), HISTORY_FILE);
+  return temp ? null : join(await resolveDataDirectory(resolveConfigFile(config), data), HISTORY_FILE);
 }

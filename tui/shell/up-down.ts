@@ -1,7 +1,7 @@
 /** `concord up` and `concord down`: the local cluster without a terminal that stays. */
 import { ConcordError } from '../../protocol/errors.js';
-import { attachKeeper, downKeeper } from '../cluster/attach.js';
-import type { Keeper, LocalNode } from '../cluster/types.js';
+import { attachOrStartSupervisor, stopLocalCluster } from '../cluster/attach.js';
+import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { formatList } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { Output } from '../plain/output.js';
@@ -13,9 +13,15 @@ export function up(options: GlobalOptions, out: Output): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
     refuseOthers('up', options);
-    const keeper = await attachKeeper({ config, data, temp, stay: true, faults: faultModeOf(options) ?? 'off' });
+    const keeper = await attachOrStartSupervisor({
+      config,
+      data,
+      temp,
+      stay: true,
+      faults: faultModeOf(options) ?? 'off',
+    });
     const nodes = await settled(keeper);
-    await keeper.leave();
+    await keeper.detach();
     refuseFailed(nodes);
     return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
   };
@@ -23,10 +29,10 @@ export function up(options: GlobalOptions, out: Output): Promise<number> {
 }
 
 /** The nodes once none of them is starting any more. Those that had failed are tried again: what was wrong may be mended. */
-export async function settled(keeper: Keeper): Promise<readonly LocalNode[]> {
+export async function settled(keeper: Supervisor): Promise<readonly LocalNode[]> {
   const failed = keeper.nodes.filter((node) => node.state === 'failed');
   // Why one fails again stands in its state.
-  await Promise.all(failed.map(({ id }) => keeper.order('start', id).catch(() => {})));
+  await Promise.all(failed.map(({ id }) => keeper.control('start', id).catch(() => {})));
   return new Promise((resolve) => {
     const look = (now: readonly LocalNode[]) => {
       if (now.every((node) => node.state !== 'starting')) resolve(now);
@@ -51,7 +57,7 @@ export function down(options: GlobalOptions, out: Output): Promise<number> {
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
   const stop = async () => {
     refuseOthers('down', options);
-    return { stopped: await downKeeper(options) };
+    return { stopped: await stopLocalCluster(options) };
   };
   return answered('down', options, out, stop, text);
 }

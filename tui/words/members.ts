@@ -33,7 +33,7 @@ export async function remove(node: string, force: boolean, call: Call) {
   let moved = before.shards.filter(({ replicas }) => replicas.includes(node)).length;
   if (state !== undefined && state !== 'removed') {
     if (!force) await refuseSilent(node, cluster, call);
-    else if (keeper !== null && local?.pid != null) await call.untilAborted(keeper.order('kill', node), false);
+    else if (keeper !== null && local?.pid != null) await call.untilAborted(keeper.control('kill', node), false);
     await explainFailure(node, cluster.command('member.leave', [node], call.asking(undefined)));
     moved = await awaitRemoval(node, moved, call);
   } else if (local === undefined) {

@@ -1,6 +1,6 @@
 /** The words about the processes of local nodes. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { NodeVerb } from '../cluster/types.js';
+import type { NodeAction } from '../cluster/types.js';
 import { withTimeout } from '../control-flow.js';
 import type { Word } from '../grammar/word.js';
 import { type Call, requireNode } from '../session/call.js';
@@ -44,7 +44,7 @@ export const NODE_WORDS = {
 
 /** These words differ in their texts only. */
 function orderWord(
-  verb: NodeVerb,
+  verb: NodeAction,
   texts: Pick<Word, 'otherNames' | 'help' | 'text'> & { said(result: { readonly node: string }): string },
 ) {
   return row({
@@ -61,7 +61,7 @@ function orderWord(
 }
 
 /** The verbs of systemd for the same orders, on the machine of the node. */
-const SERVICE_VERBS: { readonly [V in NodeVerb]: string } = {
+const SERVICE_VERBS: { readonly [V in NodeAction]: string } = {
   start: 'start',
   stop: 'stop',
   restart: 'restart',
@@ -71,7 +71,7 @@ const SERVICE_VERBS: { readonly [V in NodeVerb]: string } = {
 };
 
 /** The error for a node that was not started from here. */
-function elsewhere(verb: NodeVerb, node: string): ConcordError {
+function elsewhere(verb: NodeAction, node: string): ConcordError {
   const command = `sudo systemctl ${SERVICE_VERBS[verb]} concord-node`;
   return new ConcordError(
     'NO_KEEPER',
@@ -80,15 +80,15 @@ function elsewhere(verb: NodeVerb, node: string): ConcordError {
 }
 
 /** Orders that take a node away. A new cluster needs all of its nodes until it has started for the first time. */
-const TAKES_AWAY: ReadonlySet<NodeVerb> = new Set(['stop', 'kill', 'restart', 'pause']);
+const TAKES_AWAY: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
 /** Gives the order, and waits as long as the keeper does, or as --timeout says. */
-async function order(verb: NodeVerb, node: string, call: Call) {
+async function order(verb: NodeAction, node: string, call: Call) {
   const keeper = await call.keeper();
   if (keeper === null) throw elsewhere(verb, node);
   requireNode(node, keeper.nodes);
   if (TAKES_AWAY.has(verb)) await call.firstStart();
-  const ordered = call.untilAborted(keeper.order(verb, node), false);
+  const ordered = call.untilAborted(keeper.control(verb, node), false);
   const { allowed_ms } = call;
   const fail = () => {
     throw new ConcordError('TIMEOUT');

@@ -2,8 +2,8 @@
 import { execFile, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { SpokenError } from '../../cluster/talk.js';
-import { heard } from '../../cluster/talk.js';
+import type { SerializedError } from '../../cluster/talk.js';
+import { deserializeError } from '../../cluster/talk.js';
 import { createInterruptedError } from '../workload.js';
 import type { RunningServer } from './processes.js';
 import type { ComparedServer, OtherServerId } from './servers.js';
@@ -16,7 +16,7 @@ export interface ServerHostRequest {
 /** The answer. */
 export type ServerHostResponse =
   | { readonly type: 'running'; readonly servers: Readonly<Partial<Record<OtherServerId, RunningServer>>> }
-  | { readonly type: 'failed'; readonly error: SpokenError };
+  | { readonly type: 'failed'; readonly error: SerializedError };
 
 const HOST_PROGRAM = fileURLToPath(new URL('./servers-main.js', import.meta.url));
 
@@ -56,7 +56,7 @@ export function startServers(servers: readonly ComparedServer[], signal: AbortSi
     });
     child.once('message', (response: ServerHostResponse) => {
       signal.removeEventListener('abort', stop);
-      if (response.type === 'failed') void stop().then(() => reject(heard(response.error)));
+      if (response.type === 'failed') void stop().then(() => reject(deserializeError(response.error)));
       else resolve({ running: new Map(Object.entries(response.servers) as [OtherServerId, RunningServer][]), stop });
     });
     child.send(request, () => {});

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseAddress } from '../../../protocol/address.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { freeAddresses } from '../../cluster/ports.js';
+import { findFreeAddresses } from '../../cluster/ports.js';
 import { pollUntil } from '../../control-flow.js';
 import type { NodeLayout, ServerLaunchSpec } from './servers.js';
 
@@ -65,7 +65,7 @@ export class ServerProcesses {
   }
 
   async #assignAddresses(count: number): Promise<readonly string[]> {
-    const found = await freeAddresses(this.#assigned.size + count);
+    const found = await findFreeAddresses(this.#assigned.size + count);
     // Servers start side by side: another one may have been given some of these meanwhile.
     const free = found.filter((address) => !this.#assigned.has(address)).slice(0, count);
     if (free.length < count) return this.#assignAddresses(count);

@@ -2,7 +2,7 @@
  * Holds the other servers of `bench compare`, and is started by it, never by hand. It is a process of its own so that they end
  * and their folder goes in whatever way the bench ends: the channel between the two closes even when the bench is killed.
  */
-import { spoken } from '../../cluster/talk.js';
+import { serializeError } from '../../cluster/talk.js';
 import type { ServerHostRequest, ServerHostResponse } from './held-servers.js';
 import { ServerProcesses } from './processes.js';
 import { OTHER_SERVERS } from './servers.js';
@@ -10,7 +10,7 @@ import { OTHER_SERVERS } from './servers.js';
 const processes = new ServerProcesses();
 
 process.on('message', ({ start }: ServerHostRequest) => {
-  startRequested(start).then(send, (error: unknown) => send({ type: 'failed', error: spoken(error) }));
+  startRequested(start).then(send, (error: unknown) => send({ type: 'failed', error: serializeError(error) }));
 });
 const shutDown = () => void processes.stopAndDeleteData().then(() => process.exit(0));
 for (const event of ['disconnect', 'SIGTERM', 'SIGINT', 'SIGHUP']) process.once(event, shutDown);
