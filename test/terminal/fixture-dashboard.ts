@@ -1,12 +1,12 @@
 /** The dashboard with one picture that never changes, until `q`. */
-import { Canvas } from '../../tui/dashboard/picture.js';
+import { DashboardCanvas } from '../../tui/dashboard/picture.js';
 
 const seconds = Array.from({ length: 60 }, (_, second) => second % 10);
 const series = new Map([
   ['n1', seconds],
   ['n2', seconds.toReversed()],
 ]);
-const canvas = new Canvas(process.stdout, process.argv.includes('--ascii'), (key) => {
+const canvas = new DashboardCanvas(process.stdout, process.argv.includes('--ascii'), (key) => {
   if (key !== 'q') return;
   canvas.close();
   process.exit();
@@ -25,8 +25,8 @@ canvas.show({
       ['n2', '7'],
     ],
   },
-  messages: [['s5', 1200]],
-  copies: [
+  messagesByShard: [['s5', 1200]],
+  cacheLinesByState: [
     ['M', 1],
     ['E', 0],
     ['S', 12],

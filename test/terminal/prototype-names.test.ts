@@ -1,7 +1,7 @@
 /** Names such as `constructor` and `__proto__` work like any other, from a node's status to the screen and recordings. */
 import { expect } from 'chai';
 import { getReplyField } from '../../tui/batch/fields.js';
-import { pictureOf } from '../../tui/dashboard/dashboard.js';
+import { buildFrame } from '../../tui/dashboard/dashboard.js';
 import { LogView } from '../../tui/dashboard/log-view.js';
 import { queuesOf } from '../../tui/session/queues.js';
 import type { Recording } from '../../tui/session/recording.js';
@@ -76,8 +76,8 @@ describe('resources named like Object.prototype members', () => {
   });
 
   it('shows a healthy dashboard row for each such node', () => {
-    const figures = { commits: new Map(), latencies: new Map(), messages: [], logs: new LogView() };
-    const { title, nodes } = pictureOf(recording.stateAt(recording.to), LOOK, figures);
+    const figures = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new LogView() };
+    const { title, nodes } = buildFrame(recording.stateAt(recording.to), LOOK, figures);
     expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
   });

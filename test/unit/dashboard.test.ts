@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { Latencies, SECONDS } from '../../tui/dashboard/figures.js';
-import { type LogLine, readLogLine, tailLog } from '../../tui/dashboard/log-tail.js';
+import { CHART_SECONDS, MeanLatencies } from '../../tui/dashboard/figures.js';
+import { type LogLine, parseLogLine, tailLog } from '../../tui/dashboard/log-tail.js';
 import { LogView } from '../../tui/dashboard/log-view.js';
-import { barRows } from '../../tui/dashboard/picture.js';
+import { formatBars } from '../../tui/dashboard/picture.js';
 
 const line = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });
@@ -20,26 +20,26 @@ describe('dashboard latencies', () => {
         [['concord_command_seconds_sum', {}, sum] as const, ['concord_command_seconds_count', {}, count] as const],
       ],
     ]);
-  const last = (latencies: Latencies) => latencies.series.get('n1')?.at(-1);
+  const last = (latencies: MeanLatencies) => latencies.series.get('n1')?.at(-1);
 
   it('reports the mean latency of the commands completed since the previous sample', () => {
-    const latencies = new Latencies();
-    latencies.add(told(1, 100));
+    const latencies = new MeanLatencies();
+    latencies.addSample(told(1, 100));
     expect(last(latencies), 'the first sample has no baseline').to.equal(null);
-    latencies.add(told(1.02, 110));
+    latencies.addSample(told(1.02, 110));
     expect(last(latencies)).to.be.closeTo(2, 1e-9);
-    latencies.add(told(1.02, 110));
+    latencies.addSample(told(1.02, 110));
     expect(last(latencies), 'no commands since the previous sample').to.equal(null);
   });
 
   it("resets after a node restarts, and drops a node that has been absent for the chart's whole time window", () => {
-    const latencies = new Latencies();
-    latencies.add(told(9, 900));
-    latencies.add(told(0.1, 10));
+    const latencies = new MeanLatencies();
+    latencies.addSample(told(9, 900));
+    latencies.addSample(told(0.1, 10));
     expect(last(latencies)).to.equal(null);
-    latencies.add(told(0.2, 20));
+    latencies.addSample(told(0.2, 20));
     expect(last(latencies)).to.be.closeTo(10, 1e-9);
-    for (let second = 0; second < SECONDS; second++) latencies.add(new Map());
+    for (let second = 0; second < CHART_SECONDS; second++) latencies.addSample(new Map());
     expect(latencies.series.size).to.equal(0);
   });
 });
@@ -51,9 +51,9 @@ describe('dashboard bar charts', () => {
       ['E', 0],
       ['S', 1500],
     ] as const;
-    expect(barRows(bars, 16, '#')).to.deep.equal(['M #            1', 'E              0', 'S ######## 1,500']);
-    expect(barRows([['M', 0]], 8, '#')).to.deep.equal(['M      0']);
-    expect(barRows([], 16, '#')).to.deep.equal([]);
+    expect(formatBars(bars, 16, '#')).to.deep.equal(['M #            1', 'E              0', 'S ######## 1,500']);
+    expect(formatBars([['M', 0]], 8, '#')).to.deep.equal(['M      0']);
+    expect(formatBars([], 16, '#')).to.deep.equal([]);
   });
 });
 
@@ -78,8 +78,8 @@ describe('dashboard logs', () => {
   it('formats a log line as message, error and fields, and ignores an incomplete line', () => {
     const text =
       '{"level":50,"time":"2026-12-21T10:00:01.000Z","node":"n1","pid":7,"err":{"message":"EIO"},"peer":"n2","msg":"disk failed"}';
-    expect(readLogLine(text, 'n1')?.text).to.equal('disk failed  EIO  peer=n2');
-    expect(readLogLine('half a li', 'n1')).to.equal(null);
+    expect(parseLogLine(text, 'n1')?.text).to.equal('disk failed  EIO  peer=n2');
+    expect(parseLogLine('half a li', 'n1')).to.equal(null);
   });
 
   it('filters lines by level and by node', () => {
@@ -89,13 +89,13 @@ describe('dashboard logs', () => {
       ['n2', 40, 'b'],
       ['n2', 30, 'c'],
     ] as const) {
-      const read = readLogLine(line(node, level, msg), node);
+      const read = parseLogLine(line(node, level, msg), node);
       if (read !== null) view.add(read);
     }
     expect(view.lines()).to.deep.equal(['10:00:01 n1 a', '10:00:01 n2 warning b', '10:00:01 n2 c']);
-    view.nextLevel();
+    view.cycleLevel();
     expect(view.lines()).to.deep.equal(['10:00:01 n2 warning b']);
-    view.nextNode(['n1', 'n2']);
+    view.cycleNode(['n1', 'n2']);
     expect(view.lines()).to.deep.equal([]);
     expect(view.label).to.equal('logs of n1, warnings and errors');
   });

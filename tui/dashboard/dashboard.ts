@@ -12,118 +12,121 @@ import { verdictOf } from '../session/verdict.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
 import { lookOf } from '../view/look.js';
 import { nodeWords } from '../view/node-words.js';
-import { CommitRates, Latencies } from './figures.js';
+import { CommitRates, MeanLatencies } from './figures.js';
 import { tailLog } from './log-tail.js';
 import { LogView } from './log-view.js';
-import type { Bar } from './picture.js';
-import { Canvas, type Picture, type Table } from './picture.js';
+import type { ChartBar } from './picture.js';
+import { DashboardCanvas, type DashboardFrame, type DashboardTable } from './picture.js';
 
 /** What the dashboard watches. */
-export interface Watched {
+export interface DashboardOptions {
   readonly title: string;
   readonly ascii: boolean;
   readonly cluster: Cluster;
   /** Of local nodes, whose logs are shown; null where there are none. */
-  readonly keeper: Supervisor | null;
+  readonly supervisor: Supervisor | null;
   readonly clock: ScreenClock;
   /** Calls back when the program is told to end. Returns the way to stop listening. */
   onInterrupt(listener: () => void): () => void;
 }
 
 /** A node may take so long to tell its figures, ms. */
-const ASK_MS_MAX = 900;
+const METRICS_TIMEOUT_MS = 900;
 /** Drawn no more often: each picture costs a terminal 20 kB. */
-const DRAW_MS = 500;
-const SAMPLE_MS = 1000;
+const DRAW_INTERVAL_MS = 500;
+const SAMPLE_INTERVAL_MS = 1000;
 
 /** Shows it until `q`, Ctrl-C or a signal. The terminal is as it was then. */
-export async function runDashboard(watched: Watched, output: NodeJS.WriteStream): Promise<void> {
-  const { clock, cluster } = watched;
-  const store = new Store(emptyScreen(watched.title, true, clock.now()), reduceScreen, clock);
+export async function runDashboard(options: DashboardOptions, output: NodeJS.WriteStream): Promise<void> {
+  const { clock, cluster } = options;
+  const store = new Store(emptyScreen(options.title, true, clock.now()), reduceScreen, clock);
   const commits = new CommitRates();
-  const latencies = new Latencies();
+  const latencies = new MeanLatencies();
   const logs = new LogView();
-  const ended = new AbortController();
-  const look = lookOf({ ascii: watched.ascii, colour: true });
-  let messages: readonly Bar[] = [];
+  const exit = new AbortController();
+  const theme = lookOf({ ascii: options.ascii, colour: true });
+  let messagesByShard: readonly ChartBar[] = [];
 
-  const canvas = new Canvas(output, watched.ascii, (key) => {
-    if (key === 'q' || key === 'C-c') ended.abort();
-    if (key === 'l') logs.nextLevel();
-    if (key === 'n') logs.nextNode(nodesInOrder(store.get()).map(({ id }) => id));
+  const canvas = new DashboardCanvas(output, options.ascii, (key) => {
+    if (key === 'q' || key === 'C-c') exit.abort();
+    if (key === 'l') logs.cycleLevel();
+    if (key === 'n') logs.cycleNode(nodesInOrder(store.get()).map(({ id }) => id));
     draw();
   });
   const draw = () => {
-    if (!ended.signal.aborted)
+    if (!exit.signal.aborted)
       canvas.show(
-        pictureOf(store.get(), look, { commits: commits.series, latencies: latencies.series, messages, logs }),
+        buildFrame(store.get(), theme, { commits: commits.series, latencies: latencies.series, messagesByShard, logs }),
       );
   };
   const followed = new Set<string>();
-  const follow = (nodes: readonly LocalNode[]) => {
+  const followLogs = (nodes: readonly LocalNode[]) => {
     for (const { id, data } of nodes) {
       if (followed.has(id)) continue;
       followed.add(id);
-      const skipped = (bytes: number) =>
+      const onSkipped = (bytes: number) =>
         logs.add({
           node: id,
           level: 40,
           time: new Date(clock.wall()).toISOString(),
           text: `skipped ${formatSize(bytes)} of this node's log: it grows too fast to display`,
         });
-      void tailLog(join(data, 'node.log'), id, ended.signal, (line) => logs.add(line), skipped);
+      void tailLog(join(data, 'node.log'), id, exit.signal, (line) => logs.add(line), onSkipped);
     }
   };
-  const processes = (nodes: readonly LocalNode[]) => {
+  const onProcesses = (nodes: readonly LocalNode[]) => {
     store.dispatch({ kind: 'processes', nodes }, 'soon');
-    follow(nodes);
+    followLogs(nodes);
   };
-  processes(watched.keeper?.nodes ?? []);
-  const stops = [
+  onProcesses(options.supervisor?.nodes ?? []);
+  const unsubscribers = [
     cluster.observe((news) => store.dispatch({ kind: 'observation', news }, 'soon')),
-    watched.keeper?.watch(processes),
-    watched.onInterrupt(() => ended.abort()),
+    options.supervisor?.watch(onProcesses),
+    options.onInterrupt(() => exit.abort()),
   ];
   const sample = async () => {
     store.dispatch({ kind: 'tick' });
-    commits.add(store.get());
-    const told = await figuresOf(cluster, store.get());
-    latencies.add(
-      new Map([...told].map(([id, rows]) => [id, rows?.filter(([name]) => name.includes('command_seconds')) ?? null])),
+    commits.addSample(store.get());
+    const metrics = await fetchMetrics(cluster, store.get());
+    latencies.addSample(
+      new Map(
+        [...metrics].map(([id, rows]) => [id, rows?.filter(([name]) => name.includes('command_seconds')) ?? null]),
+      ),
     );
-    messages = messagesIn([...told.values()].flatMap((rows) => rows ?? []));
+    messagesByShard = countMessages([...metrics.values()].flatMap((rows) => rows ?? []));
   };
-  const timers = [setInterval(() => void sample(), SAMPLE_MS), setInterval(draw, DRAW_MS)];
+  const timers = [setInterval(() => void sample(), SAMPLE_INTERVAL_MS), setInterval(draw, DRAW_INTERVAL_MS)];
   draw();
   try {
-    await once(ended.signal, 'abort');
+    await once(exit.signal, 'abort');
   } finally {
     for (const timer of timers) clearInterval(timer);
-    for (const stop of stops) stop?.();
+    for (const unsubscribe of unsubscribers) unsubscribe?.();
     store.close();
     canvas.close();
   }
 }
 
 /** What each node counts, null for one that does not answer in time. */
-async function figuresOf(cluster: Cluster, state: ScreenState): Promise<Map<string, readonly MetricRow[] | null>> {
-  const asked = nodesInOrder(state).map(async (node) => {
+async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<string, readonly MetricRow[] | null>> {
+  const requests = nodesInOrder(state).map(async (node) => {
     if (!isLive(state, node)) return [node.id, null] as const;
-    const ask = (pattern: string) => cluster.admin('metrics', { pattern }, { node: node.id, timeout_ms: ASK_MS_MAX });
+    const query = (pattern: string) =>
+      cluster.admin('metrics', { pattern }, { node: node.id, timeout_ms: METRICS_TIMEOUT_MS });
     try {
-      const answers = await Promise.all([ask('command_seconds_*'), ask('queue_messages')]);
-      return [node.id, answers.flatMap(({ value }) => value as MetricRow[])] as const;
+      const responses = await Promise.all([query('command_seconds_*'), query('queue_messages')]);
+      return [node.id, responses.flatMap(({ value }) => value as MetricRow[])] as const;
     } catch {
       return [node.id, null] as const;
     }
   });
-  return new Map(await Promise.all(asked));
+  return new Map(await Promise.all(requests));
 }
 
 const BARS_MAX = 4;
 
 /** Messages in queues, also taken and dead ones, of the shards that have most. Every replica tells the same. */
-function messagesIn(rows: readonly MetricRow[]): Bar[] {
+function countMessages(rows: readonly MetricRow[]): ChartBar[] {
   const shards = new Map<string, number>();
   for (const [name, { group = '' }, value] of rows)
     if (name.endsWith('queue_messages')) shards.set(group, Math.max(value, shards.get(group) ?? 0));
@@ -134,15 +137,15 @@ function messagesIn(rows: readonly MetricRow[]): Bar[] {
 }
 
 /** Copies of keys in the caches of all nodes, by their state. */
-function copiesIn(state: ScreenState): Bar[] {
+function countCacheLinesByState(state: ScreenState): ChartBar[] {
   const caches = nodesInOrder(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
-  const all = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
+  const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
     caches.reduce((sum, cache) => sum + cache[name], 0);
   return [
-    ['M', all('modified')],
-    ['E', all('exclusive')],
-    ['S', all('shared')],
-    ['I', all('invalid')],
+    ['M', sumOf('modified')],
+    ['E', sumOf('exclusive')],
+    ['S', sumOf('shared')],
+    ['I', sumOf('invalid')],
   ];
 }
 
@@ -157,12 +160,12 @@ const NODE_COLUMNS = [
 ] as const;
 
 /** What the dashboard draws for a state. */
-export function pictureOf(
+export function buildFrame(
   state: ScreenState,
-  look: ReturnType<typeof lookOf>,
-  figures: Pick<Picture, 'commits' | 'latencies' | 'messages'> & { logs: LogView },
-): Picture {
-  const nodes = nodesInOrder(state).map((node) => nodeWords(state, node, look));
+  theme: ReturnType<typeof lookOf>,
+  data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: LogView },
+): DashboardFrame {
+  const nodes = nodesInOrder(state).map((node) => nodeWords(state, node, theme));
   const rows = nodes.map((node) => [
     node.id,
     `${node.mark} ${node.word}`,
@@ -172,15 +175,15 @@ export function pictureOf(
     node.leads === null ? '-' : `${node.leads}/${node.holds}`,
     node.faults || node.line,
   ]);
-  const table: Table = { columns: NODE_COLUMNS, rows };
+  const table: DashboardTable = { columns: NODE_COLUMNS, rows };
   const { word, texts } = verdictOf(state);
   return {
     title: `concord ${titleOf(state)}   ${word}${texts[0]}`,
-    commits: figures.commits,
-    latencies: figures.latencies,
+    commits: data.commits,
+    latencies: data.latencies,
     nodes: table,
-    messages: figures.messages,
-    copies: copiesIn(state),
-    logs: { label: `${figures.logs.label}   l level  n node  q quit`, lines: figures.logs.lines() },
+    messagesByShard: data.messagesByShard,
+    cacheLinesByState: countCacheLinesByState(state),
+    logs: { label: `${data.logs.label}   l level  n node  q quit`, lines: data.logs.lines() },
   };
 }

@@ -5,17 +5,17 @@ import type { LogLine } from './log-tail.js';
 /** Lines kept, so that another filter has something to show. */
 const LINES_MAX = 2000;
 /** Levels of pino, by the names that are shown. */
-const LEVELS = [
-  { label: 'all levels', least: 0 },
-  { label: 'warnings and errors', least: 40 },
-  { label: 'errors only', least: 50 },
+const LEVEL_FILTERS = [
+  { label: 'all levels', minLevel: 0 },
+  { label: 'warnings and errors', minLevel: 40 },
+  { label: 'errors only', minLevel: 50 },
 ] as const;
 
 export class LogView {
   #lines: LogLine[] = [];
-  #level = 0;
+  #filterIndex = 0;
   /** '' for all. */
-  #node = '';
+  #nodeFilter = '';
 
   /** Files are read one after the other: a line stands by its own time, so that a cause comes before what it led to on another node. */
   add(line: LogLine): void {
@@ -25,25 +25,25 @@ export class LogView {
   }
 
   /** Shows the next kind of lines. */
-  nextLevel(): void {
-    this.#level = (this.#level + 1) % LEVELS.length;
+  cycleLevel(): void {
+    this.#filterIndex = (this.#filterIndex + 1) % LEVEL_FILTERS.length;
   }
 
   /** Shows the next node alone, and after the last of them all again. */
-  nextNode(nodes: readonly string[]): void {
-    this.#node = nodes[nodes.indexOf(this.#node) + 1] ?? '';
+  cycleNode(nodes: readonly string[]): void {
+    this.#nodeFilter = nodes[nodes.indexOf(this.#nodeFilter) + 1] ?? '';
   }
 
   /** What is shown. */
   get label(): string {
-    return `logs of ${this.#node || 'all nodes'}, ${LEVELS[this.#level]?.label}`;
+    return `logs of ${this.#nodeFilter || 'all nodes'}, ${LEVEL_FILTERS[this.#filterIndex]?.label}`;
   }
 
   /** Lines as they are shown, the newest last. */
   lines(): string[] {
-    const least = LEVELS[this.#level]?.least ?? 0;
+    const minLevel = LEVEL_FILTERS[this.#filterIndex]?.minLevel ?? 0;
     return this.#lines
-      .filter((line) => line.level >= least && (this.#node === '' || line.node === this.#node))
+      .filter((line) => line.level >= minLevel && (this.#nodeFilter === '' || line.node === this.#nodeFilter))
       .map(
         ({ time, node, level, text }) =>
           `${formatTime(Date.parse(time))} ${node} ${level >= 50 ? 'ERROR ' : level >= 40 ? 'warning ' : ''}${text}`,

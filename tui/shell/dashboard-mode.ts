@@ -21,7 +21,7 @@ export async function runOnDashboard(options: GlobalOptions): Promise<number> {
     const cluster = await terminal.context.cluster();
     const title = keeper?.cluster ?? (options.cluster || options.connect.join(', '));
     const ascii = options.ascii || !hasUnicode(process.env);
-    await runDashboard({ title, ascii, cluster, keeper, clock, onInterrupt }, process.stdout);
+    await runDashboard({ title, ascii, cluster, supervisor: keeper, clock, onInterrupt }, process.stdout);
     return EXIT.ok;
   } catch (error) {
     return complained(error);
