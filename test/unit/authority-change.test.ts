@@ -1,7 +1,7 @@
 /** Which authority new secrets are for, and what `doctor` reports during a change of CA. */
 import { expect } from 'chai';
 import { findNextAuthority, type UserAuthorities } from '../../protocol/tls/authorities.js';
-import { authorityReport } from '../../tui/doctor/authorities.js';
+import { buildAuthorityReport } from '../../tui/doctor/authorities.js';
 import type { NodeCertificate } from '../../tui/session/roots.js';
 
 /** Each authority is a letter, and a later letter was created later. */
@@ -40,7 +40,13 @@ describe('choice of the next certificate authority', () => {
 
 describe('the `doctor` report on certificate authorities', () => {
   const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
-    const { findings, notes } = authorityReport({ nodes, users: usersOf(secrets), recordsCas: true, current, next });
+    const { findings, notes } = buildAuthorityReport({
+      nodes,
+      users: usersOf(secrets),
+      recordsCas: true,
+      current,
+      next,
+    });
     return [...findings.map(({ what }) => what), ...notes.map((note) => `note: ${note}`)];
   };
 

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { lockDirectory } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
-import { clusterFindings, type Finding, type MachineFacts, machineFindings } from '../../tui/doctor/findings.js';
-import { diskOf, ownMachine } from '../../tui/doctor/machine.js';
+import { type DoctorFinding, diagnoseCluster, diagnoseMachine, type MachineFacts } from '../../tui/doctor/findings.js';
+import { inspectDisk, inspectOwnMachine } from '../../tui/doctor/machine.js';
 import type { Survey } from '../../tui/session/survey.js';
 import { groupState, nodeState } from './terminal-fakes.js';
 
@@ -15,21 +15,21 @@ const GIB = 2 ** 30;
 const DAY_MS = 86_400_000;
 const NOW = Date.UTC(2030, 0, 1);
 
-const disk = { folder: '/data', free: 50 * GIB, total: 100 * GIB, kind: 'local', syncs: [1, 2, 90] } as const;
-const node = { id: 'n1', answers: true, ports: [], files: 65_536 };
+const disk = { directory: '/data', free: 50 * GIB, total: 100 * GIB, kind: 'local', syncs_ms: [1, 2, 90] } as const;
+const node = { id: 'n1', isResponding: true, portErrors: [], openFileLimit: 65_536 };
 const WELL: MachineFacts = {
-  file: '/etc/concord/node.yaml',
-  unfit: '',
+  configPath: '/etc/concord/node.yaml',
+  configError: '',
   nodes: [node],
   settings: { memory_budget: GIB / 4, log_budget: GIB / 2, connections: 1024 },
   disk,
   memory: 4 * GIB,
-  clockKept: true,
-  certificateEnds: NOW + DAY_MS,
+  isClockSynced: true,
+  certificateExpiresAt: NOW + DAY_MS,
 };
 
 /** `severity: what` of the only finding, which has to have a mend. */
-function only(findings: readonly Finding[]): string {
+function only(findings: readonly DoctorFinding[]): string {
   expect(findings).to.have.length(1);
   const [{ severity, what, mend } = { severity: '', what: '', mend: '' }] = findings;
   expect(mend).to.not.equal('');
@@ -38,16 +38,22 @@ function only(findings: readonly Finding[]): string {
 
 describe('concord doctor', () => {
   it('reports nothing for a healthy machine, even if some facts are unknown', () => {
-    expect(machineFindings(WELL, NOW)).to.deep.equal([]);
-    const unknown = { ...WELL, disk: null, clockKept: null, certificateEnds: null, nodes: [{ ...node, files: null }] };
-    expect(machineFindings(unknown, NOW)).to.deep.equal([]);
+    expect(diagnoseMachine(WELL, NOW)).to.deep.equal([]);
+    const unknown = {
+      ...WELL,
+      disk: null,
+      isClockSynced: null,
+      certificateExpiresAt: null,
+      nodes: [{ ...node, openFileLimit: null }],
+    };
+    expect(diagnoseMachine(unknown, NOW)).to.deep.equal([]);
   });
 
-  const stopped = { ...node, answers: false };
+  const stopped = { ...node, isResponding: false };
   const wrong: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
-    settings: [{ unfit: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
+    settings: [{ configError: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
     'a port in use': [
-      { nodes: [{ ...stopped, ports: ['7101 is taken'] }], certificateEnds: null },
+      { nodes: [{ ...stopped, portErrors: ['7101 is taken'] }], certificateExpiresAt: null },
       'error: 7101 is taken',
     ],
     'a full disk': [
@@ -55,7 +61,7 @@ describe('concord doctor', () => {
       'warning: low disk space for /data: 268 MB of 107 GB free, but the Raft logs alone can take 537 MB',
     ],
     'a slow disk': [
-      { disk: { ...disk, syncs: [1, 30, 40] } },
+      { disk: { ...disk, syncs_ms: [1, 30, 40] } },
       'warning: slow disk: the median fsync takes 30ms, and every command waits for an fsync',
     ],
     'a network file system': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a network file system'],
@@ -68,26 +74,29 @@ describe('concord doctor', () => {
       'warning: with the current memory_budget, the nodes on this machine can use 373 MB of memory, but it has only 268 MB',
     ],
     'a low open file limit': [
-      { nodes: [{ ...node, files: 1024 }] },
+      { nodes: [{ ...node, openFileLimit: 1024 }] },
       'warning: the open file limit of n1 is 1024, which is too low for 1024 connections',
     ],
-    'an unsynchronized clock': [{ clockKept: false }, 'warning: the clock of this machine is not synchronized by NTP'],
+    'an unsynchronized clock': [
+      { isClockSynced: false },
+      'warning: the clock of this machine is not synchronized by NTP',
+    ],
     'an expiring certificate': [{ nodes: [stopped] }, 'warning: the certificate expires on 2030-01-02'],
     'an expired certificate': [
-      { nodes: [stopped], certificateEnds: NOW - DAY_MS },
+      { nodes: [stopped], certificateExpiresAt: NOW - DAY_MS },
       'error: the certificate expired on 2029-12-31: new connections fail',
     ],
   };
   for (const [what, [facts, told]] of Object.entries(wrong))
     it(`reports one finding with a remedy for ${what}`, () => {
-      expect(only(machineFindings({ ...WELL, ...facts }, NOW))).to.equal(told);
+      expect(only(diagnoseMachine({ ...WELL, ...facts }, NOW))).to.equal(told);
     });
 
   it('measures a disk without leaving files behind', () => {
     const folder = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
     try {
-      const found = diskOf(join(folder, 'not', 'made', 'yet'));
-      expect(found?.syncs).to.have.length(20);
+      const found = inspectDisk(join(folder, 'not', 'made', 'yet'));
+      expect(found?.syncs_ms).to.have.length(20);
       expect(found?.free).to.be.within(1, found?.total ?? 0);
       expect(readdirSync(folder)).to.deep.equal([]);
     } finally {
@@ -115,14 +124,14 @@ describe('concord doctor', () => {
       const { port } = server.address() as AddressInfo;
       const own = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${folder}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
       writeFileSync(file, own + more);
-      const { nodes, unfit, settings } = await ownMachine(file, new Map());
-      return { nodes, unfit, settings };
+      const { nodes, configError, settings } = await inspectOwnMachine(file, new Map());
+      return { nodes, unfit: configError, settings };
     };
 
     it("reports invalid settings using the node's own validation", async () => {
       const { unfit, nodes } = await findingsOf('heartbeat_ms: 900\n');
       expect(unfit).to.match(/heartbeat_ms must be at most a third of election_ms/);
-      expect(nodes).to.deep.equal([{ id: 'n1', answers: false, ports: [], files: null }]);
+      expect(nodes).to.deep.equal([{ id: 'n1', isResponding: false, portErrors: [], openFileLimit: null }]);
     });
 
     it("does not report the ports as in use if the node's process holds the data directory lock", async () => {
@@ -132,15 +141,15 @@ describe('concord doctor', () => {
       const { port } = server.address() as AddressInfo;
       const file = join(data, 'node.yaml');
       writeFileSync(file, `id: n1\nlisten: 127.0.0.1:${port}\ndata: ${data}\npeers: {n1: "127.0.0.1:${port}"}\n`);
-      const { unfit, nodes } = await ownMachine(file, new Map());
-      expect([unfit, nodes[0]?.ports]).to.deep.equal(['', []]);
+      const { configError, nodes } = await inspectOwnMachine(file, new Map());
+      expect([configError, nodes[0]?.portErrors]).to.deep.equal(['', []]);
     });
 
     it('reports a port that is in use if the node does not respond', async () => {
       const { unfit, nodes, settings } = await findingsOf('log_budget: 100000000\n');
       expect(unfit).to.equal('');
-      expect(nodes[0]?.ports).to.have.length(1);
-      expect(nodes[0]?.ports[0]).to.match(/^Port \d+, which n1 needs, is in use by /);
+      expect(nodes[0]?.portErrors).to.have.length(1);
+      expect(nodes[0]?.portErrors[0]).to.match(/^Port \d+, which n1 needs, is in use by /);
       expect(settings).to.deep.equal({ memory_budget: 2 ** 28, log_budget: 100_000_000, connections: 1024 });
     });
   });
@@ -165,23 +174,23 @@ describe('concord doctor', () => {
     });
 
     it('reports nothing for a healthy cluster', () => {
-      expect(clusterFindings(found(), new Map([['n1', 0.004]]))).to.deep.equal([]);
+      expect(diagnoseCluster(found(), new Map([['n1', 0.004]]))).to.deep.equal([]);
     });
 
     it('gives a remedy for each `health` finding, and reports a lost quorum as an error and a risk as a warning', () => {
-      const one = clusterFindings(found({}, {}, null), new Map());
+      const one = diagnoseCluster(found({}, {}, null), new Map());
       expect(one.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning']);
-      const two = clusterFindings(found({}, null, null), new Map());
+      const two = diagnoseCluster(found({}, null, null), new Map());
       expect(two.map(({ severity }) => severity)).to.deep.equal(['warning', 'warning', 'error']);
       for (const { mend } of [...one, ...two]) expect(mend).to.not.equal('');
     });
 
     it('reports mixed versions and slow disks', () => {
       const versions = found({ version: '1' }, { version: '2' }, { version: '1' });
-      expect(only(clusterFindings(versions, new Map()))).to.equal(
+      expect(only(diagnoseCluster(versions, new Map()))).to.equal(
         'warning: members run different versions: n1 n3 1, n2 2',
       );
-      expect(only(clusterFindings(found(), new Map([['n2', 0.25]])))).to.equal(
+      expect(only(diagnoseCluster(found(), new Map([['n2', 0.25]])))).to.equal(
         'warning: slow disk on n2: p99 fsync latency is at least 250ms',
       );
     });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, LinkFailure, NodeState } from '../../protocol/node-state.js';
-import { clusterFindings } from '../../tui/doctor/findings.js';
+import { diagnoseCluster } from '../../tui/doctor/findings.js';
 import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
 import { readOwnNode } from '../../tui/own-node.js';
 import type { Survey } from '../../tui/session/survey.js';
@@ -93,7 +93,7 @@ describe('advice from `concord doctor`', () => {
       }),
     };
   }
-  const textOf = (found: Survey) => JSON.stringify(clusterFindings(found, new Map()));
+  const textOf = (found: Survey) => JSON.stringify(diagnoseCluster(found, new Map()));
   const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
 
   for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
@@ -123,12 +123,12 @@ describe('advice from `concord doctor`', () => {
   });
 
   it('names a missing data directory if no node responds', () => {
-    const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, isEmpty: true };
+    const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, lacksData: true };
     expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
   });
 
   it('mentions systemd commands only on a machine with systemd', () => {
-    const own = { node, isRunning: false, isEmpty: false };
+    const own = { node, isRunning: false, lacksData: false };
     expect(unreachableFinding('no answer', own).mend).not.to.match(/systemctl|journalctl/);
     expect(unreachableFinding('no answer', { ...own, hasSystemd: true }).mend).to.contain('systemctl');
   });
@@ -138,13 +138,15 @@ describe('advice from `concord doctor`', () => {
   });
 
   it('advises starting the local node only if it has data and is not running', () => {
-    const adviceIf = (isRunning: boolean, isEmpty: boolean) =>
-      textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, isEmpty }));
+    const adviceIf = (isRunning: boolean, lacksData: boolean) =>
+      textOf(withOwnProcess(surveyWithout(['n3'], 'refused'), { node, isRunning, lacksData }));
     expect(adviceIf(false, false)).to.contain('then start the node');
     expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
     expect(adviceIf(false, true))
       .to.contain('does not have its data')
       .and.not.match(/\bstart\b/i);
-    expect(unreachableFinding('no answer', { node, isRunning: true, isEmpty: false }).mend).not.to.match(/\bstart\b/i);
+    expect(unreachableFinding('no answer', { node, isRunning: true, lacksData: false }).mend).not.to.match(
+      /\bstart\b/i,
+    );
   });
 });

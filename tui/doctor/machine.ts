@@ -16,28 +16,32 @@ import { readOwnNode } from '../own-node.js';
 import { readProcFile } from '../proc-text.js';
 import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
 
-const run = promisify(execFile);
+const execFileAsync = promisify(execFile);
 
 /** Syncs that are measured, and how much is written before each, bytes. */
-const SYNCS = 20;
-const BLOCK = Buffer.alloc(4096, 1);
+const SYNC_SAMPLES = 20;
+const SYNC_TEST_BLOCK = Buffer.alloc(4096, 1);
 /** Another program has so long to answer, ms. */
-const ANSWER_MS_MAX = 10_000;
+const SUBPROCESS_TIMEOUT_MS = 10_000;
 
 /** Types of file systems (statfs(2)): NFS, SMB, CIFS, SMB2, Ceph; tmpfs, ramfs. */
-const NETWORK: ReadonlySet<number> = new Set([0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400]);
-const MEMORY: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
+const NETWORK_FS_TYPES: ReadonlySet<number> = new Set([0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400]);
+const MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 
 /** The processes of the nodes that answer, by id. */
-export type Running = ReadonlyMap<string, number>;
+export type PidsByNode = ReadonlyMap<string, number>;
 
 /** The machine of a node that `concord-node setup` has made, or that has the same file. `file` is '' if variables configure it. */
-export async function ownMachine(file: string, running: Running): Promise<MachineFacts> {
+export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
   const settings = readOwnNode(file);
   const { id, listen, http } = settings;
-  const unfit = await run(process.execPath, [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])], {
-    timeout: ANSWER_MS_MAX,
-  }).then(
+  const configError = await execFileAsync(
+    process.execPath,
+    [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])],
+    {
+      timeout: SUBPROCESS_TIMEOUT_MS,
+    },
+  ).then(
     () => '',
     ({ stderr, message }) =>
       String(stderr || message)
@@ -45,32 +49,32 @@ export async function ownMachine(file: string, running: Running): Promise<Machin
         .trim(),
   );
   return {
-    ...(await surroundings(settings.data)),
-    file: file || 'the CONCORD_NODE_* variables',
-    unfit,
+    ...(await inspectSystem(settings.data)),
+    configPath: file || 'the CONCORD_NODE_* variables',
+    configError,
     // Where it would listen is only known of settings that are good.
-    nodes: [await nodeFacts(id, settings.data, unfit === '' ? [listen, http] : [], running)],
+    nodes: [await inspectNode(id, settings.data, configError === '' ? [listen, http] : [], pids)],
     settings: settings.numbers,
     // The node's own check reports an unusable certificate.
-    certificateEnds: tryOr(() => readCredentials(settings.files).expires_at, null),
+    certificateExpiresAt: tryOr(() => readCredentials(settings.files).expires_at, null),
   };
 }
 
 /** This machine with the local cluster. @throws ConcordError BAD_CONFIG */
-export async function localMachine(
+export async function inspectLocalMachine(
   { config, data }: { readonly config: string | null; readonly data: string | null },
-  running: Running,
+  pids: PidsByNode,
 ): Promise<MachineFacts> {
-  const file = resolveConfigFile(config);
-  const { nodes, settings, http_offset } = readConfig(file);
-  const folder = await resolveDataDirectory(file, data);
+  const configPath = resolveConfigFile(config);
+  const { nodes, settings, http_offset } = readConfig(configPath);
+  const directory = await resolveDataDirectory(configPath, data);
   return {
-    ...(await surroundings(folder)),
-    file,
-    unfit: '',
+    ...(await inspectSystem(directory)),
+    configPath,
+    configError: '',
     nodes: await Promise.all(
       nodes.map(({ id, address }) =>
-        nodeFacts(id, join(folder, id), [address, httpAddress(address, http_offset) ?? ''], running),
+        inspectNode(id, join(directory, id), [address, httpAddress(address, http_offset) ?? ''], pids),
       ),
     ),
     settings: {
@@ -78,18 +82,18 @@ export async function localMachine(
       log_budget: settings.log_budget ?? SETTINGS.log_budget.default,
       connections: SETTINGS.connections.default,
     },
-    certificateEnds: null,
+    certificateExpiresAt: null,
   };
 }
 
-async function surroundings(data: string): Promise<Pick<MachineFacts, 'disk' | 'memory' | 'clockKept'>> {
+async function inspectSystem(data: string): Promise<Pick<MachineFacts, 'disk' | 'memory' | 'isClockSynced'>> {
   // 0 without a limit; where there is none it may also be said as a number beyond all memory.
   const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY;
-  return { disk: diskOf(data), memory: Math.min(totalmem(), limit), clockKept: await isClockKept() };
+  return { disk: inspectDisk(data), memory: Math.min(totalmem(), limit), isClockSynced: await isClockSynced() };
 }
 
 /** True if a node's process holds the lock of this data directory, even if the process hangs. */
-export function hasProcess(data: string): Promise<boolean> {
+export function hasNodeProcess(data: string): Promise<boolean> {
   return isDirectoryLocked(data, 'node').catch(() => false);
 }
 
@@ -102,50 +106,55 @@ export function lacksIdentity(data: string): boolean {
   return tryOr(() => statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined, false);
 }
 
-async function nodeFacts(id: string, data: string, addresses: readonly string[], running: Running): Promise<NodeFacts> {
-  const pid = running.get(id);
-  if (pid !== undefined) return { id, answers: true, ports: [], files: filesOf(pid) };
+async function inspectNode(
+  id: string,
+  data: string,
+  addresses: readonly string[],
+  pids: PidsByNode,
+): Promise<NodeFacts> {
+  const pid = pids.get(id);
+  if (pid !== undefined) return { id, isResponding: true, portErrors: [], openFileLimit: readOpenFileLimit(pid) };
   // The owner of the ports is then the node itself.
-  if (await hasProcess(data)) return { id, answers: false, ports: [], files: null };
-  const tries = addresses.filter((address) => address !== '').map((address) => assertPortFree(id, address));
-  const ports = (await Promise.allSettled(tries)).flatMap((tried) =>
-    tried.status === 'rejected' ? [(tried.reason as Error).message] : [],
+  if (await hasNodeProcess(data)) return { id, isResponding: false, portErrors: [], openFileLimit: null };
+  const checks = addresses.filter((address) => address !== '').map((address) => assertPortFree(id, address));
+  const portErrors = (await Promise.allSettled(checks)).flatMap((check) =>
+    check.status === 'rejected' ? [(check.reason as Error).message] : [],
   );
-  return { id, answers: false, ports, files: null };
+  return { id, isResponding: false, portErrors, openFileLimit: null };
 }
 
 /** How many files a process may open; null when nobody says so. */
-function filesOf(pid: number): number | null {
+function readOpenFileLimit(pid: number): number | null {
   const limit = /^Max open files +(\d+)/m.exec(readProcFile(`${pid}/limits`))?.[1];
   return limit === undefined ? null : Number(limit);
 }
 
 /** The disk of a folder, or of where it will be. */
-export function diskOf(data: string): DiskFacts | null {
-  let folder = data;
-  while (!existsSync(folder) && dirname(folder) !== folder) folder = dirname(folder);
+export function inspectDisk(data: string): DiskFacts | null {
+  let directory = data;
+  while (!existsSync(directory) && dirname(directory) !== directory) directory = dirname(directory);
   try {
-    const { type, bsize, bavail, blocks } = statfsSync(folder);
-    const kind = NETWORK.has(type) ? 'network' : MEMORY.has(type) ? 'memory' : 'local';
-    return { folder: data, free: bavail * bsize, total: blocks * bsize, kind, syncs: syncsIn(folder) };
+    const { type, bsize, bavail, blocks } = statfsSync(directory);
+    const kind = NETWORK_FS_TYPES.has(type) ? 'network' : MEMORY_FS_TYPES.has(type) ? 'memory' : 'local';
+    return { directory: data, free: bavail * bsize, total: blocks * bsize, kind, syncs_ms: measureSyncs(directory) };
   } catch {
     return null;
   }
 }
 
 /** What syncs take there, ms; empty where nothing can be written. */
-function syncsIn(folder: string): number[] {
-  const path = join(folder, `.doctor-${process.pid}`);
-  const times: number[] = [];
+function measureSyncs(directory: string): number[] {
+  const path = join(directory, `.doctor-${process.pid}`);
+  const latencies: number[] = [];
   try {
     const fd = openSync(path, 'wx');
     try {
       // The first one also makes room, as a log has it already.
-      for (let i = 0; i <= SYNCS; i++) {
-        writeSync(fd, BLOCK, 0, BLOCK.length, 0);
-        const begin = performance.now();
+      for (let i = 0; i <= SYNC_SAMPLES; i++) {
+        writeSync(fd, SYNC_TEST_BLOCK, 0, SYNC_TEST_BLOCK.length, 0);
+        const startedAt = performance.now();
         fdatasyncSync(fd);
-        if (i > 0) times.push(performance.now() - begin);
+        if (i > 0) latencies.push(performance.now() - startedAt);
       }
     } finally {
       closeSync(fd);
@@ -154,13 +163,13 @@ function syncsIn(folder: string): number[] {
   } catch {
     return [];
   }
-  return times;
+  return latencies;
 }
 
-async function isClockKept(): Promise<boolean | null> {
+async function isClockSynced(): Promise<boolean | null> {
   try {
-    const words = ['show', '--property=NTPSynchronized', '--value'];
-    const { stdout } = await run('timedatectl', words, { timeout: ANSWER_MS_MAX });
+    const args = ['show', '--property=NTPSynchronized', '--value'];
+    const { stdout } = await execFileAsync('timedatectl', args, { timeout: SUBPROCESS_TIMEOUT_MS });
     return { yes: true, no: false }[stdout.trim()] ?? null;
   } catch {
     return null;

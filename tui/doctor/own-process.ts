@@ -2,68 +2,68 @@
 import type { OwnNode } from '../own-node.js';
 import { RENEW } from '../session/problems.js';
 import type { Survey } from '../session/survey.js';
-import { error, type Finding, warning } from './findings.js';
+import { type DoctorFinding, errorFinding, warningFinding } from './findings.js';
 
-export interface OwnProcess {
+export interface OwnNodeProcess {
   readonly node: OwnNode;
   readonly isRunning: boolean;
   /** The data directory has no identity file: the node has never run, or has lost its data. */
-  readonly isEmpty: boolean;
+  readonly lacksData: boolean;
   readonly hasSystemd?: boolean;
 }
 
 /** The survey with the state of the own node's process, which the generic advice about a silent node lacks. */
-export function withOwnProcess(found: Survey, own: OwnProcess): Survey {
-  const members = found.members.map((member) =>
+export function withOwnProcess(status: Survey, own: OwnNodeProcess): Survey {
+  const members = status.members.map((member) =>
     member.id === own.node.id && member.condition === 'down'
-      ? { ...member, hasProcess: own.isRunning, advice: own.isEmpty ? lostDataAdvice(own) : ownAdvice(own) }
+      ? { ...member, hasProcess: own.isRunning, advice: own.lacksData ? lostDataAdvice(own) : ownNodeAdvice(own) }
       : member,
   );
-  return { ...found, members };
+  return { ...status, members };
 }
 
 /** Reports an own node that is missing from the members, for example after its removal. */
-export function membershipFindings({ members }: Survey, { node: { id } }: OwnProcess): Finding[] {
+export function checkMembership({ members }: Survey, { node: { id } }: OwnNodeProcess): DoctorFinding[] {
   if (members.some((member) => member.id === id)) return [];
-  const mend = "check the node's log: it has not joined yet, or it was removed";
-  return [warning(`${id}, the node on this machine, is not a member of the cluster`, mend)];
+  const remedy = "check the node's log: it has not joined yet, or it was removed";
+  return [warningFinding(`${id}, the node on this machine, is not a member of the cluster`, remedy)];
 }
 
 /** The finding if no node answers. `own` is null on a machine without a node. */
-export function unreachableFinding(message: string, own: OwnProcess | null): Finding {
+export function unreachableFinding(message: string, own: OwnNodeProcess | null): DoctorFinding {
   if (/certificate/i.test(message))
-    return error(
+    return errorFinding(
       message,
       `check the nodes' certificate and this machine's clock. If the certificate has expired, ${RENEW}`,
     );
-  const remote = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
-  if (own === null) return error(message, remote);
-  return error(message, own.isEmpty && !own.isRunning ? missingDataAdvice(own) : ownAdvice(own));
+  const remoteAdvice = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
+  if (own === null) return errorFinding(message, remoteAdvice);
+  return errorFinding(message, own.lacksData && !own.isRunning ? missingDataAdvice(own) : ownNodeAdvice(own));
 }
 
 /** Without an answer from the cluster, it is unknown whether the node has ever been a member. */
-function missingDataAdvice(own: OwnProcess): string {
+function missingDataAdvice(own: OwnNodeProcess): string {
   const { id, data } = own.node;
   return `${id} is not running, and its data directory ${data} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;
 }
 
-function isService({ node, hasSystemd }: OwnProcess): boolean {
+function isSystemdService({ node, hasSystemd }: OwnNodeProcess): boolean {
   return hasSystemd === true && !node.isFromVariables;
 }
 
-function describeLog(own: OwnProcess): string {
-  return own.node.logFile || (isService(own) ? 'its log (`journalctl -u concord-node -e`)' : 'its log');
+function describeLog(own: OwnNodeProcess): string {
+  return own.node.logFile || (isSystemdService(own) ? 'its log (`journalctl -u concord-node -e`)' : 'its log');
 }
 
-function lostDataAdvice({ node: { id, data } }: OwnProcess): string {
+function lostDataAdvice({ node: { id, data } }: OwnNodeProcess): string {
   return `${id} is a member, but ${data} does not have its data: check that the volume is mounted. If the data is lost, see "Replacing a failed node" in the manual`;
 }
 
-function ownAdvice(own: OwnProcess): string {
+function ownNodeAdvice(own: OwnNodeProcess): string {
   const { id, address } = own.node;
   const log = describeLog(own);
   if (own.isRunning)
     return `${id} is running but does not respond at ${address}: check that this machine has that address, and read ${log}; the process may be hung, or still loading its data`;
-  const command = isService(own) ? ': `sudo systemctl start concord-node`' : '';
+  const command = isSystemdService(own) ? ': `sudo systemctl start concord-node`' : '';
   return `${id} is not running. Find the cause in ${log}, fix it, then start the node${command}`;
 }

@@ -3,10 +3,23 @@ import { existsSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { NODE_CONFIG_FILE } from '../../protocol/settings.js';
 import { findSupervisor } from '../cluster/attach.js';
-import { type AuthorityReport, authorityReport } from '../doctor/authorities.js';
-import { clusterFindings, error, type Finding, type MachineFacts, machineFindings } from '../doctor/findings.js';
-import { hasProcess, hasSystemd, lacksIdentity, localMachine, ownMachine, type Running } from '../doctor/machine.js';
-import { membershipFindings, type OwnProcess, unreachableFinding, withOwnProcess } from '../doctor/own-process.js';
+import { type AuthorityReport, buildAuthorityReport } from '../doctor/authorities.js';
+import {
+  type DoctorFinding,
+  diagnoseCluster,
+  diagnoseMachine,
+  errorFinding,
+  type MachineFacts,
+} from '../doctor/findings.js';
+import {
+  hasNodeProcess,
+  hasSystemd,
+  inspectLocalMachine,
+  inspectOwnMachine,
+  lacksIdentity,
+  type PidsByNode,
+} from '../doctor/machine.js';
+import { checkMembership, type OwnNodeProcess, unreachableFinding, withOwnProcess } from '../doctor/own-process.js';
 import { escapeHidden } from '../grammar/write.js';
 import type { GlobalOptions } from '../options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../own-node.js';
@@ -29,7 +42,7 @@ const SYNCS_MIN = 1000;
 interface Diagnosis {
   readonly healthy: boolean;
   readonly looked_at: readonly ('cluster' | 'machine')[];
-  readonly findings: readonly Finding[];
+  readonly findings: readonly DoctorFinding[];
   /** Facts that are no problem, such as the next step of a change of CA. */
   readonly notes: readonly string[];
 }
@@ -61,22 +74,22 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   if (node !== null) {
     const own = {
       node,
-      isRunning: await hasProcess(node.data),
-      isEmpty: lacksIdentity(node.data),
+      isRunning: await hasNodeProcess(node.data),
+      lacksData: lacksIdentity(node.data),
       hasSystemd: hasSystemd(),
     };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
     // Without addresses, a terminal would start the local cluster.
     const asked = addresses.length === 0 ? NOT_ASKED : await askCluster({ ...options, connect: addresses }, own);
-    return diagnosis(asked, await ownMachine(node.file, asked.running));
+    return diagnosis(asked, await inspectOwnMachine(node.file, asked.running));
   }
   if (connect.length > 0) return diagnosis(await askCluster(options), null);
   // One that does not run is not started: that it does not may be the question.
   const keeper = await findSupervisor(options);
-  if (keeper === null) return diagnosis(null, await localMachine(options, new Map()));
+  if (keeper === null) return diagnosis(null, await inspectLocalMachine(options, new Map()));
   try {
     const asked = await askCluster(options);
-    return diagnosis(asked, await localMachine(options, asked.running));
+    return diagnosis(asked, await inspectLocalMachine(options, asked.running));
   } finally {
     await keeper.detach();
   }
@@ -84,9 +97,9 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
 
 /** What a cluster has answered. */
 interface Asked {
-  readonly findings: readonly Finding[];
+  readonly findings: readonly DoctorFinding[];
   readonly notes?: readonly string[];
-  readonly running: Running;
+  readonly running: PidsByNode;
 }
 
 const NOT_ASKED: Asked = {
@@ -95,7 +108,7 @@ const NOT_ASKED: Asked = {
   running: new Map(),
 };
 
-async function askCluster(options: GlobalOptions, own: OwnProcess | null = null): Promise<Asked> {
+async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = null): Promise<Asked> {
   const terminal = terminalOf(options);
   try {
     const call = new Call(
@@ -112,8 +125,8 @@ async function askCluster(options: GlobalOptions, own: OwnProcess | null = null)
     ]);
     return {
       findings: [
-        ...clusterFindings(own === null ? found : withOwnProcess(found, own), syncs),
-        ...(own === null ? [] : membershipFindings(found, own)),
+        ...diagnoseCluster(own === null ? found : withOwnProcess(found, own), syncs),
+        ...(own === null ? [] : checkMembership(found, own)),
         ...findings,
       ],
       notes: [...reachabilityNotes(found), ...notes],
@@ -122,7 +135,7 @@ async function askCluster(options: GlobalOptions, own: OwnProcess | null = null)
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     const { code, message } = thrown;
-    const finding = code === 'UNREACHABLE' ? unreachableFinding(message, own) : error(message, cliHint(thrown));
+    const finding = code === 'UNREACHABLE' ? unreachableFinding(message, own) : errorFinding(message, cliHint(thrown));
     return { findings: [finding], running: new Map() };
   } finally {
     await terminal.leave();
@@ -132,7 +145,7 @@ async function askCluster(options: GlobalOptions, own: OwnProcess | null = null)
 async function checkAuthorities(call: Call): Promise<AuthorityReport> {
   if (call.common === null) return { findings: [], notes: [] };
   try {
-    return authorityReport(await surveyAuthorities(await call.cluster()));
+    return buildAuthorityReport(await surveyAuthorities(await call.cluster()));
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     // The user is no operator, or the cluster has no majority, which is a finding already.
@@ -152,14 +165,14 @@ async function syncsOf(call: Call): Promise<ReadonlyMap<string, number>> {
   );
 }
 
-function runningIn({ members }: Survey): Running {
+function runningIn({ members }: Survey): PidsByNode {
   return new Map(members.flatMap(({ id, state }) => (state === null ? [] : [[id, state.pid] as const])));
 }
 
 function diagnosis(cluster: Asked | null, machine: MachineFacts | null): Diagnosis {
   const findings = [
     ...(cluster?.findings ?? []),
-    ...(machine === null ? [] : machineFindings(machine, Date.now())),
+    ...(machine === null ? [] : diagnoseMachine(machine, Date.now())),
   ].sort((a, b) => Number(a.severity === 'warning') - Number(b.severity === 'warning'));
   const looked_at = [
     ...(cluster === null ? [] : ['cluster' as const]),
