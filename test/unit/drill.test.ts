@@ -7,19 +7,26 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { readBatch } from '../../tui/batch/read.js';
 import { resolveConfigFile } from '../../tui/cluster/locate.js';
-import { type Call, isKept, judge, type Verb } from '../../tui/drill/judge.js';
-import { Load } from '../../tui/drill/load.js';
-import { type DrillResult, failuresOf, hasPassed, junit, verdictJson, verdictText } from '../../tui/drill/report.js';
+import { checkHistory, isUpheld, type LoadCall, type LoadOperation } from '../../tui/drill/judge.js';
+import { DrillLoad } from '../../tui/drill/load.js';
+import {
+  type DrillResult,
+  formatDrillJson,
+  formatDrillText,
+  formatJunit,
+  hasPassed,
+  listFailures,
+} from '../../tui/drill/report.js';
 
 /** A call that was asked for at `asked_ms` and answered 1 ms later with `number`. */
-function done(verb: Verb, asked_ms: number, number: number | null, more: Partial<Call> = {}): Call {
-  return { verb, asked_ms, told_ms: asked_ms + 1, ending: 'done', code: '', number, again: false, ...more };
+function done(verb: LoadOperation, started_ms: number, value: number | null, more: Partial<LoadCall> = {}): LoadCall {
+  return { verb, started_ms, completed_ms: started_ms + 1, outcome: 'done', code: '', value, isRetry: false, ...more };
 }
 
-const UNKNOWN = { ending: 'unknown', code: 'TIMEOUT' } as const;
+const UNKNOWN = { outcome: 'unknown', code: 'TIMEOUT' } as const;
 
 /** Everything as it has to be: two messages, two holders, two values. */
-const GOOD: readonly Call[] = [
+const GOOD: readonly LoadCall[] = [
   done('produce', 0, 1),
   done('produce', 10, 2),
   done('dequeue', 20, 1),
@@ -34,9 +41,9 @@ const GOOD: readonly Call[] = [
 ];
 
 /** What was found broken, by promise. */
-function broken(calls: readonly Call[]): Record<string, readonly string[]> {
-  const { promises } = judge(calls, 0, 100);
-  return Object.fromEntries(promises.filter((one) => !isKept(one)).map((one) => [one.promise, one.broken]));
+function broken(calls: readonly LoadCall[]): Record<string, readonly string[]> {
+  const { promises } = checkHistory(calls, 0, 100);
+  return Object.fromEntries(promises.filter((one) => !isUpheld(one)).map((one) => [one.promise, one.broken]));
 }
 
 describe('drill checker', () => {
@@ -59,8 +66,8 @@ describe('drill checker', () => {
 
   it('reports an undelivered message as unverifiable if the cluster was unavailable at the end', () => {
     const taken = done('dequeue', 60, null, UNKNOWN);
-    const { promises } = judge([...GOOD, done('produce', 50, 3), taken], 0, 100, false);
-    expect(promises.filter((one) => !isKept(one))).to.deep.equal([
+    const { promises } = checkHistory([...GOOD, done('produce', 50, 3), taken], 0, 100, false);
+    expect(promises.filter((one) => !isUpheld(one))).to.deep.equal([
       {
         promise: 'nothing lost',
         checked: 3,
@@ -68,7 +75,7 @@ describe('drill checker', () => {
         broken_ms: [100],
       },
     ]);
-    expect(judge(GOOD, 0, 100, false).promises.every(isKept), 'all messages were delivered').to.equal(true);
+    expect(checkHistory(GOOD, 0, 100, false).promises.every(isUpheld), 'all messages were delivered').to.equal(true);
   });
 
   it('reports a message that was delivered twice', () => {
@@ -87,7 +94,7 @@ describe('drill checker', () => {
   });
 
   it('accepts fencing tokens in any order for concurrent acquires', () => {
-    const both = [done('acquire', 50, 12, { told_ms: 60 }), done('acquire', 51, 11, { told_ms: 70 })];
+    const both = [done('acquire', 50, 12, { completed_ms: 60 }), done('acquire', 51, 11, { completed_ms: 70 })];
     expect(broken([...GOOD, ...both])).to.deep.equal({});
   });
 
@@ -96,7 +103,7 @@ describe('drill checker', () => {
       'no stale read': ['a read returned value 1 after value 2 had been written'],
     });
     const unseen = done('write', 40, 3, UNKNOWN);
-    const seen = [done('write', 45, 4, { told_ms: 90 }), done('read', 50, 4), done('read', 60, 2)];
+    const seen = [done('write', 45, 4, { completed_ms: 90 }), done('read', 50, 4), done('read', 60, 2)];
     expect(broken([...GOOD, unseen, ...seen])).to.have.key('no stale read');
     expect(broken([...GOOD, done('read', 50, null)])).to.deep.equal({
       'no stale read': ['a read returned nothing after value 2 had been written'],
@@ -123,8 +130,8 @@ describe('drill checker', () => {
       done('read', 30, null, UNKNOWN),
       done('write', 10, 1),
     ];
-    const { outages, failed, errors } = judge(calls, 0, 100);
-    const of = (verb: Verb) => outages.find((one) => one.verb === verb);
+    const { outages, failed, errors } = checkHistory(calls, 0, 100);
+    const of = (verb: LoadOperation) => outages.find((one) => one.verb === verb);
     expect(of('read')).to.deep.equal({ verb: 'read', from_ms: 11, ms: 60 });
     expect(of('write')).to.deep.equal({ verb: 'write', from_ms: 11, ms: 89 });
     expect(outages[0]?.ms, 'a kind of call that never succeeded').to.equal(100);
@@ -155,8 +162,12 @@ describe('drill workload', () => {
       lock: () => ({ acquire: () => answered({ token: 1, release: () => answered(null) }) }),
     } as unknown as Cluster;
     const clock = { now: () => 0, sleep: () => new Promise<void>((resolve) => setImmediate(resolve)) };
-    const load = new Load([cluster], { allowedOutage_ms: 1000, cacheDurability: 'memory', messageBytes: 0 }, clock);
-    await load.begin();
+    const load = new DrillLoad(
+      [cluster],
+      { allowedOutage_ms: 1000, cacheDurability: 'memory', messageBytes: 0 },
+      clock,
+    );
+    await load.start();
     serves = false;
     expect(await load.stop(new AbortController().signal)).to.equal(false);
   });
@@ -164,7 +175,7 @@ describe('drill workload', () => {
 
 describe('drill report', () => {
   const result: DrillResult = {
-    ...judge(GOOD, 0, 100),
+    ...checkHistory(GOOD, 0, 100),
     ...{ drill: 'leader-killed', file: 'd.yaml', ms: 12_345, allowed_ms: 5000, steps: 4, missed: [], missed_ms: [] },
   };
 
@@ -172,36 +183,36 @@ describe('drill report', () => {
     expect(hasPassed(result)).to.equal(true);
     expect(hasPassed({ ...result, allowed_ms: 10 })).to.equal(false);
     expect(hasPassed({ ...result, missed: ['line 3: kill n1: NO_KEEPER'] })).to.equal(false);
-    expect(hasPassed({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 0, 100) })).to.equal(false);
+    expect(hasPassed({ ...result, ...checkHistory([...GOOD, done('dequeue', 50, 1)], 0, 100) })).to.equal(false);
   });
 
   it('lists each guarantee and its violations in the text report', () => {
-    const text = verdictText({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 0, 100) });
+    const text = formatDrillText({ ...result, ...checkHistory([...GOOD, done('dequeue', 50, 1)], 0, 100) });
     expect(text).to.match(/^leader-killed: FAILED, 12\.3 s$/m);
     expect(text).to.match(/nothing doubled +FAIL message 1 was delivered twice$/m);
     expect(text).to.match(/nothing lost +ok +2 responses checked$/m);
   });
 
   it('names the first failure and its time in the recording', () => {
-    expect(failuresOf({ ...result, ...judge([...GOOD, done('dequeue', 50, 1)], 20, 100) })).to.deep.equal([
+    expect(listFailures({ ...result, ...checkHistory([...GOOD, done('dequeue', 50, 1)], 20, 100) })).to.deep.equal([
       { at_ms: 31, text: 'message 1 was delivered twice' },
     ]);
     const missed = { ...result, missed: ['line 3: size: 0'], missed_ms: [2500] };
-    expect(verdictText(missed, 'a.recording')).to.match(
+    expect(formatDrillText(missed, 'a.recording')).to.match(
       /recording +concord replay a\.recording, at 2\.5 s: step failed: line 3: size: 0$/m,
     );
-    expect(verdictText(result, 'a.recording')).to.match(/recording +concord replay a\.recording$/m);
-    expect(verdictText(result)).to.not.include('recording');
+    expect(formatDrillText(result, 'a.recording')).to.match(/recording +concord replay a\.recording$/m);
+    expect(formatDrillText(result)).to.not.include('recording');
   });
 
   it('prints the result as one JSON object', () => {
-    const { command, ok, result: told } = JSON.parse(verdictJson(result));
+    const { command, ok, result: told } = JSON.parse(formatDrillJson(result));
     expect([command, ok]).to.deep.equal(['drill d.yaml', true]);
     expect(told).to.deep.include({ drill: 'leader-killed', passed: true, calls: GOOD.length });
   });
 
   it('writes JUnit XML and escapes special characters in names and errors', () => {
-    const xml = junit([
+    const xml = formatJunit([
       { ...result, allowed_ms: 10 },
       { drill: 'a<b', file: 'x', error: 'no "n1"\n\u0007' },
     ]);

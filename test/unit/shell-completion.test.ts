@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
 import { Command } from 'commander';
-import { drillCommand } from '../../tui/drill/options.js';
+import { createDrillCommand } from '../../tui/drill/options.js';
 import { addGlobalOptions } from '../../tui/options.js';
 import { completionScript, SHELLS } from '../../tui/shell/completion.js';
 import { WordCommand } from '../../tui/shell/program.js';
@@ -11,7 +11,7 @@ describe('shell completion script', () => {
   const program = addGlobalOptions(new Command('concord'));
   for (const word of ['enqueue', 'queue', 'remove', 'exit'])
     program.addCommand(new WordCommand(word, `${word}!`, () => ''));
-  program.addCommand(drillCommand());
+  program.addCommand(createDrillCommand());
 
   /** What bash makes of these words, the last of them being typed. */
   function completed(...words: string[]): string[] {

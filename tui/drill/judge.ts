@@ -1,34 +1,34 @@
 /** Whether what the clients of a drill were told can be true of a cluster that keeps its promises, and how long it did not serve. */
 
 /** What the load beside a drill does; each is a service by itself. */
-export const VERBS = ['produce', 'dequeue', 'acquire', 'write', 'read'] as const;
-export type Verb = (typeof VERBS)[number];
+export const LOAD_OPERATIONS = ['produce', 'dequeue', 'acquire', 'write', 'read'] as const;
+export type LoadOperation = (typeof LOAD_OPERATIONS)[number];
 
 /** One call of the load. */
-export interface Call {
-  readonly verb: Verb;
-  readonly asked_ms: number;
-  readonly told_ms: number;
+export interface LoadCall {
+  readonly verb: LoadOperation;
+  readonly started_ms: number;
+  readonly completed_ms: number;
   /** unknown: nobody can say whether it was carried out. */
-  readonly ending: 'done' | 'refused' | 'unknown';
+  readonly outcome: 'done' | 'refused' | 'unknown';
   /** Of the error; '' when it was done. */
   readonly code: string;
   /** The number of the message, the token of the lock, or the value of the key; null for an empty queue and a key that is not there. */
-  readonly number: number | null;
+  readonly value: number | null;
   /** Made because the one before had failed. */
-  readonly again: boolean;
+  readonly isRetry: boolean;
 }
 
 /** The longest time in which no call of a kind was done. */
-export interface Outage {
-  readonly verb: Verb;
+export interface DrillOutage {
+  readonly verb: LoadOperation;
   readonly ms: number;
   /** When it began, from the beginning of the time that is judged. */
   readonly from_ms: number;
 }
 
 /** A promise of the cluster, and what broke it. */
-export interface Checked {
+export interface GuaranteeResult {
   readonly promise: 'nothing lost' | 'nothing doubled' | 'tokens rising' | 'no stale read';
   /** How many answers it was held against. */
   readonly checked: number;
@@ -39,145 +39,182 @@ export interface Checked {
 }
 
 /** A promise that was seen to be broken. */
-interface Breach {
+interface Violation {
   readonly at_ms: number;
   readonly text: string;
 }
 
 /** What the load has seen. */
-export interface Findings {
+export interface DrillFindings {
   /** The longest first. */
-  readonly outages: readonly Outage[];
+  readonly outages: readonly DrillOutage[];
   readonly calls: number;
   readonly failed: number;
   readonly retried: number;
   /** Failures by their codes. */
   readonly errors: Readonly<Record<string, number>>;
-  readonly promises: readonly Checked[];
+  readonly promises: readonly GuaranteeResult[];
 }
 
 /** More of them tell nothing new. */
-const BROKEN_MAX = 5;
+const REPORTED_VIOLATIONS_MAX = 5;
 
 /** Judges all calls of a load, and its service from `from_ms` to `to_ms`. `isEmptied`: it got out of its queue all that was in there at the end. */
-export function judge(calls: readonly Call[], from_ms: number, to_ms: number, isEmptied = true): Findings {
-  const of = (verb: Verb) => calls.filter((call) => call.verb === verb);
-  const [produced, taken, grants, writes, reads] = VERBS.map(of) as [Call[], Call[], Call[], Call[], Call[]];
-  const failures = calls.filter(({ ending }) => ending !== 'done');
+export function checkHistory(
+  calls: readonly LoadCall[],
+  from_ms: number,
+  to_ms: number,
+  isDrained = true,
+): DrillFindings {
+  const callsOf = (verb: LoadOperation) => calls.filter((call) => call.verb === verb);
+  const [produced, dequeued, grants, writes, reads] = LOAD_OPERATIONS.map(callsOf) as [
+    LoadCall[],
+    LoadCall[],
+    LoadCall[],
+    LoadCall[],
+    LoadCall[],
+  ];
+  const failures = calls.filter(({ outcome }) => outcome !== 'done');
   const errors: Record<string, number> = {};
   for (const { code } of failures) errors[code] = (errors[code] ?? 0) + 1;
   return {
-    outages: VERBS.map((verb) => outageOf(verb, of(verb), from_ms, to_ms)).sort((a, b) => b.ms - a.ms),
+    outages: LOAD_OPERATIONS.map((verb) => findLongestOutage(verb, callsOf(verb), from_ms, to_ms)).sort(
+      (a, b) => b.ms - a.ms,
+    ),
     calls: calls.length,
     failed: failures.length,
-    retried: calls.filter(({ again }) => again).length,
+    retried: calls.filter(({ isRetry }) => isRetry).length,
     errors,
-    promises: [lost(produced, taken, isEmptied, to_ms), doubled(taken), rising(grants), stale(writes, reads)].map(
-      (one) => ({
-        ...one,
-        broken_ms: one.broken_ms.map((at_ms) => at_ms - from_ms),
-      }),
-    ),
+    promises: [
+      checkNoLoss(produced, dequeued, isDrained, to_ms),
+      checkNoDuplicates(dequeued),
+      checkTokenOrder(grants),
+      checkNoStaleReads(writes, reads),
+    ].map((result) => ({
+      ...result,
+      broken_ms: result.broken_ms.map((at_ms) => at_ms - from_ms),
+    })),
   };
 }
 
 /** A promise that was held against nothing has not been shown to hold. */
-export function isKept({ checked, broken }: Checked): boolean {
+export function isUpheld({ checked, broken }: GuaranteeResult): boolean {
   return checked > 0 && broken.length === 0;
 }
 
-function outageOf(verb: Verb, calls: readonly Call[], from_ms: number, to_ms: number): Outage {
-  const done = calls.filter(isDone).map(({ told_ms }) => told_ms);
+function findLongestOutage(
+  verb: LoadOperation,
+  calls: readonly LoadCall[],
+  from_ms: number,
+  to_ms: number,
+): DrillOutage {
+  const successTimes = calls.filter(isSuccess).map(({ completed_ms }) => completed_ms);
   let last = from_ms;
   let longest = { from_ms: 0, ms: 0 };
-  for (const told of [...done.filter((at) => at > from_ms && at < to_ms).sort((a, b) => a - b), to_ms]) {
-    if (told - last > longest.ms) longest = { from_ms: last - from_ms, ms: told - last };
-    last = told;
+  for (const time of [...successTimes.filter((time) => time > from_ms && time < to_ms).sort((a, b) => a - b), to_ms]) {
+    if (time - last > longest.ms) longest = { from_ms: last - from_ms, ms: time - last };
+    last = time;
   }
   return { verb, ...longest };
 }
 
-function lost(produced: readonly Call[], taken: readonly Call[], isEmptied: boolean, to_ms: number): Checked {
-  const out = new Set(taken.filter(isDone).map(({ number }) => number));
-  const acknowledged = produced.filter(isDone);
-  const missing = acknowledged.filter(({ number }) => !out.has(number));
-  if (!isEmptied && missing.length > 0) {
-    const [which, it] = missing.length === 1 ? ['1 message', 'it'] : [`${missing.length} messages`, 'them'];
-    const unknown = `cannot verify ${which}: the cluster was unavailable at the end of the drill, and may still have ${it}`;
+function checkNoLoss(
+  produced: readonly LoadCall[],
+  dequeued: readonly LoadCall[],
+  isDrained: boolean,
+  to_ms: number,
+): GuaranteeResult {
+  const delivered = new Set(dequeued.filter(isSuccess).map(({ value }) => value));
+  const acknowledged = produced.filter(isSuccess);
+  const missing = acknowledged.filter(({ value }) => !delivered.has(value));
+  if (!isDrained && missing.length > 0) {
+    const [subject, pronoun] = missing.length === 1 ? ['1 message', 'it'] : [`${missing.length} messages`, 'them'];
+    const unknown = `cannot verify ${subject}: the cluster was unavailable at the end of the drill, and may still have ${pronoun}`;
     return toGuaranteeResult('nothing lost', acknowledged.length, [{ at_ms: to_ms, text: unknown }]);
   }
   // One whose end nobody knows may have taken one of them.
-  const may = taken.filter(({ ending }) => ending === 'unknown').length;
-  const broken = missing
-    .slice(may)
-    .map(({ number, told_ms }) => breach(told_ms, `message ${number} was acknowledged but never delivered`));
-  return toGuaranteeResult('nothing lost', acknowledged.length, broken);
+  const uncertain = dequeued.filter(({ outcome }) => outcome === 'unknown').length;
+  const violations = missing
+    .slice(uncertain)
+    .map(({ value, completed_ms }) =>
+      createViolation(completed_ms, `message ${value} was acknowledged but never delivered`),
+    );
+  return toGuaranteeResult('nothing lost', acknowledged.length, violations);
 }
 
-function doubled(taken: readonly Call[]): Checked {
+function checkNoDuplicates(dequeued: readonly LoadCall[]): GuaranteeResult {
   const seen = new Set<number>();
-  const broken: Breach[] = [];
-  for (const { number, told_ms } of taken.filter(isDone)) {
-    if (number === null) continue;
-    if (seen.has(number)) broken.push(breach(told_ms, `message ${number} was delivered twice`));
-    seen.add(number);
+  const violations: Violation[] = [];
+  for (const { value, completed_ms } of dequeued.filter(isSuccess)) {
+    if (value === null) continue;
+    if (seen.has(value)) violations.push(createViolation(completed_ms, `message ${value} was delivered twice`));
+    seen.add(value);
   }
-  return toGuaranteeResult('nothing doubled', seen.size, broken);
+  return toGuaranteeResult('nothing doubled', seen.size, violations);
 }
 
 /** Whoever asks for the lock after somebody was given it has the greater token. */
-function rising(grants: readonly Call[]): Checked {
-  const done = grants.filter(isDone);
-  const before = newest(done);
-  const given = new Set<number | null>();
-  const broken: Breach[] = [];
-  for (const { number: token, asked_ms, told_ms } of done.toSorted((a, b) => a.asked_ms - b.asked_ms)) {
-    const greatest = before(asked_ms);
-    if (given.has(token)) broken.push(breach(told_ms, `fencing token ${token} was issued twice`));
-    else if ((token ?? 0) <= greatest)
-      broken.push(breach(told_ms, `fencing token ${token} was issued after token ${greatest}`));
-    given.add(token);
+function checkTokenOrder(grants: readonly LoadCall[]): GuaranteeResult {
+  const done = grants.filter(isSuccess);
+  const highestBefore = trackHighest(done);
+  const issued = new Set<number | null>();
+  const violations: Violation[] = [];
+  for (const { value: token, started_ms, completed_ms } of done.toSorted((a, b) => a.started_ms - b.started_ms)) {
+    const highest = highestBefore(started_ms);
+    if (issued.has(token)) violations.push(createViolation(completed_ms, `fencing token ${token} was issued twice`));
+    else if ((token ?? 0) <= highest)
+      violations.push(createViolation(completed_ms, `fencing token ${token} was issued after token ${highest}`));
+    issued.add(token);
   }
-  return toGuaranteeResult('tokens rising', done.length, broken);
+  return toGuaranteeResult('tokens rising', done.length, violations);
 }
 
 /**
  * Values are written by one client, each greater than the one before. Whoever begins to read when a value was acknowledged, or read by somebody, gets
  * that or a later one. Only a write whose end nobody knows may still take effect after later ones.
  */
-function stale(writes: readonly Call[], reads: readonly Call[]): Checked {
-  const late = new Set(writes.filter(({ ending }) => ending === 'unknown').map(({ number }) => number));
-  const done = reads.filter(isDone);
-  const before = newest([...writes.filter(isDone), ...done.filter(({ number }) => !late.has(number))]);
-  const broken = done
-    .toSorted((a, b) => a.asked_ms - b.asked_ms)
-    .flatMap(({ number, asked_ms, told_ms }) => {
-      const known = before(asked_ms);
-      const isStale = (number ?? 0) < known && !late.has(number);
-      const what = number === null ? 'nothing' : `value ${number}`;
-      return isStale ? [breach(told_ms, `a read returned ${what} after value ${known} had been written`)] : [];
+function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall[]): GuaranteeResult {
+  const uncertain = new Set(writes.filter(({ outcome }) => outcome === 'unknown').map(({ value }) => value));
+  const done = reads.filter(isSuccess);
+  const highestBefore = trackHighest([
+    ...writes.filter(isSuccess),
+    ...done.filter(({ value }) => !uncertain.has(value)),
+  ]);
+  const violations = done
+    .toSorted((a, b) => a.started_ms - b.started_ms)
+    .flatMap(({ value, started_ms, completed_ms }) => {
+      const known = highestBefore(started_ms);
+      const isStale = (value ?? 0) < known && !uncertain.has(value);
+      const returned = value === null ? 'nothing' : `value ${value}`;
+      return isStale
+        ? [createViolation(completed_ms, `a read returned ${returned} after value ${known} had been written`)]
+        : [];
     });
-  return toGuaranteeResult('no stale read', done.length, broken);
+  return toGuaranteeResult('no stale read', done.length, violations);
 }
 
 /** Tells the greatest number that anybody had been told before a time. To be asked for later and later times. */
-function newest(calls: readonly Call[]): (time_ms: number) => number {
-  const told = calls.toSorted((a, b) => a.told_ms - b.told_ms);
+function trackHighest(calls: readonly LoadCall[]): (time_ms: number) => number {
+  const sorted = calls.toSorted((a, b) => a.completed_ms - b.completed_ms);
   let next = 0;
-  let greatest = 0;
+  let highest = 0;
   return (time_ms) => {
-    for (let call = told[next]; call !== undefined && call.told_ms < time_ms; call = told[++next])
-      greatest = Math.max(greatest, call.number ?? 0);
-    return greatest;
+    for (let call = sorted[next]; call !== undefined && call.completed_ms < time_ms; call = sorted[++next])
+      highest = Math.max(highest, call.value ?? 0);
+    return highest;
   };
 }
 
-function isDone({ ending }: Call): boolean {
-  return ending === 'done';
+function isSuccess({ outcome }: LoadCall): boolean {
+  return outcome === 'done';
 }
 
-function toGuaranteeResult(promise: Checked['promise'], count: number, breaches: readonly Breach[]): Checked {
-  const first = breaches.slice(0, BROKEN_MAX);
+function toGuaranteeResult(
+  promise: GuaranteeResult['promise'],
+  count: number,
+  violations: readonly Violation[],
+): GuaranteeResult {
+  const first = violations.slice(0, REPORTED_VIOLATIONS_MAX);
   return {
     promise,
     checked: count,
@@ -186,6 +223,6 @@ function toGuaranteeResult(promise: Checked['promise'], count: number, breaches:
   };
 }
 
-function breach(at_ms: number, text: string): Breach {
+function createViolation(at_ms: number, text: string): Violation {
   return { at_ms, text };
 }

@@ -13,7 +13,7 @@ export interface DrillOptions {
 export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.' };
 
 /** The subcommand: `concord drill file.yaml...`. */
-export function drillCommand(): Command {
+export function createDrillCommand(): Command {
   const command = new Command('drill')
     .description('inject faults into a cluster under load, and check its guarantees')
     .argument('<file...>', 'batch files that describe the faults: YAML or JSON')

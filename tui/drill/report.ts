@@ -4,10 +4,10 @@ import { formatElapsed } from '../batch/attempt.js';
 import { createSyntheticReply, type StepResult } from '../batch/ended.js';
 import { formatCountOf } from '../batch/report-text.js';
 import { renderJson } from '../plain/render.js';
-import { type Findings, isKept } from './judge.js';
+import { type DrillFindings, isUpheld } from './judge.js';
 
 /** A drill that was played to its end. */
-export interface DrillResult extends Findings {
+export interface DrillResult extends DrillFindings {
   readonly drill: string;
   readonly file: string;
   readonly ms: number;
@@ -21,16 +21,16 @@ export interface DrillResult extends Findings {
 }
 
 /** Something that should not have happened, and when, from the beginning of the timeline. */
-export interface Failure {
+export interface DrillFailure {
   readonly at_ms: number;
   readonly text: string;
 }
 
 /** All that went wrong, in the order of time. */
-export function failuresOf({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): Failure[] {
-  const unserved = outages.filter(({ ms }) => ms > allowed_ms);
+export function listFailures({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): DrillFailure[] {
+  const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
   return [
-    ...unserved.map(({ verb, ms, from_ms }) => ({
+    ...longOutages.map(({ verb, ms, from_ms }) => ({
       at_ms: from_ms,
       text: `no ${verb} request succeeded for the next ${formatElapsed(ms)}`,
     })),
@@ -40,48 +40,51 @@ export function failuresOf({ outages, allowed_ms, promises, missed, missed_ms }:
 }
 
 /** One of the things that a drill has to show. */
-interface Check {
+interface DrillCheck {
   readonly name: string;
   readonly passed: boolean;
-  readonly told: string;
+  readonly detail: string;
 }
 
 /** True when everything that it had to show was shown. */
 export function hasPassed(result: DrillResult): boolean {
-  return checksOf(result).every(({ passed }) => passed);
+  return listChecks(result).every(({ passed }) => passed);
 }
 
 /** The verdict in lines. `recording`: the file of its recording; '' when there is none. */
-export function verdictText(result: DrillResult, recording = ''): string {
+export function formatDrillText(result: DrillResult, recording = ''): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
-  const how = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
-  const checks = checksOf(result).map(({ name, passed, told }) => [name, `${passed ? 'ok  ' : 'FAIL'} ${told}`]);
-  const [first] = failuresOf(result);
-  const opens = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
-  const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${opens}`]];
-  const rows = [['background requests', `     ${calls}${how}`], ...checks, ...replay];
+  const failureSummary = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
+  const checks = listChecks(result).map(({ name, passed, detail }) => [name, `${passed ? 'ok  ' : 'FAIL'} ${detail}`]);
+  const [first] = listFailures(result);
+  const firstFailure = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
+  const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${firstFailure}`]];
+  const rows = [['background requests', `     ${calls}${failureSummary}`], ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
-  const lines = rows.map(([name = '', told]) => `  ${name.padEnd(width)}  ${told}`);
+  const lines = rows.map(([name = '', detail]) => `  ${name.padEnd(width)}  ${detail}`);
   return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
 }
 
 /** The verdict as the reply of a command. */
-export function verdictJson(result: DrillResult): string {
+export function formatDrillJson(result: DrillResult): string {
   const passed = hasPassed(result);
-  const told = { ...result, promises: result.promises.map((one) => ({ ...one, kept: isKept(one) })) };
+  const report = {
+    ...result,
+    promises: result.promises.map((guarantee) => ({ ...guarantee, kept: isUpheld(guarantee) })),
+  };
   return renderJson({
     ...createSyntheticReply(`drill ${result.file}`, result.ms),
     ok: passed,
-    result: { passed, ...told },
+    result: { passed, ...report },
   });
 }
 
 /** What a step that missed had to say. */
-export function missOf({ reply, reason, step, expected }: StepResult): string {
-  const got = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
-  const wanted = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
-  return `line ${step.location.line}: ${reply.command}: ${reason ?? `${got}${wanted}`}`;
+export function describeFailedStep({ reply, reason, step, expected }: StepResult): string {
+  const actual = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
+  const expectation = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
+  return `line ${step.location.line}: ${reply.command}: ${reason ?? `${actual}${expectation}`}`;
 }
 
 /** A drill that could not be played. */
@@ -92,31 +95,31 @@ export interface DrillError {
 }
 
 /** All drills as JUnit writes tests: a suite for each, a case for each thing that it had to show. */
-export function junit(drills: readonly (DrillResult | DrillError)[]): string {
+export function formatJunit(drills: readonly (DrillResult | DrillError)[]): string {
   const suites = drills.map((drill) => {
-    const name = attribute(drill.drill);
+    const name = quoteAttribute(drill.drill);
     if ('error' in drill) {
-      const wrong = `<error message=${attribute(drill.error)}/>`;
-      return `  <testsuite name=${name} tests="1" failures="0" errors="1" time="0">\n    <testcase classname=${name} name="played">${wrong}</testcase>\n  </testsuite>`;
+      const errorElement = `<error message=${quoteAttribute(drill.error)}/>`;
+      return `  <testsuite name=${name} tests="1" failures="0" errors="1" time="0">\n    <testcase classname=${name} name="played">${errorElement}</testcase>\n  </testsuite>`;
     }
-    const checks = checksOf(drill);
-    const cases = checks.map(({ name: check, passed, told }) => {
-      const start = `    <testcase classname=${name} name=${attribute(check)} time="0"`;
-      return passed ? `${start}/>` : `${start}><failure message=${attribute(told)}/></testcase>`;
+    const checks = listChecks(drill);
+    const cases = checks.map(({ name: check, passed, detail }) => {
+      const start = `    <testcase classname=${name} name=${quoteAttribute(check)} time="0"`;
+      return passed ? `${start}/>` : `${start}><failure message=${quoteAttribute(detail)}/></testcase>`;
     });
     const failures = checks.filter(({ passed }) => !passed).length;
     const time = (drill.ms / 1000).toFixed(3);
-    const head = `  <testsuite name=${name} tests="${checks.length}" failures="${failures}" errors="0" time="${time}">`;
-    return [head, ...cases, '  </testsuite>'].join('\n');
+    const openingTag = `  <testsuite name=${name} tests="${checks.length}" failures="${failures}" errors="0" time="${time}">`;
+    return [openingTag, ...cases, '  </testsuite>'].join('\n');
   });
   return ['<?xml version="1.0" encoding="UTF-8"?>', '<testsuites name="drills">', ...suites, '</testsuites>', ''].join(
     '\n',
   );
 }
 
-function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult): Check[] {
+function listChecks({ outages, allowed_ms, promises, steps, missed }: DrillResult): DrillCheck[] {
   const [longest] = outages;
-  const each = outages.map(({ verb, ms, from_ms }, i) => {
+  const descriptions = outages.map(({ verb, ms, from_ms }, i) => {
     const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
     return `${verb} ${formatElapsed(ms)}${from}`;
   });
@@ -124,30 +127,30 @@ function checksOf({ outages, allowed_ms, promises, steps, missed }: DrillResult)
     {
       name: 'longest time without service',
       passed: longest !== undefined && longest.ms <= allowed_ms,
-      told: `${each.join(', ')}; ${formatElapsed(allowed_ms)} allowed`,
+      detail: `${descriptions.join(', ')}; ${formatElapsed(allowed_ms)} allowed`,
     },
-    ...promises.map((one) => ({
-      name: one.promise,
-      passed: isKept(one),
-      told:
-        one.broken.length > 0
-          ? one.broken.join('; ')
-          : one.checked === 0
+    ...promises.map((guarantee) => ({
+      name: guarantee.promise,
+      passed: isUpheld(guarantee),
+      detail:
+        guarantee.broken.length > 0
+          ? guarantee.broken.join('; ')
+          : guarantee.checked === 0
             ? 'not checked: no request succeeded'
-            : `${one.checked} responses checked`,
+            : `${guarantee.checked} responses checked`,
     })),
     {
       name: 'timeline',
       passed: missed.length === 0,
-      told: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
+      detail: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
     },
   ];
 }
 
 /** A text in quotes, with nothing in it that XML does not take. */
-function attribute(text: string): string {
+function quoteAttribute(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: XML has no way to write them.
   const clean = text.replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\ufffe\uffff]|\p{Surrogate}/gu, '\uFFFD');
-  const escaped = clean.replace(/[&<>"\n\r\t]/g, (letter) => `&#${letter.charCodeAt(0)};`);
+  const escaped = clean.replace(/[&<>"\n\r\t]/g, (character) => `&#${character.charCodeAt(0)};`);
   return `"${escaped}"`;
 }

@@ -4,63 +4,63 @@ import { type Batch, countSteps } from '../batch/batch.js';
 import type { StepResult } from '../batch/ended.js';
 import { runBatch } from '../batch/run-batch.js';
 import type { BatchSessions } from '../batch/target.js';
-import { judge } from './judge.js';
-import { Load } from './load.js';
-import { type DrillResult, missOf } from './report.js';
+import { checkHistory } from './judge.js';
+import { DrillLoad } from './load.js';
+import { type DrillResult, describeFailedStep } from './report.js';
 
 /** Programs that work beside it. */
-const CLIENTS = ['load-1', 'load-2'];
+const LOAD_CLIENTS = ['load-1', 'load-2'];
 
 /** What a drill is played with. */
-export interface Surroundings {
+export interface DrillEnvironment {
   readonly sessions: BatchSessions;
   readonly clock: BatchClock;
   readonly interrupt: AbortSignal;
-  readonly hurry: AbortSignal;
+  readonly forceStop: AbortSignal;
   /** Hears of each step as it ends, and when that is, from the beginning of the timeline. */
-  report(ended: StepResult, at_ms: number): void;
+  report(result: StepResult, at_ms: number): void;
   /** Hears when the timeline begins. */
-  begins?(): void;
+  onStepsStart?(): void;
 }
 
 /** Plays it on a cluster that is open. null when it was interrupted: half a drill shows nothing. @throws ConcordError */
 export async function runDrill(
   batch: Batch,
-  { sessions, clock, interrupt, hurry, report, begins }: Surroundings,
+  { sessions, clock, interrupt, forceStop, report, onStepsStart }: DrillEnvironment,
 ): Promise<DrillResult | null> {
   const { allowedOutage_ms } = batch.drill;
-  const clients = await Promise.all(CLIENTS.map((name) => sessions.context(name).cluster()));
-  const load = new Load(clients, batch.drill, clock);
-  await load.begin();
+  const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
+  const load = new DrillLoad(clients, batch.drill, clock);
+  await load.start();
   // What a new cluster still has to settle is no outage.
-  await load.served(allowedOutage_ms, interrupt);
+  await load.waitForService(allowedOutage_ms, interrupt);
   const from_ms = clock.now();
-  begins?.();
+  onStepsStart?.();
   const missed: string[] = [];
   const missed_ms: number[] = [];
   const totals = await runBatch(batch, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
-    report: (ended) => {
+    report: (result) => {
       const at_ms = clock.now() - from_ms;
-      report(ended, at_ms);
-      if (ended.outcome === 'missed') {
-        missed.push(missOf(ended));
+      report(result, at_ms);
+      if (result.outcome === 'missed') {
+        missed.push(describeFailedStep(result));
         missed_ms.push(at_ms);
       }
       return true;
     },
     clock,
     interrupt,
-    forceStop: hurry,
+    forceStop,
   });
-  await load.served(allowedOutage_ms, interrupt);
+  await load.waitForService(allowedOutage_ms, interrupt);
   const to_ms = clock.now();
-  const isEmptied = await load.stop(hurry);
+  const isDrained = await load.stop(forceStop);
   if (interrupt.aborted) return null;
   const steps = countSteps(batch);
   const { name: drill, file } = batch;
-  const findings = judge(load.calls, from_ms, to_ms, isEmptied);
+  const findings = checkHistory(load.calls, from_ms, to_ms, isDrained);
   return {
     drill,
     file,

@@ -6,53 +6,53 @@ import { type Recording, recordingOf } from '../session/recording.js';
 import type { Told } from '../session/reducer.js';
 import { event } from '../session/state.js';
 import type { Timed } from '../session/told-line.js';
-import type { Failure } from './report.js';
+import type { DrillFailure } from './report.js';
 
 /** The queue of the load, whose group is of most interest, and how often its log is read, ms. */
 const QUEUE = 'drill';
-const LOG = `log 40 --group ${QUEUE}`;
+const LOG_COMMAND = `log 40 --group ${QUEUE}`;
 const TICK_MS = 1000;
 
 /** One who listens. */
-export class Witness {
-  readonly #told: Timed[] = [];
-  readonly #ended = new AbortController();
-  #focus = '';
+export class DrillRecorder {
+  readonly #events: Timed[] = [];
+  readonly #stopped = new AbortController();
+  #focusGroup = '';
   /** Since when the timeline runs. */
-  #from = 0;
+  #startedAt = 0;
 
   /** Begins to listen. `context`: a session of its own. @throws ConcordError */
-  async listen(context: Context): Promise<void> {
-    const [cluster, keeper] = [await context.cluster(), await context.keeper()];
-    this.#focus = cluster.groupOf(QUEUE);
-    const watched = keeper === null ? () => {} : this.#watch(keeper);
-    const stop = cluster.observe((news) => this.#tell({ kind: 'observation', news }));
-    const timer = setInterval(() => this.#tell({ kind: 'tick' }), TICK_MS);
-    this.#ended.signal.addEventListener('abort', () => {
+  async start(context: Context): Promise<void> {
+    const [cluster, supervisor] = [await context.cluster(), await context.keeper()];
+    this.#focusGroup = cluster.groupOf(QUEUE);
+    const unwatch = supervisor === null ? () => {} : this.#watchProcesses(supervisor);
+    const unobserve = cluster.observe((news) => this.#record({ kind: 'observation', news }));
+    const timer = setInterval(() => this.#record({ kind: 'tick' }), TICK_MS);
+    this.#stopped.signal.addEventListener('abort', () => {
       clearInterval(timer);
-      stop();
-      watched();
+      unobserve();
+      unwatch();
     });
-    void this.#readLog(context);
+    void this.#pollLog(context);
   }
 
   /** The timeline begins. */
-  readonly begins = (): void => {
-    this.#from = performance.now();
-    this.#tell({ kind: 'event', event: event('process', 'drill started') });
+  readonly markStepsStart = (): void => {
+    this.#startedAt = performance.now();
+    this.#record({ kind: 'event', event: event('process', 'drill started') });
   };
 
   /** A step of the drill has ended. */
-  step(line: string, isMissed: boolean): void {
-    this.#tell({ kind: 'event', event: event(isMissed ? 'warn' : 'process', `drill step: ${line}`) });
+  recordStep(line: string, isFailed: boolean): void {
+    this.#record({ kind: 'event', event: event(isFailed ? 'warn' : 'process', `drill step: ${line}`) });
   }
 
   /** Ends it. The recording opens where the first failure is, else where the timeline begins. */
-  recording(drill: string, failures: readonly Failure[]): Recording {
+  finish(drill: string, failures: readonly DrillFailure[]): Recording {
     this.close();
-    const [first] = this.#told;
-    const failed = failures.map(({ at_ms, text }): Timed => {
-      const at = this.#from + at_ms;
+    const [first] = this.#events;
+    const failureEvents = failures.map(({ at_ms, text }): Timed => {
+      const at = this.#startedAt + at_ms;
       return {
         at,
         wall: (first?.wall ?? 0) + at - (first?.at ?? 0),
@@ -61,32 +61,32 @@ export class Witness {
     });
     const recording = recordingOf(
       drill,
-      [...this.#told, ...failed].sort((a, b) => a.at - b.at),
+      [...this.#events, ...failureEvents].sort((a, b) => a.at - b.at),
     );
-    recording.opens = failed[0]?.at ?? this.#from;
-    recording.focus = this.#focus;
+    recording.opens = failureEvents[0]?.at ?? this.#startedAt;
+    recording.focus = this.#focusGroup;
     return recording;
   }
 
   /** Listens no more. */
   close(): void {
-    this.#ended.abort();
+    this.#stopped.abort();
   }
 
-  #tell(told: Told): void {
-    if (!this.#ended.signal.aborted) this.#told.push({ at: performance.now(), wall: Date.now(), told });
+  #record(told: Told): void {
+    if (!this.#stopped.signal.aborted) this.#events.push({ at: performance.now(), wall: Date.now(), told });
   }
 
-  #watch(keeper: Supervisor): () => void {
-    this.#tell({ kind: 'processes', nodes: keeper.nodes });
-    return keeper.watch((nodes) => this.#tell({ kind: 'processes', nodes }));
+  #watchProcesses(supervisor: Supervisor): () => void {
+    this.#record({ kind: 'processes', nodes: supervisor.nodes });
+    return supervisor.watch((nodes) => this.#record({ kind: 'processes', nodes }));
   }
 
-  async #readLog(context: Context): Promise<void> {
-    const { signal } = this.#ended;
+  async #pollLog(context: Context): Promise<void> {
+    const { signal } = this.#stopped;
     while (!signal.aborted) {
-      const { ok, result } = await execute(LOG, context, signal);
-      if (ok && Array.isArray(result)) this.#tell({ kind: 'log', rows: result });
+      const { ok, result } = await execute(LOG_COMMAND, context, signal);
+      if (ok && Array.isArray(result)) this.#record({ kind: 'log', rows: result });
       await new Promise((resolve) => setTimeout(resolve, TICK_MS).unref());
     }
   }

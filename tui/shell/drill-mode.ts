@@ -13,14 +13,14 @@ import type { DrillOptions } from '../drill/options.js';
 import {
   type DrillError,
   type DrillResult,
-  failuresOf,
+  formatDrillJson,
+  formatDrillText,
+  formatJunit,
   hasPassed,
-  junit,
-  verdictJson,
-  verdictText,
+  listFailures,
 } from '../drill/report.js';
 import { runDrill } from '../drill/run-drill.js';
-import { Witness } from '../drill/witness.js';
+import { DrillRecorder } from '../drill/witness.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { renderJson } from '../plain/render.js';
@@ -57,7 +57,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
     }
   }
   // Nor when the verdicts could not be kept.
-  if (code === EXIT.ok && options.junit !== null) code = await written(options.junit, junit([]), tell);
+  if (code === EXIT.ok && options.junit !== null) code = await written(options.junit, formatJunit([]), tell);
   if (code !== EXIT.ok) return code;
 
   const results: (DrillResult | DrillError)[] = [];
@@ -73,7 +73,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
       if (file instanceof Error) await notes.line(`cannot save the recording of the drill: ${file.message}`);
       await out.line(
         redactSecrets(
-          options.json ? verdictJson(result) : `${verdictText(result, file instanceof Error ? '' : file)}\n`,
+          options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
         ),
       );
       if (!hasPassed(result)) code = Math.max(code, EXIT.failed);
@@ -83,7 +83,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
     }
   }
   stopListening();
-  if (options.junit !== null) code = Math.max(code, await written(options.junit, junit(results), tell));
+  if (options.junit !== null) code = Math.max(code, await written(options.junit, formatJunit(results), tell));
   if (!options.json && batches.length > 1) {
     const passed = results.filter((one) => !('error' in one) && hasPassed(one)).length;
     await out.line(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
@@ -96,33 +96,33 @@ async function play(
   batch: Batch,
   options: GlobalOptions,
   interrupt: AbortSignal,
-  hurry: AbortSignal,
+  forceStop: AbortSignal,
 ): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
   const out = standardOutput();
   const target = chooseTarget(batch.target, options);
   const style = styleOf(process.stdout, options.ascii);
   const narrow = { ...style, columns: style.columns - TIME_WIDTH - 1 };
   const sessions = sessionsOf(batch, target, options);
-  const witness = new Witness();
+  const witness = new DrillRecorder();
   if (!options.json) await out.line(formatBatchHeader(batch, describeTarget(target)));
   try {
     await opened(sessions, target, interrupt);
     if (interrupt.aborted) return null;
-    await witness.listen(sessions.context(WITNESS));
+    await witness.start(sessions.context(WITNESS));
     const result = await runDrill(batch, {
       sessions,
       clock,
       interrupt,
-      hurry,
-      begins: witness.begins,
+      forceStop,
+      onStepsStart: witness.markStepsStart,
       report: (ended, at_ms) => {
         if (ended.step.kind === 'sleep' && ended.outcome === 'held') return;
-        witness.step(ended.reply.command, ended.outcome === 'missed');
+        witness.recordStep(ended.reply.command, ended.outcome === 'missed');
         if (options.json) return;
         void out.line(`${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${formatStep(ended, batch, narrow)}`);
       },
     });
-    return result && { result, recording: witness.recording(batch.name, failuresOf(result)) };
+    return result && { result, recording: witness.finish(batch.name, listFailures(result)) };
   } finally {
     witness.close();
     await sessions

@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { createRunCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../bench/options.js';
-import { DRILL_DEFAULTS, type DrillOptions, drillCommand } from '../drill/options.js';
+import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../drill/options.js';
 import { help } from '../grammar/help.js';
 import { commandIn, lineOf } from '../grammar/parse.js';
 import { isShellOnly } from '../grammar/topics.js';
@@ -185,7 +185,7 @@ export function createProgram(
     add(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
   add(createRunCommand(), (files, options) => actions.batch(files, options), false);
-  add(drillCommand(), (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
+  add(createDrillCommand(), (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
   add(withLockCommand(), ([lock = '', ...words], options) =>
     actions.withLock(lock, words, { ...WITH_LOCK_DEFAULTS, ...options }),
   );
