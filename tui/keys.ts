@@ -1,5 +1,5 @@
 /** One table of keys: what each does where, and the words of the help that is made from it. */
-import type { PlainEdit } from './editor/editor.js';
+import type { SimpleEdit } from './editor/editor.js';
 import type { PanelName } from './session/state.js';
 
 /** What a key can ask of the screen. */
@@ -27,7 +27,7 @@ export type ScreenKeyAction =
   | 'question.cancel';
 
 /** What a key can ask for. */
-export type KeyAction = PlainEdit | ScreenKeyAction;
+export type KeyAction = SimpleEdit | ScreenKeyAction;
 
 /** Where a key has a meaning: the innermost that knows it wins. */
 export type KeyScope = 'line' | 'past' | 'list' | 'search' | 'question' | 'help';

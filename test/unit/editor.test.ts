@@ -5,16 +5,16 @@ import {
   type EditorCommand,
   type EditorState,
   emptyEditor,
-  type PlainEdit,
   reduceEditor,
+  type SimpleEdit,
 } from '../../tui/editor/editor.js';
-import { addToHistory, cleanHistory, HISTORY_MAX } from '../../tui/editor/history.js';
-import { LINE_EDITS, LINE_LENGTH_MAX, type LineEdit } from '../../tui/editor/line.js';
+import { addToHistory, cleanHistory, HISTORY_LINES_MAX } from '../../tui/editor/history.js';
+import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../tui/editor/line.js';
 
 const type = (text: string): EditorCommand => ({ do: 'type', text });
 
 /** An editor after commands; plain words are edits, everything else is typed. */
-function changed(state: EditorState, ...commands: (EditorCommand | PlainEdit)[]): EditorState {
+function changed(state: EditorState, ...commands: (EditorCommand | SimpleEdit)[]): EditorState {
   return commands.reduce<EditorState>(
     (each, command) => reduceEditor(each, typeof command === 'string' ? { do: command } : command),
     state,
@@ -24,7 +24,7 @@ function changed(state: EditorState, ...commands: (EditorCommand | PlainEdit)[])
 /** An editor that holds `text`, the cursor at the bar. */
 function holding(text: string, history: readonly string[] = []): EditorState {
   const [before = '', behind = ''] = text.split('|');
-  const back = Array.from(new Intl.Segmenter().segment(behind), (): PlainEdit => 'cursor.left');
+  const back = Array.from(new Intl.Segmenter().segment(behind), (): SimpleEdit => 'cursor.left');
   return changed(emptyEditor(history), type(before + behind), ...back);
 }
 
@@ -33,7 +33,7 @@ function shown({ line }: EditorState): string {
 }
 
 describe('line editor', () => {
-  const edits: [string, LineEdit, string][] = [
+  const edits: [string, LineEditName, string][] = [
     ['enqueue|(1)', 'cursor.left', 'enqueu|e(1)'],
     ['|ab', 'cursor.left', '|ab'],
     ['a|b', 'cursor.right', 'ab|'],
@@ -111,7 +111,7 @@ describe('line editor', () => {
   });
 
   it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
-    const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEdit[]));
+    const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEditName[]));
     const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((each) => each !== '');
     fc.assert(
       fc.property(fc.array(fc.oneof(edit, text.map(type)), { maxLength: 40 }), (commands) => {
@@ -152,8 +152,8 @@ describe('command history', () => {
   });
 
   it('drops the oldest lines when it exceeds its size limit', () => {
-    const lines = Array.from({ length: HISTORY_MAX + 10 }, (_, nth) => `line ${nth}`);
-    expect(cleanHistory(lines)).to.have.lengthOf(HISTORY_MAX);
+    const lines = Array.from({ length: HISTORY_LINES_MAX + 10 }, (_, nth) => `line ${nth}`);
+    expect(cleanHistory(lines)).to.have.lengthOf(HISTORY_LINES_MAX);
     expect(lines.reduce<readonly string[]>(addToHistory, [])[0]).to.equal('line 10');
   });
 
@@ -165,7 +165,7 @@ describe('command history', () => {
 
 describe('reverse history search', () => {
   const history = ['log 5', 'enqueue(1)', 'nodes', 'enqueue(2)'];
-  const searching = (...more: (EditorCommand | PlainEdit)[]) =>
+  const searching = (...more: (EditorCommand | SimpleEdit)[]) =>
     changed(holding('draft|', history), 'search.start', ...more);
 
   it('finds the newest line that contains the query, ignoring case, and then older matches', () => {
@@ -213,8 +213,8 @@ describe('tab completion', () => {
 
   it('cycles through the candidates and back to the typed text', () => {
     const state = changed(holding('kill |'), offer(5, 'n1', 'n2'));
-    const walk = (...steps: PlainEdit[]) => shown(changed(state, ...steps));
-    const next: PlainEdit = 'complete.next';
+    const walk = (...steps: SimpleEdit[]) => shown(changed(state, ...steps));
+    const next: SimpleEdit = 'complete.next';
     expect([walk(next), walk(next, next), walk(next, next, next), walk('complete.previous')]).to.deep.equal([
       'kill n1|',
       'kill n2|',

@@ -1,13 +1,29 @@
 /** The line editor as one pure reducer: the line, the history behind it, the search in it and the completions before it. */
 import type { Completion } from '../grammar/index.js';
-import { addToHistory, cleanHistory, type History, searchBack, stepBack, stepForward, type Walk } from './history.js';
-import { EMPTY_LINE, LINE_EDITS, type Line, type LineEdit, replaceBefore, showText, typeText } from './line.js';
+import {
+  addToHistory,
+  type CommandHistory,
+  cleanHistory,
+  type HistoryPosition,
+  searchBack,
+  stepBack,
+  stepForward,
+} from './history.js';
+import {
+  EMPTY_LINE,
+  type InputLine,
+  LINE_EDITS,
+  type LineEditName,
+  replaceBeforeCursor,
+  setText,
+  typeText,
+} from './line.js';
 
 /** Candidates kept of a completion. */
 const CANDIDATES_MAX = 200;
 
 /** The reverse search. */
-export interface Search {
+export interface HistorySearch {
   readonly query: string;
   /** Index of the line found, or history.length when nothing was looked for yet. */
   readonly at: number;
@@ -27,10 +43,10 @@ export interface OpenCompletion extends Completion {
 
 /** All of the editor. */
 export interface EditorState {
-  readonly line: Line;
-  readonly history: History;
-  readonly walk: Walk | null;
-  readonly search: Search | null;
+  readonly line: InputLine;
+  readonly history: CommandHistory;
+  readonly walk: HistoryPosition | null;
+  readonly search: HistorySearch | null;
   readonly completion: OpenCompletion | null;
 }
 
@@ -40,8 +56,8 @@ export function emptyEditor(history: readonly string[] = []): EditorState {
 }
 
 /** What can be done to the editor without saying more. */
-export type PlainEdit =
-  | LineEdit
+export type SimpleEdit =
+  | LineEditName
   | 'history.back'
   | 'history.forward'
   | 'search.start'
@@ -55,7 +71,7 @@ export type PlainEdit =
 
 /** What can be done to the editor. */
 export type EditorCommand =
-  | { readonly do: PlainEdit }
+  | { readonly do: SimpleEdit }
   | { readonly do: 'type'; readonly text: string }
   /** The line was run: it goes into the history and makes room. */
   | { readonly do: 'submitted' }
@@ -67,31 +83,35 @@ export type EditorCommand =
 export function reduceEditor(state: EditorState, command: EditorCommand): EditorState {
   switch (command.do) {
     case 'type':
-      if (state.search) return searched(state, state.search.query + command.text, state.history.length);
+      if (state.search) return runSearch(state, state.search.query + command.text, state.history.length);
       return { ...state, line: typeText(state.line, command.text), walk: null };
     case 'submitted':
-      return { ...emptyEditor(), history: addToHistory(state.history, state.line.text), line: keepKill(state.line) };
+      return {
+        ...emptyEditor(),
+        history: addToHistory(state.history, state.line.text),
+        line: clearKeepingKillBuffer(state.line),
+      };
     case 'load':
       return { ...state, history: cleanHistory([...command.history, ...state.history]) };
     case 'history.back':
-      return walked(state, stepBack(state.history, state.walk, state.line.text));
+      return showHistoryLine(state, stepBack(state.history, state.walk, state.line.text));
     case 'history.forward':
-      return forward(state);
+      return historyForward(state);
     case 'search.start':
     case 'search.older':
-      return state.search ? searched(state, state.search.query, state.search.at) : startSearch(state);
+      return state.search ? runSearch(state, state.search.query, state.search.at) : startSearch(state);
     case 'search.shorten':
-      return state.search ? searched(state, shorten(state.search.query), state.history.length) : state;
+      return state.search ? runSearch(state, dropLastCharacter(state.search.query), state.history.length) : state;
     case 'search.accept':
       return { ...state, search: null };
     case 'search.cancel':
-      return state.search ? { ...state, line: showText(state.line, state.search.draft), search: null } : state;
+      return state.search ? { ...state, line: setText(state.line, state.search.draft), search: null } : state;
     case 'complete':
-      return complete(state, command.completion, command.refresh === true);
+      return applyCompletion(state, command.completion, command.refresh === true);
     case 'complete.next':
-      return select(state, 1);
+      return selectCandidate(state, 1);
     case 'complete.previous':
-      return select(state, -1);
+      return selectCandidate(state, -1);
     case 'complete.close':
       return { ...state, completion: null };
     default:
@@ -100,20 +120,20 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
 }
 
 /** What was killed outlives the line it was killed in. */
-function keepKill(line: Line): Line {
+function clearKeepingKillBuffer(line: InputLine): InputLine {
   return { ...EMPTY_LINE, killed: line.killed };
 }
 
-function walked(state: EditorState, walk: Walk | null): EditorState {
-  if (walk === null) return state;
-  return { ...state, walk, completion: null, line: showText(state.line, state.history[walk.at] ?? '') };
+function showHistoryLine(state: EditorState, browse: HistoryPosition | null): EditorState {
+  if (browse === null) return state;
+  return { ...state, walk: browse, completion: null, line: setText(state.line, state.history[browse.at] ?? '') };
 }
 
-function forward(state: EditorState): EditorState {
+function historyForward(state: EditorState): EditorState {
   if (state.walk === null) return state;
-  const walk = stepForward(state.history, state.walk);
-  const text = walk ? (state.history[walk.at] ?? '') : state.walk.draft;
-  return { ...state, walk, completion: null, line: showText(state.line, text) };
+  const browse = stepForward(state.history, state.walk);
+  const text = browse ? (state.history[browse.at] ?? '') : state.walk.draft;
+  return { ...state, walk: browse, completion: null, line: setText(state.line, text) };
 }
 
 function startSearch(state: EditorState): EditorState {
@@ -121,47 +141,47 @@ function startSearch(state: EditorState): EditorState {
   return { ...state, search, walk: null, completion: null };
 }
 
-function searched(state: EditorState, query: string, before: number): EditorState {
+function runSearch(state: EditorState, query: string, before: number): EditorState {
   if (!state.search) return state;
   if (query === '') {
     const search = { ...state.search, query, at: state.history.length, failed: false };
-    return { ...state, search, line: showText(state.line, state.search.draft) };
+    return { ...state, search, line: setText(state.line, state.search.draft) };
   }
   const at = searchBack(state.history, query, before);
   if (at === -1) return { ...state, search: { ...state.search, query, failed: true } };
-  const line = showText(state.line, state.history[at] ?? '');
+  const line = setText(state.line, state.history[at] ?? '');
   return { ...state, line, search: { ...state.search, query, at, failed: false } };
 }
 
-function shorten(query: string): string {
+function dropLastCharacter(query: string): string {
   return Array.from(query).slice(0, -1).join('');
 }
 
 /** Inserts what all candidates have in common; opens the list when there is more than one way to go on. */
-function complete(state: EditorState, completion: Completion, refresh: boolean): EditorState {
+function applyCompletion(state: EditorState, completion: Completion, refresh: boolean): EditorState {
   const candidates = completion.candidates.slice(0, CANDIDATES_MAX);
   const [first, second] = candidates;
   if (!first) return { ...state, completion: null };
   if (!refresh && !second) {
-    const text = first.text + blankAfter(state.line, first.text);
-    return { ...state, line: replaceBefore(state.line, completion.from, text), completion: null, walk: null };
+    const text = first.text + spaceAfter(state.line, first.text);
+    return { ...state, line: replaceBeforeCursor(state.line, completion.from, text), completion: null, walk: null };
   }
   const typed = state.line.text.slice(completion.from, state.line.cursor);
   if (refresh && !second && first.text === typed) return { ...state, completion: null };
-  const common = refresh ? typed : commonStart(candidates.map((candidate) => candidate.text));
+  const common = refresh ? typed : commonPrefix(candidates.map((candidate) => candidate.text));
   const grows = common.length > typed.length;
-  const line = grows ? replaceBefore(state.line, completion.from, common) : state.line;
+  const line = grows ? replaceBeforeCursor(state.line, completion.from, common) : state.line;
   const list = { from: completion.from, candidates, selected: -1, typed: line.text.slice(0, line.cursor) };
   return { ...state, line, completion: list, walk: null };
 }
 
 /** A word that is complete makes room for the next; not inside a line, nor inside parentheses. */
-function blankAfter(line: Line, text: string): string {
+function spaceAfter(line: InputLine, text: string): string {
   const isInside = line.cursor < line.text.length || line.text.includes('(');
   return isInside || /[\s(=:]$/.test(text) ? '' : ' ';
 }
 
-function commonStart(texts: readonly string[]): string {
+function commonPrefix(texts: readonly string[]): string {
   let common = texts[0] ?? '';
   for (const text of texts) {
     while (!text.startsWith(common)) common = common.slice(0, -1);
@@ -170,12 +190,16 @@ function commonStart(texts: readonly string[]): string {
 }
 
 /** Shows the next or previous candidate in the line; -1 is what was typed. */
-function select(state: EditorState, step: 1 | -1): EditorState {
+function selectCandidate(state: EditorState, step: 1 | -1): EditorState {
   const { completion } = state;
   if (!completion) return state;
   const count = completion.candidates.length + 1;
   const selected = ((completion.selected + 1 + step + count) % count) - 1;
   const candidate = completion.candidates[selected];
   const text = candidate ? candidate.text : completion.typed.slice(completion.from);
-  return { ...state, line: replaceBefore(state.line, completion.from, text), completion: { ...completion, selected } };
+  return {
+    ...state,
+    line: replaceBeforeCursor(state.line, completion.from, text),
+    completion: { ...completion, selected },
+  };
 }

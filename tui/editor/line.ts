@@ -1,59 +1,59 @@
 /** One line under edit: text, cursor, kill buffer and undo. A pure reducer; every edit is a function from line to line. */
-import { chunkBefore, graphemeAfter, graphemeBefore, wordAfter, wordBefore } from './text.js';
+import { graphemeAfter, graphemeBefore, tokenStartBefore, wordEndAfter, wordStartBefore } from './text.js';
 
 /** Longest line, UTF-16 units. Longer things are given with `--file`. */
 export const LINE_LENGTH_MAX = 16_384;
 /** Steps that can be undone. */
-const UNDO_MAX = 200;
+const UNDO_STEPS_MAX = 200;
 
 /** A text and a place in it. */
-export interface Spot {
+export interface TextWithCursor {
   readonly text: string;
   /** UTF-16 index on a grapheme boundary, 0 to text.length. */
   readonly cursor: number;
 }
 
 /** The line under edit. */
-export interface Line extends Spot {
+export interface InputLine extends TextWithCursor {
   /** What ^K, ^U, ^W and Alt-D took last: what ^Y puts back. */
   readonly killed: string;
   /** Earlier states, oldest first. */
-  readonly undo: readonly Spot[];
+  readonly undo: readonly TextWithCursor[];
   /** What the last edit was: kills in a row add up, letters in a row are one step of undo. */
   readonly last: 'typing' | 'kill' | 'other';
 }
 
 /** An empty line. */
-export const EMPTY_LINE: Line = { text: '', cursor: 0, killed: '', undo: [], last: 'other' };
+export const EMPTY_LINE: InputLine = { text: '', cursor: 0, killed: '', undo: [], last: 'other' };
 
-type Edit = (line: Line) => Line;
+type LineEditFunction = (line: InputLine) => InputLine;
 
 /** All edits that need no more than the line. */
 export const LINE_EDITS = {
-  'cursor.left': (line) => moved(line, graphemeBefore(line.text, line.cursor)),
-  'cursor.right': (line) => moved(line, graphemeAfter(line.text, line.cursor)),
-  'cursor.word-left': (line) => moved(line, wordBefore(line.text, line.cursor)),
-  'cursor.word-right': (line) => moved(line, wordAfter(line.text, line.cursor)),
-  'cursor.home': (line) => moved(line, 0),
-  'cursor.end': (line) => moved(line, line.text.length),
-  'delete.left': (line) => cut(line, graphemeBefore(line.text, line.cursor), line.cursor),
-  'delete.right': (line) => cut(line, line.cursor, graphemeAfter(line.text, line.cursor)),
-  'kill.to-end': (line) => kill(line, line.cursor, line.text.length),
-  'kill.to-start': (line) => kill(line, 0, line.cursor),
-  'kill.chunk-left': (line) => kill(line, chunkBefore(line.text, line.cursor), line.cursor),
-  'kill.word-left': (line) => kill(line, wordBefore(line.text, line.cursor), line.cursor),
-  'kill.word-right': (line) => kill(line, line.cursor, wordAfter(line.text, line.cursor)),
+  'cursor.left': (line) => moveCursor(line, graphemeBefore(line.text, line.cursor)),
+  'cursor.right': (line) => moveCursor(line, graphemeAfter(line.text, line.cursor)),
+  'cursor.word-left': (line) => moveCursor(line, wordStartBefore(line.text, line.cursor)),
+  'cursor.word-right': (line) => moveCursor(line, wordEndAfter(line.text, line.cursor)),
+  'cursor.home': (line) => moveCursor(line, 0),
+  'cursor.end': (line) => moveCursor(line, line.text.length),
+  'delete.left': (line) => deleteRange(line, graphemeBefore(line.text, line.cursor), line.cursor),
+  'delete.right': (line) => deleteRange(line, line.cursor, graphemeAfter(line.text, line.cursor)),
+  'kill.to-end': (line) => killRange(line, line.cursor, line.text.length),
+  'kill.to-start': (line) => killRange(line, 0, line.cursor),
+  'kill.chunk-left': (line) => killRange(line, tokenStartBefore(line.text, line.cursor), line.cursor),
+  'kill.word-left': (line) => killRange(line, wordStartBefore(line.text, line.cursor), line.cursor),
+  'kill.word-right': (line) => killRange(line, line.cursor, wordEndAfter(line.text, line.cursor)),
   yank: (line) => insert(line, line.killed),
   transpose,
   undo,
-  clear: (line) => (line.text === '' ? line : { ...remember(line), text: '', cursor: 0, last: 'other' }),
-} as const satisfies Record<string, Edit>;
+  clear: (line) => (line.text === '' ? line : { ...pushUndo(line), text: '', cursor: 0, last: 'other' }),
+} as const satisfies Record<string, LineEditFunction>;
 
 /** The name of an edit. */
-export type LineEdit = keyof typeof LINE_EDITS;
+export type LineEditName = keyof typeof LINE_EDITS;
 
 /** The line with `text` typed at the cursor; as much of it as the line may hold. */
-export function typeText(line: Line, text: string): Line {
+export function typeText(line: InputLine, text: string): InputLine {
   const next = insert(line, text);
   if (next === line || line.last !== 'typing' || text === ' ') return { ...next, last: 'typing' };
   // Letters in a row are undone together: the step before the first of them stays the newest.
@@ -61,66 +61,66 @@ export function typeText(line: Line, text: string): Line {
 }
 
 /** The line with the part from `from` to the cursor replaced. */
-export function replaceBefore(line: Line, from: number, text: string): Line {
+export function replaceBeforeCursor(line: InputLine, from: number, text: string): InputLine {
   const head = line.text.slice(0, from) + text;
-  const whole = head + line.text.slice(line.cursor);
-  if (whole.length > LINE_LENGTH_MAX) return line;
-  return { ...remember(line), text: whole, cursor: head.length, last: 'other' };
+  const newText = head + line.text.slice(line.cursor);
+  if (newText.length > LINE_LENGTH_MAX) return line;
+  return { ...pushUndo(line), text: newText, cursor: head.length, last: 'other' };
 }
 
 /** The line with all of it replaced, cursor at the end. Walking the history is no step of undo. */
-export function showText(line: Line, text: string): Line {
+export function setText(line: InputLine, text: string): InputLine {
   return { ...line, text, cursor: text.length, last: 'other' };
 }
 
-function insert(line: Line, text: string): Line {
-  const room = LINE_LENGTH_MAX - line.text.length;
-  const piece = text.length <= room ? text : text.slice(0, graphemeBefore(text, room + 1));
+function insert(line: InputLine, text: string): InputLine {
+  const capacity = LINE_LENGTH_MAX - line.text.length;
+  const piece = text.length <= capacity ? text : text.slice(0, graphemeBefore(text, capacity + 1));
   if (piece === '') return line;
   const { cursor } = line;
-  const whole = line.text.slice(0, cursor) + piece + line.text.slice(cursor);
+  const newText = line.text.slice(0, cursor) + piece + line.text.slice(cursor);
   // A combining mark joins the letter before it: the cursor goes behind both.
-  const place = cursor + piece.length;
-  const boundary = place === whole.length ? place : graphemeAfter(whole, place - 1);
-  return { ...remember(line), text: whole, cursor: boundary, last: 'other' };
+  const position = cursor + piece.length;
+  const boundary = position === newText.length ? position : graphemeAfter(newText, position - 1);
+  return { ...pushUndo(line), text: newText, cursor: boundary, last: 'other' };
 }
 
-function moved(line: Line, cursor: number): Line {
+function moveCursor(line: InputLine, cursor: number): InputLine {
   return { ...line, cursor, last: 'other' };
 }
 
-function cut(line: Line, from: number, to: number): Line {
+function deleteRange(line: InputLine, from: number, to: number): InputLine {
   if (from === to) return line;
   const text = line.text.slice(0, from) + line.text.slice(to);
-  return { ...remember(line), text, cursor: from, last: 'other' };
+  return { ...pushUndo(line), text, cursor: from, last: 'other' };
 }
 
-function kill(line: Line, from: number, to: number): Line {
+function killRange(line: InputLine, from: number, to: number): InputLine {
   if (from === to) return line;
   const piece = line.text.slice(from, to);
   const isForward = from === line.cursor;
   const before = line.last === 'kill' ? line.killed : '';
-  return { ...cut(line, from, to), killed: isForward ? before + piece : piece + before, last: 'kill' };
+  return { ...deleteRange(line, from, to), killed: isForward ? before + piece : piece + before, last: 'kill' };
 }
 
 /** Swaps the graphemes around the cursor; at the end the last two. */
-function transpose(line: Line): Line {
+function transpose(line: InputLine): InputLine {
   const { text } = line;
   const middle = line.cursor === text.length ? graphemeBefore(text, line.cursor) : line.cursor;
   const from = graphemeBefore(text, middle);
   const to = graphemeAfter(text, middle);
   if (from === middle || middle === to) return line;
   const swapped = text.slice(0, from) + text.slice(middle, to) + text.slice(from, middle) + text.slice(to);
-  return { ...remember(line), text: swapped, cursor: to, last: 'other' };
+  return { ...pushUndo(line), text: swapped, cursor: to, last: 'other' };
 }
 
-function undo(line: Line): Line {
+function undo(line: InputLine): InputLine {
   const before = line.undo.at(-1);
   if (!before) return line;
   return { ...line, text: before.text, cursor: before.cursor, undo: line.undo.slice(0, -1), last: 'other' };
 }
 
-function remember(line: Line): Line {
-  const undo = line.undo.length < UNDO_MAX ? line.undo : line.undo.slice(1);
+function pushUndo(line: InputLine): InputLine {
+  const undo = line.undo.length < UNDO_STEPS_MAX ? line.undo : line.undo.slice(1);
   return { ...line, undo: [...undo, { text: line.text, cursor: line.cursor }] };
 }

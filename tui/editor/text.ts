@@ -1,44 +1,46 @@
 /** Where graphemes and words begin and end in a line. Positions are UTF-16 indexes on grapheme boundaries. */
 
-const graphemes = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
-const WORD = /[\p{L}\p{N}\p{M}_]/u;
+const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
+const WORD_CHARACTER = /[\p{L}\p{N}\p{M}_]/u;
 
 /** The boundary before `at`. */
 export function graphemeBefore(text: string, at: number): number {
   if (at <= 0) return 0;
-  return graphemes.segment(text).containing(at - 1)?.index ?? 0;
+  return segmenter.segment(text).containing(at - 1)?.index ?? 0;
 }
 
 /** The boundary after `at`. */
 export function graphemeAfter(text: string, at: number): number {
-  const segment = graphemes.segment(text).containing(at);
+  const segment = segmenter.segment(text).containing(at);
   return segment ? segment.index + segment.segment.length : text.length;
 }
 
 /** The beginning of the word before `at`. */
-export function wordBefore(text: string, at: number): number {
-  let place = at;
-  while (place > 0 && !isWord(text, graphemeBefore(text, place))) place = graphemeBefore(text, place);
-  while (place > 0 && isWord(text, graphemeBefore(text, place))) place = graphemeBefore(text, place);
-  return place;
+export function wordStartBefore(text: string, at: number): number {
+  let position = at;
+  while (position > 0 && !isWordCharacterAt(text, graphemeBefore(text, position)))
+    position = graphemeBefore(text, position);
+  while (position > 0 && isWordCharacterAt(text, graphemeBefore(text, position)))
+    position = graphemeBefore(text, position);
+  return position;
 }
 
 /** The end of the word after `at`. */
-export function wordAfter(text: string, at: number): number {
-  let place = at;
-  while (place < text.length && !isWord(text, place)) place = graphemeAfter(text, place);
-  while (place < text.length && isWord(text, place)) place = graphemeAfter(text, place);
-  return place;
+export function wordEndAfter(text: string, at: number): number {
+  let position = at;
+  while (position < text.length && !isWordCharacterAt(text, position)) position = graphemeAfter(text, position);
+  while (position < text.length && isWordCharacterAt(text, position)) position = graphemeAfter(text, position);
+  return position;
 }
 
 /** The beginning of what stands between blanks before `at`: what ^W takes. */
-export function chunkBefore(text: string, at: number): number {
-  let place = at;
-  while (place > 0 && text[place - 1] === ' ') place--;
-  while (place > 0 && text[place - 1] !== ' ') place--;
-  return place;
+export function tokenStartBefore(text: string, at: number): number {
+  let position = at;
+  while (position > 0 && text[position - 1] === ' ') position--;
+  while (position > 0 && text[position - 1] !== ' ') position--;
+  return position;
 }
 
-function isWord(text: string, at: number): boolean {
-  return WORD.test(String.fromCodePoint(text.codePointAt(at) ?? 0x20));
+function isWordCharacterAt(text: string, at: number): boolean {
+  return WORD_CHARACTER.test(String.fromCodePoint(text.codePointAt(at) ?? 0x20));
 }
