@@ -1,7 +1,7 @@
 /** What keys do: from events of the keyboard to changes of the state, by the table of keys. */
 import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/line.js';
-import { write } from './grammar/write.js';
+import { formatValue } from './grammar/write.js';
 import { findKeyAction, type KeyAction, type KeyScope, PANEL_KEYS, type ScreenKeyAction } from './keys.js';
 import type { CommandRunner, ScreenStore } from './runner.js';
 import { keysOf } from './session/cache-keys.js';
@@ -152,10 +152,10 @@ export class InputHandler {
     const { text, cursor } = this.#state.editor.line;
     const names = {
       ...context.names(),
-      queues: Object.keys(this.#state.queues).sort(),
-      keys: keysOf(this.#state).map(({ key }) => key),
-      files: filesOf(this.#state).map(({ path }) => path),
-      receipts: receiptsIn(this.#state.output),
+      activeQueues: Object.keys(this.#state.queues).sort(),
+      recentKeys: keysOf(this.#state).map(({ key }) => key),
+      recentFiles: filesOf(this.#state).map(({ path }) => path),
+      pendingReceipts: receiptsIn(this.#state.output),
     };
     this.#edit({ do: 'complete', completion: context.grammar.complete(text, cursor, names), refresh });
   }
@@ -179,7 +179,7 @@ export class InputHandler {
     const lastDone = this.#state.output.findLast((entry) => entry.form === 'done');
     if (lastDone?.form !== 'done') return;
     const { result, error } = lastDone.reply;
-    const text = error?.message ?? (typeof result === 'string' ? result : write(result));
+    const text = error?.message ?? (typeof result === 'string' ? result : formatValue(result));
     const copied = this.#deps.copy(text);
     const note = copied
       ? `sent ${formatSize(Buffer.byteLength(text))} to the clipboard (your terminal must allow OSC 52)`

@@ -12,7 +12,7 @@ import { describeSystemError } from '../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../protocol/text.js';
 import { keyIdOf } from '../protocol/tls/chain.js';
 import { homeDirectory } from './cluster/user-folder.js';
-import { nearest } from './grammar/nearest.js';
+import { findClosestName } from './grammar/nearest.js';
 import { readSecretFile } from './session/secret-file.js';
 
 /** The file of the user who runs this process. XDG says that relative paths are ignored. */
@@ -41,7 +41,7 @@ export function findNamedCluster(name: string, file: string): NamedCluster {
     const expected = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
     throw new ConcordError('BAD_CONFIG', `${file}: ${name} must be ${expected}`);
   }
-  const suggestion = nearest(name, Object.keys(clusters));
+  const suggestion = findClosestName(name, Object.keys(clusters));
   const advice =
     suggestion === undefined
       ? `add "${name}: host:port,..." to that file, or pass addresses`

@@ -3,7 +3,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
 import type { FaultMode } from './cluster/types.js';
-import { waitOf } from './grammar/value.js';
+import { parseWaitTime } from './grammar/value.js';
 import type { Login } from './session/login.js';
 
 /** The options as commander returns them. */
@@ -153,7 +153,7 @@ function parseAddresses(text: string): string[] {
 }
 
 function parseTimeout(text: string): number {
-  const ms = waitOf(text);
+  const ms = parseWaitTime(text);
   if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
   return ms;
 }

@@ -1,6 +1,6 @@
 /** Runs lines one after the other: asks before what destroys, gives up on request, keeps what waits in a bounded queue. */
 import { ConcordError } from '../protocol/errors.js';
-import { isBlank } from './grammar/index.js';
+import { isBlankLine } from './grammar/index.js';
 import type { ScreenContext } from './session/context.js';
 import { leavingQuestion } from './session/leaving.js';
 import type { ScreenAction } from './session/reducer.js';
@@ -44,7 +44,7 @@ export class CommandRunner {
 
   /** Puts lines behind those that wait. Blank ones and comments are passed over; when there is no room for all, none is taken. */
   submit(lines: readonly string[]): void {
-    const nonBlank = lines.filter((line) => !isBlank(line));
+    const nonBlank = lines.filter((line) => !isBlankLine(line));
     if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
       this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
       return;

@@ -1,6 +1,6 @@
 /** What the options of a soak may be. */
 import { InvalidArgumentError } from 'commander';
-import { durationOf } from '../../tui/grammar/value.js';
+import { parseDuration } from '../../tui/grammar/value.js';
 import { MIB } from './figures.js';
 
 /** @throws InvalidArgumentError */
@@ -12,7 +12,7 @@ export function wholeNumber(text: string): number {
 
 /** Of ms. @throws InvalidArgumentError */
 export function duration(text: string): number {
-  const ms = durationOf(text);
+  const ms = parseDuration(text);
   if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration, such as 2s or 500ms.');
   return ms;
 }

@@ -166,7 +166,7 @@ const context: ScreenContext = {
     listener([...processes.values()]);
     return () => watchers.delete(listener);
   },
-  names: () => ({ nodes: [...processes.keys()], groups: ['c', 's0'], locks: [] }),
+  names: () => ({ nodes: [...processes.keys()], groups: ['c', 's0'], heldLocks: [] }),
   heldLocks: () => [],
   onNotice: () => () => {},
   session: () => session,

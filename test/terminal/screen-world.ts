@@ -3,7 +3,7 @@ import type { Observation } from '../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
-import { type Candidate, parse } from '../../tui/grammar/index.js';
+import { type CompletionCandidate, parseCommand } from '../../tui/grammar/index.js';
 import type { Grammar } from '../../tui/session/context.js';
 import { cliHint } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
@@ -104,7 +104,7 @@ export function reply(command: string, result: unknown, change: Partial<Reply> =
 /** What a reply carries of its line besides the text: the command, if it is one. */
 export function understood(line: string): Pick<Reply, 'parsed'> {
   try {
-    return { parsed: parse(line) };
+    return { parsed: parseCommand(line) };
   } catch {
     return {};
   }
@@ -119,7 +119,7 @@ export function failure(command: string, code: ErrorCode, message?: string): Rep
   return { command, ok: false, result: null, error, ...proof, ...understood(command) };
 }
 
-const WORDS: readonly Candidate[] = [
+const WORDS: readonly CompletionCandidate[] = [
   { text: 'dequeue', help: 'take the first message' },
   { text: 'enqueue', help: 'put a value into the queue' },
   { text: 'exit', help: 'leave' },

@@ -12,7 +12,7 @@ import {
   parseTypedValue,
   TemplateSyntaxError,
 } from '../../tui/batch/template.js';
-import { parse } from '../../tui/grammar/index.js';
+import { parseCommand } from '../../tui/grammar/index.js';
 import { failed, succeeded } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
@@ -51,7 +51,7 @@ describe('variable substitution in batch files', () => {
     for (const x of [...values, ...more])
       for (const text of [`enqueue(\${x})`, `enqueue \${x}`, `enqueue -- \${x}`])
         expect(
-          (parse(filled(text, { x })).arguments as { x: unknown }).x,
+          (parseCommand(filled(text, { x })).arguments as { x: unknown }).x,
           `${text} ${JSON.stringify(x)}`,
         ).to.deep.equal(x);
   });

@@ -1,9 +1,9 @@
 /** How a new user finds a command: help grouped by topic, and hints for commands of Redis and etcdctl. */
 import { expect } from 'chai';
-import { HABITS } from '../../tui/grammar/habits.js';
-import { help, parse } from '../../tui/grammar/index.js';
-import { SHELL_ONLY, TOPICS } from '../../tui/grammar/topics.js';
-import { entries, wordName } from '../../tui/grammar/words.js';
+import { FOREIGN_COMMANDS } from '../../tui/grammar/habits.js';
+import { help, parseCommand } from '../../tui/grammar/index.js';
+import { HELP_TOPICS, SHELL_ONLY_COMMANDS } from '../../tui/grammar/topics.js';
+import { listCommands, resolveCommandName } from '../../tui/grammar/words.js';
 import { type Actions, createProgram, runProgram } from '../../tui/shell/program.js';
 import { failureOf } from './failure.js';
 
@@ -19,13 +19,16 @@ async function lineFromShell(args: readonly string[]): Promise<string> {
 
 describe('help topics', () => {
   it('lists every subcommand under exactly one topic', () => {
-    expect(Object.values(TOPICS).flat()).to.have.members(program.commands.map((command) => command.name()));
-    expect(Object.values(TOPICS).flat()).to.have.members([...entries().map(([name]) => name), ...SHELL_ONLY]);
+    expect(Object.values(HELP_TOPICS).flat()).to.have.members(program.commands.map((command) => command.name()));
+    expect(Object.values(HELP_TOPICS).flat()).to.have.members([
+      ...listCommands().map(([name]) => name),
+      ...SHELL_ONLY_COMMANDS,
+    ]);
   });
 
   it('lists the topics in the same order in `concord --help` and at the prompt', () => {
-    const titlesIn = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in TOPICS);
-    const titles = Object.keys(TOPICS).map((title) => `${title}:`);
+    const titlesIn = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in HELP_TOPICS);
+    const titles = Object.keys(HELP_TOPICS).map((title) => `${title}:`);
     expect(titlesIn(program.helpInformation())).to.deep.equal(titles);
     expect(titlesIn(help())).to.deep.equal(titles.filter((title) => title !== 'Scripts and benchmarks:'));
   });
@@ -76,7 +79,7 @@ describe('Redis or etcdctl command typed into Concord', () => {
   for (const [line, code, advice] of cases)
     it(`gets a hint at the prompt and in a shell: ${line}`, async () => {
       for (const typed of [line, await lineFromShell(line.split(' '))]) {
-        const error = failureOf(() => parse(typed));
+        const error = failureOf(() => parseCommand(typed));
         expect(error.code).to.equal(code);
         expect(error.message).to.contain(advice);
       }
@@ -84,18 +87,27 @@ describe('Redis or etcdctl command typed into Concord', () => {
 
   it('keeps its meaning if Concord has a command of that name', () => {
     const lines = ['get a', 'put a b', 'del a', 'lock a', 'keys', 'exit', 'quit'];
-    expect(lines.map((line) => parse(line).word)).to.deep.equal(['get', 'put', 'del', 'lock', 'keys', 'exit', 'exit']);
+    expect(lines.map((line) => parseCommand(line).word)).to.deep.equal([
+      'get',
+      'put',
+      'del',
+      'lock',
+      'keys',
+      'exit',
+      'exit',
+    ]);
   });
 
   it('gets hints that mention only existing Concord commands', () => {
-    for (const { advice } of HABITS)
-      for (const [, name = ''] of advice.matchAll(/`([a-z]+)[^`]*`/g)) expect(wordName(name), advice).to.equal(name);
+    for (const { advice } of FOREIGN_COMMANDS)
+      for (const [, name = ''] of advice.matchAll(/`([a-z]+)[^`]*`/g))
+        expect(resolveCommandName(name), advice).to.equal(name);
   });
 });
 
 describe('a shell-only command at the prompt', () => {
   it('fails with a hint to run it in a shell', () => {
-    expect(failureOf(() => parse('doctor')).message).to.contain('`concord doctor --help`');
+    expect(failureOf(() => parseCommand('doctor')).message).to.contain('`concord doctor --help`');
     expect(failureOf(() => help('with-lock')).message).to.contain('`concord with-lock --help`');
   });
 });

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { parse } from '../../tui/grammar/index.js';
+import { parseCommand } from '../../tui/grammar/index.js';
 import { execute } from '../../tui/session/execute.js';
 import {
   type Asked,
@@ -36,7 +36,7 @@ describe('CLI queue commands', () => {
       term: 3,
       index: 41,
       ms: 1.5,
-      parsed: parse('enqueue({a: [1, "x"]})'),
+      parsed: parseCommand('enqueue({a: [1, "x"]})'),
     });
     expect(cluster.asked.map(bodyOf)).to.deep.equal([{ a: [1, 'x'] }]);
   });
@@ -413,7 +413,7 @@ describe('CLI error replies', () => {
       group: 's0',
       term: 4,
       index: null,
-      parsed: parse('size'),
+      parsed: parseCommand('size'),
     });
     expect(await code(contextOf(new FakeCluster({ 'queue.size': new TypeError('oops') })), 'size')).to.equal(
       'INTERNAL',

@@ -1,8 +1,8 @@
 /** The flag --fence: on every word that a group serves it travels with what is asked, on any other it is an error, never left out. */
 import { expect } from 'chai';
-import { isAhead } from '../../tui/grammar/ahead.js';
-import { lineOf, parse } from '../../tui/grammar/index.js';
-import { entries } from '../../tui/grammar/words.js';
+import { isPrefixCommand } from '../../tui/grammar/ahead.js';
+import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
+import { listCommands } from '../../tui/grammar/words.js';
 import { execute } from '../../tui/session/execute.js';
 import { linesIn } from '../../tui/shell/program.js';
 import { play, queueCluster } from './batch-world.js';
@@ -18,31 +18,31 @@ describe('--fence flag', () => {
   it('parses "lock:token" in every flag syntax', () => {
     const fence = { lock: 'build', token: 118 };
     for (const line of ['size --fence build:118', 'size --fence=build:118', 'size() --fence "build:118" @n2'])
-      expect(parse(line).flags, line).to.deep.equal({ fence });
-    expect(parse('enqueue 5 --fence a:b:7').flags).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
+      expect(parseCommand(line).flags, line).to.deep.equal({ fence });
+    expect(parseCommand('enqueue 5 --fence a:b:7').flags).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
   });
 
   it('rejects a malformed fence with USAGE and its position', () => {
     for (const fence of ['build', 'build:', ':118', 'build:x', 'build:0', 'build:1.5', '{a:1}', '""']) {
-      const { code, details } = failureOf(() => parse(`size --fence ${fence}`));
+      const { code, details } = failureOf(() => parseCommand(`size --fence ${fence}`));
       expect([code, details['position']], fence).to.deep.equal(['USAGE', 13]);
     }
-    expect(failureOf(() => parse('size --fence')).code).to.equal('USAGE');
+    expect(failureOf(() => parseCommand('size --fence')).code).to.equal('USAGE');
   });
 
   it('is accepted by every command that a Raft group serves, and rejected with an explanation by all others', () => {
     let taken = 0;
-    for (const [name, word] of entries()) {
+    for (const [name, word] of listCommands()) {
       // The command behind it takes one, or does not.
-      if (isAhead(word)) continue;
+      if (isPrefixCommand(word)) continue;
       // A node is named at the very end.
       for (const example of word.examples.map((one) => one.replace(/ @n\d$/, ''))) {
         const line = `${example} --fence build:118`;
-        if (word.fenced === true) {
-          expect(parse(line).flags, line).to.deep.include({ fence: { lock: 'build', token: 118 } });
+        if (word.supportsFence === true) {
+          expect(parseCommand(line).flags, line).to.deep.include({ fence: { lock: 'build', token: 118 } });
           taken++;
         } else {
-          const { code, message, details } = failureOf(() => parse(line));
+          const { code, message, details } = failureOf(() => parseCommand(line));
           expect([name, code, details['position']]).to.deep.equal([name, 'USAGE', example.length + 1]);
           expect(message, line).to.equal('this command does not support --fence');
         }
@@ -50,7 +50,7 @@ describe('--fence flag', () => {
     }
     expect(taken).to.be.above(5);
     for (const name of ['status', 'nodes', 'log', 'metrics', 'transfer', 'kill', 'partition', 'use', 'help'])
-      expect(entries().find(([one]) => one === name)?.[1].fenced, name).to.equal(undefined);
+      expect(listCommands().find(([one]) => one === name)?.[1].supportsFence, name).to.equal(undefined);
   });
 
   it('is sent with the requests of queue commands only if it is given', async () => {
@@ -83,11 +83,11 @@ describe('--fence flag', () => {
       ['enqueue', '5', '--fence=build:118'],
       ['size', '--fence', 'my lock:118'],
     ]) {
-      const { flags } = parse(lineOf(words));
+      const { flags } = parseCommand(joinShellArguments(words));
       expect(flags).to.deep.equal({
         fence: { lock: words.at(-1)?.startsWith('my') ? 'my lock' : 'build', token: 118 },
       });
-      expect(linesIn(words)).to.deep.equal([lineOf(words)]);
+      expect(linesIn(words)).to.deep.equal([joinShellArguments(words)]);
     }
   });
 

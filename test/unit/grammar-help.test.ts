@@ -1,11 +1,11 @@
 /** What the grammar offers to whoever is typing: completion, signatures, help. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { complete, help, parse, signature, usage } from '../../tui/grammar/index.js';
-import { entries } from '../../tui/grammar/words.js';
+import { complete, formatUsage, help, parseCommand, usageForLine } from '../../tui/grammar/index.js';
+import { listCommands } from '../../tui/grammar/words.js';
 import { failureOf } from './failure.js';
 
-const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], locks: ['build'] };
+const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };
 
 /** The texts offered at the end of `line`, or at the cursor `|` in it. */
 function offered(line: string): string[] {
@@ -17,7 +17,7 @@ describe('command completion', () => {
   it('offers every command with its help text on an empty line', () => {
     const { from, candidates } = complete('', 0, names);
     expect(from).to.equal(0);
-    expect(candidates.map((one) => one.text)).to.deep.equal(entries().map(([name]) => name));
+    expect(candidates.map((one) => one.text)).to.deep.equal(listCommands().map(([name]) => name));
     expect(candidates.every((one) => one.help !== '')).to.equal(true);
   });
 
@@ -34,11 +34,11 @@ describe('command completion', () => {
     expect(offered('transfer ')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(offered('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(offered('use a')).to.deep.equal(['auto']);
-    const queues = complete('consume ', 8, { ...names, queues: ['default', 'jobs'] }).candidates;
+    const queues = complete('consume ', 8, { ...names, activeQueues: ['default', 'jobs'] }).candidates;
     expect(queues.map(({ text }) => text)).to.deep.equal(['jobs', 'default']);
-    const files = complete('get img', 7, { ...names, files: ['img/logo.png', 'img/a b', 'notes'] }).candidates;
+    const files = complete('get img', 7, { ...names, recentFiles: ['img/logo.png', 'img/a b', 'notes'] }).candidates;
     expect(files.map(({ text }) => text)).to.deep.equal(['img/logo.png']);
-    const keys = complete('read p', 6, { ...names, keys: ['price:42', 'p q', 'city'] }).candidates;
+    const keys = complete('read p', 6, { ...names, recentKeys: ['price:42', 'p q', 'city'] }).candidates;
     expect(keys.map(({ text }) => text)).to.deep.equal(['price:42']);
     expect(offered('put a b --w ')).to.deep.equal(['quorum', 'all']);
     expect(offered('ack s0.a.1.1 --produce ')).to.deep.equal(['default']);
@@ -105,7 +105,7 @@ describe('command completion', () => {
       fc.property(typed, fc.nat(40), (line, cursor) => {
         const at = Math.min(cursor, line.length);
         expect(complete(line, at, names).from).to.be.within(0, at);
-        expect(signature(line)).to.be.a('string');
+        expect(usageForLine(line)).to.be.a('string');
       }),
     );
   });
@@ -122,49 +122,50 @@ describe('command completion', () => {
       'status @',
       'groups ',
     ])
-      for (const text of offered(line)) expect(() => parse(line.replace(/@$/, '') + text), line + text).not.to.throw();
+      for (const text of offered(line))
+        expect(() => parseCommand(line.replace(/@$/, '') + text), line + text).not.to.throw();
   });
 });
 
 describe('command signatures', () => {
   it('shows the signature of the command being typed, in the syntax being used', () => {
-    expect(signature('log')).to.equal('log [n=20] [--from index] [--group group]');
-    expect(signature('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
-    expect(signature('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
-    expect(signature('enqueue "unfinished')).to.equal('enqueue value [--file path]');
-    expect(signature('release')).to.equal('release lock [--token token]');
-    expect(signature('put')).to.equal(
+    expect(usageForLine('log')).to.equal('log [n=20] [--from index] [--group group]');
+    expect(usageForLine('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
+    expect(usageForLine('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
+    expect(usageForLine('enqueue "unfinished')).to.equal('enqueue value [--file path]');
+    expect(usageForLine('release')).to.equal('release lock [--token token]');
+    expect(usageForLine('put')).to.equal(
       'put local path [--create] [--if-version version] [--w quorum|all] [--content-type text] [--metadata value]',
     );
-    expect(signature('write')).to.include('[--durability memory|quorum]');
-    expect(signature('-1')).to.equal('exit');
-    expect(signature('lo')).to.equal('');
-    expect(signature('')).to.equal('');
+    expect(usageForLine('write')).to.include('[--durability memory|quorum]');
+    expect(usageForLine('-1')).to.equal('exit');
+    expect(usageForLine('lo')).to.equal('');
+    expect(usageForLine('')).to.equal('');
   });
 });
 
 describe('command help', () => {
   it('lists every command with its one-line summary', () => {
     const text = help();
-    for (const [name, word] of entries())
+    for (const [name, word] of listCommands())
       expect(text).to.match(new RegExp(`^  ${name}\\b.*${literal(word.help)}$`, 'm'));
   });
 
   it("shows each command's usage, flags and result, with examples that parse", () => {
-    for (const [name, word] of entries()) {
+    for (const [name, word] of listCommands()) {
       const text = help(name);
-      expect(text).to.contain(usage(name)).and.contain(word.help).and.contain(word.returns);
+      expect(text).to.contain(formatUsage(name)).and.contain(word.help).and.contain(word.returns);
       for (const flag of word.flags) expect(text).to.contain(`--${flag.name}`);
       expect(word.examples).not.to.be.empty;
       for (const example of word.examples) {
-        const { ahead, word: behind } = parse(example);
+        const { ahead, word: behind } = parseCommand(example);
         expect(ahead?.word ?? behind).to.equal(name);
       }
     }
   });
 
   it('wraps prose at 72 columns to fit the narrowest screen', () => {
-    const texts = [help(), ...entries().map(([name]) => help(name).replace(usage(name), ''))];
+    const texts = [help(), ...listCommands().map(([name]) => help(name).replace(formatUsage(name), ''))];
     for (const line of texts.flatMap((text) => text.split('\n'))) {
       const isProse = !/^( |returns )/.test(line);
       if (isProse) expect(line.length, line).to.be.at.most(72);
@@ -172,8 +173,8 @@ describe('command help', () => {
   });
 
   it('starts each paragraph on a new line, and wraps only where the next word would not fit', () => {
-    for (const [name, { text }] of entries()) {
-      for (const paragraph of text.split('\n')) {
+    for (const [name, { details }] of listCommands()) {
+      for (const paragraph of details.split('\n')) {
         const broken = paragraph.split(' ').map(literal).join('[ \n]');
         const [found] = new RegExp(`^${broken}$`, 'm').exec(help(name)) ?? [];
         const lines = found?.split('\n') ?? [];

@@ -2,19 +2,19 @@
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
-import { complete, parse, signature } from '../../tui/grammar/index.js';
+import { complete, parseCommand, usageForLine } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
-const names = { nodes: ['n1'], groups: ['c'], locks: ['build', 'deploy'] };
+const names = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
 
 /** A command without the line it was typed as. */
 function meaning(line: string): object {
-  return { ...parse(line), line: '' };
+  return { ...parseCommand(line), line: '' };
 }
 
 /** [code, position] of the error of a line. */
 function wrong(line: string): unknown[] {
-  const error = failureOf(() => parse(line));
+  const error = failureOf(() => parseCommand(line));
   return [error.code, error.details['position']];
 }
 
@@ -25,13 +25,13 @@ function offered(line: string): string[] {
 describe('parsing of acquire and try', () => {
   it('accepts one or more locks in shell or call syntax, with flags in any position', () => {
     expect(meaning('acquire(a, b) --mode s,x --wait 5s')).to.deep.equal(meaning('acquire --wait 5s a --mode s,x b'));
-    expect(parse('acquire a b --mode s,x --hold 1m --delay 0 --note "at night"')).to.deep.include({
+    expect(parseCommand('acquire a b --mode s,x --hold 1m --delay 0 --note "at night"')).to.deep.include({
       arguments: { locks: ['a', 'b'] },
       flags: { mode: ['s', 'x'], hold: 60_000, delay: 0, note: 'at night' },
       effect: 'changes',
     });
-    expect(parse('try "a b" @n1')).to.deep.include({ arguments: { locks: ['a b'] }, node: 'n1' });
-    expect(parse('acquire -- --a').arguments).to.deep.equal({ locks: ['--a'] });
+    expect(parseCommand('try "a b" @n1')).to.deep.include({ arguments: { locks: ['a b'] }, node: 'n1' });
+    expect(parseCommand('acquire -- --a').arguments).to.deep.equal({ locks: ['--a'] });
   });
 
   it('rejects invalid lock names, modes and notes, and reports the position', () => {
@@ -56,15 +56,17 @@ describe('parsing of acquire and try', () => {
 
 describe('parsing of fences', () => {
   it('parses "lock:token" as an argument, and as --fence on every command that a Raft group serves', () => {
-    expect(parse('fence build:118').arguments).to.deep.equal({ fence: { lock: 'build', token: 118 } });
-    expect(parse('fence a:b:7').arguments).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
+    expect(parseCommand('fence build:118').arguments).to.deep.equal({ fence: { lock: 'build', token: 118 } });
+    expect(parseCommand('fence a:b:7').arguments).to.deep.equal({ fence: { lock: 'a:b', token: 7 } });
     for (const line of ['enqueue 5', 'dequeue', 'size', 'acquire a', 'release a', 'locks', 'sem p', 'revoke a'])
-      expect(parse(`${line} --fence build:118`).flags, line).to.deep.include({ fence: { lock: 'build', token: 118 } });
+      expect(parseCommand(`${line} --fence build:118`).flags, line).to.deep.include({
+        fence: { lock: 'build', token: 118 },
+      });
   });
 
   it('rejects --fence on commands that no Raft group serves', () => {
     for (const line of ['status', 'log', 'kill n1', 'help', 'sessions']) {
-      const error = failureOf(() => parse(`${line} --fence build:118`));
+      const error = failureOf(() => parseCommand(`${line} --fence build:118`));
       expect(error.code, line).to.equal('USAGE');
       expect(error.message, line).to.contain('does not support --fence');
     }
@@ -78,7 +80,7 @@ describe('parsing of fences', () => {
 
 describe('parsing of other lock and semaphore commands', () => {
   it('classifies each command as reading, changing or destructive', () => {
-    const effect = (line: string) => parse(line).effect;
+    const effect = (line: string) => parseCommand(line).effect;
     expect(['release a', 'convert a x', 'sem p acquire', 'sem p set 3'].map(effect)).to.deep.equal(
       Array(4).fill('changes'),
     );
@@ -89,12 +91,12 @@ describe('parsing of other lock and semaphore commands', () => {
   });
 
   it('parses lock modes, tokens and permit counts', () => {
-    expect(parse('convert a u').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
+    expect(parseCommand('convert a u').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
     expect(wrong('convert a')).to.deep.equal(['USAGE', 9]);
     expect(wrong('convert a X')).to.deep.equal(['USAGE', 10]);
-    expect(parse('release a --token 118').flags).to.deep.equal({ token: 118 });
-    expect(parse('sem p set 0').arguments).to.deep.equal({ name: 'p', action: 'set', n: 0 });
-    expect(parse('sem(p, acquire, 2)').arguments).to.deep.equal({ name: 'p', action: 'acquire', n: 2 });
+    expect(parseCommand('release a --token 118').flags).to.deep.equal({ token: 118 });
+    expect(parseCommand('sem p set 0').arguments).to.deep.equal({ name: 'p', action: 'set', n: 0 });
+    expect(parseCommand('sem(p, acquire, 2)').arguments).to.deep.equal({ name: 'p', action: 'acquire', n: 2 });
     expect(wrong('sem p acquire -1')).to.deep.equal(['USAGE', 14]);
     expect(wrong('sem p take')).to.deep.equal(['USAGE', 6]);
   });
@@ -111,11 +113,11 @@ describe('parsing of other lock and semaphore commands', () => {
   });
 
   it('shows the signatures of acquire, convert, sem and fence', () => {
-    expect(signature('acquire')).to.equal(
+    expect(usageForLine('acquire')).to.equal(
       'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
     );
-    expect(signature('convert(')).to.equal('convert(lock, s|u|x) [--wait duration]');
-    expect(signature('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
-    expect(signature('fence')).to.equal('fence lock:token');
+    expect(usageForLine('convert(')).to.equal('convert(lock, s|u|x) [--wait duration]');
+    expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
+    expect(usageForLine('fence')).to.equal('fence lock:token');
   });
 });

@@ -2,17 +2,17 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
-import { isBlank, LINE_BYTES_MAX, lineOf, parse } from '../../tui/grammar/index.js';
+import { isBlankLine, joinShellArguments, LINE_BYTES_MAX, parseCommand } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
 /** A command without the line it was typed as. */
 function meaning(line: string): object {
-  return { ...parse(line), line: '' };
+  return { ...parseCommand(line), line: '' };
 }
 
 /** [code, position] of the error of a line. */
 function wrong(line: string): unknown[] {
-  const error = failureOf(() => parse(line));
+  const error = failureOf(() => parseCommand(line));
   const { position } = error.details;
   return [error.code, position];
 }
@@ -27,11 +27,11 @@ describe('command line parser', () => {
   });
 
   it('keeps the original text of the line', () => {
-    expect(parse('  enqueue( 5 ) ').line).to.equal('  enqueue( 5 ) ');
+    expect(parseCommand('  enqueue( 5 ) ').line).to.equal('  enqueue( 5 ) ');
   });
 
   it('resolves command aliases', () => {
-    expect(['exit', 'quit', '-1'].map((line) => parse(line).word)).to.deep.equal(['exit', 'exit', 'exit']);
+    expect(['exit', 'quit', '-1'].map((line) => parseCommand(line).word)).to.deep.equal(['exit', 'exit', 'exit']);
   });
 
   it('treats a trailing @name as the target node, but not in quotes, in parentheses or after --', () => {
@@ -75,7 +75,7 @@ describe('command line parser', () => {
   });
 
   it('classifies a command as having no effect, reading, changing or destructive', () => {
-    const effect = (line: string) => parse(line).effect;
+    const effect = (line: string) => parseCommand(line).effect;
     expect(['help', 'status', 'enqueue 5', 'session 4', 'session 4 kill'].map(effect)).to.deep.equal([
       'none',
       'reads',
@@ -105,16 +105,16 @@ describe('command line parser', () => {
 
   it('rejects a second value for enqueue, and suggests quoting', () => {
     for (const line of ['enqueue(jobs, 5)', 'enqueue jobs 5']) {
-      const error = failureOf(() => parse(line));
+      const error = failureOf(() => parseCommand(line));
       expect(error.code).to.equal('USAGE');
       expect(error.message).to.contain('one value').and.contain('Quote a string');
     }
   });
 
   it('explains typographic quotes and quotes added by a spreadsheet export', () => {
-    const message = (line: string) => failureOf(() => parse(line)).message;
+    const message = (line: string) => failureOf(() => parseCommand(line)).message;
     expect(message('enqueue “hello world”')).to.match(/^typographic quotes do not delimit a string/);
-    expect(parse('write title “hello”').notes[0]).to.match(
+    expect(parseCommand('write title “hello”').notes[0]).to.match(
       /^the typographic quotes in “hello” are stored as part of the value/,
     );
     expect(message('"enqueue ""hello"""')).to.match(
@@ -135,7 +135,7 @@ describe('command line parser', () => {
   });
 
   it('names a missing or invalid argument as the usage text does', () => {
-    const message = (line: string) => failureOf(() => parse(line)).message;
+    const message = (line: string) => failureOf(() => parseCommand(line)).message;
     expect(message('acquire')).to.match(/^missing argument <lock>; usage: acquire lock\.\.\./);
     expect(message('ack')).to.match(/^missing argument <receipt>; usage: ack receipt\.\.\./);
     expect(message('redrive jobs al')).to.equal('n must be an integer of at least 1 or all, got "al"');
@@ -148,7 +148,7 @@ describe('command line parser', () => {
     expect(meaning('partition n1 | n2 n3')).to.deep.include(sides);
     expect(meaning('partition n1|n2 n3')).to.deep.include(sides);
     expect(meaning('partition(n1, |, n2, n3)')).to.deep.include(sides);
-    expect(meaning(lineOf(['partition', 'n1', '|', 'n2', 'n3']))).to.deep.include(sides);
+    expect(meaning(joinShellArguments(['partition', 'n1', '|', 'n2', 'n3']))).to.deep.include(sides);
     expect(meaning('partition --one-way "n1" | n2 n3')).to.deep.include({ ...sides, flags: { 'one-way': true } });
   });
 
@@ -165,11 +165,11 @@ describe('command line parser', () => {
 
   it('suggests a correction for a misspelled command, flag or keyword', () => {
     const meant = (line: string) => {
-      const { suggestion } = failureOf(() => parse(line)).details;
+      const { suggestion } = failureOf(() => parseCommand(line)).details;
       return suggestion;
     };
-    expect(failureOf(() => parse('enqeue 5')).code).to.equal('UNKNOWN_WORD');
-    expect(failureOf(() => parse('enqeue 5')).message).to.contain('did you mean enqueue?');
+    expect(failureOf(() => parseCommand('enqeue 5')).code).to.equal('UNKNOWN_WORD');
+    expect(failureOf(() => parseCommand('enqeue 5')).message).to.contain('did you mean enqueue?');
     expect(meant('dequeu')).to.equal('dequeue');
     expect(meant('Status')).to.equal('status');
     expect(['unlock k', 'push 5', 'pop', 'quti'].map(meant)).to.deep.equal(['release', 'enqueue', 'dequeue', 'quit']);
@@ -179,8 +179,8 @@ describe('command line parser', () => {
   });
 
   it('treats an empty line or a comment as blank', () => {
-    expect(['', '   ', '# enqueue(5)', '  #x'].map(isBlank)).to.deep.equal([true, true, true, true]);
-    expect(isBlank('size # 5')).to.equal(false);
+    expect(['', '   ', '# enqueue(5)', '  #x'].map(isBlankLine)).to.deep.equal([true, true, true, true]);
+    expect(isBlankLine('size # 5')).to.equal(false);
     expect(wrong('# x')).to.deep.equal(['USAGE', 0]);
   });
 
@@ -229,7 +229,7 @@ describe('command line parser', () => {
     fc.assert(
       fc.property(line, (typed) => {
         try {
-          expect(parse(typed).line).to.equal(typed);
+          expect(parseCommand(typed).line).to.equal(typed);
         } catch (error) {
           expect(error).to.be.instanceOf(ConcordError);
           const { code, details } = error as ConcordError;
@@ -244,7 +244,7 @@ describe('command line parser', () => {
 
 describe('conversion of shell arguments to a command line', () => {
   it('keeps each shell argument as one token', () => {
-    const value = (...words: string[]) => (parse(lineOf(words)).arguments as { x: unknown }).x;
+    const value = (...words: string[]) => (parseCommand(joinShellArguments(words)).arguments as { x: unknown }).x;
     expect(value('enqueue', '5')).to.equal(5);
     expect(value('enqueue', '"5"')).to.equal('5');
     expect(value('enqueue', 'hello  world')).to.equal('hello  world');
@@ -253,6 +253,9 @@ describe('conversion of shell arguments to a command line', () => {
     expect(value('enqueue', '{a: [1, 2]}')).to.deep.equal({ a: [1, 2] });
     expect(value('enqueue', '[draft] hello')).to.equal('[draft] hello');
     expect(value('enqueue(5)')).to.equal(5);
-    expect(parse(lineOf(['log', '5', '--json', '@n2']))).to.deep.include({ flags: { json: true }, node: 'n2' });
+    expect(parseCommand(joinShellArguments(['log', '5', '--json', '@n2']))).to.deep.include({
+      flags: { json: true },
+      node: 'n2',
+    });
   });
 });

@@ -1,26 +1,26 @@
 /** How tokens become values, and values text. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { parse, toJson, write } from '../../tui/grammar/index.js';
+import { formatValue, parseCommand, toJson } from '../../tui/grammar/index.js';
 import { failureOf } from './failure.js';
 
 /** The value that `text` is as the argument of enqueue, in both forms. */
 function valueIn(text: string): unknown {
-  const plain = parse(`enqueue ${text}`);
-  const call = parse(`enqueue(${text})`);
+  const plain = parseCommand(`enqueue ${text}`);
+  const call = parseCommand(`enqueue(${text})`);
   expect(call.arguments).to.deep.equal(plain.arguments);
   return (plain.arguments as { x: unknown }).x;
 }
 
 function positionOf(line: string): unknown {
-  const error = failureOf(() => parse(line));
+  const error = failureOf(() => parseCommand(line));
   expect(error.code).to.equal('USAGE');
   const { position } = error.details;
   return position;
 }
 
 describe('percentage arguments', () => {
-  const part = (text: string) => (parse(`lose n2 ${text}`).arguments as { part: number }).part;
+  const part = (text: string) => (parseCommand(`lose n2 ${text}`).arguments as { part: number }).part;
 
   it('accepts 0% to 100%, including fractions', () => {
     expect(['0%', '10%', '2.5%', '100%'].map(part)).to.deep.equal([0, 10, 2.5, 100]);
@@ -60,7 +60,7 @@ describe('parsing of values', () => {
   });
 
   it('adds a note if a number will be printed differently than it was typed', () => {
-    const notes = (line: string) => parse(line).notes;
+    const notes = (line: string) => parseCommand(line).notes;
     expect(notes('write v 3.10')).to.deep.equal([
       '3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
@@ -148,7 +148,7 @@ describe('parsing of values', () => {
   });
 
   it('parses durations with the units ms, s, m, h and d, and a bare 0', () => {
-    const wait = (text: string) => (parse(`dequeue --wait ${text}`).flags as { wait: number }).wait;
+    const wait = (text: string) => (parseCommand(`dequeue --wait ${text}`).flags as { wait: number }).wait;
     expect(['200ms', '5s', '2m', '1h', '0'].map(wait)).to.deep.equal([200, 5000, 120_000, 3_600_000, 0]);
     for (const text of ['5', '5 s', '1.5s', '-1s', '"5s"', '5w', '99999999999999999999d', '[1]'])
       expect(positionOf(`dequeue --wait ${text}`), text).to.equal(15);
@@ -156,9 +156,12 @@ describe('parsing of values', () => {
 
   it('accepts long durations for expiry and delay, and caps waits at the maximum timer duration', () => {
     const day = 86_400_000;
-    expect(parse('write k v --expire 30d').flags).to.include({ expire: 30 * day });
-    expect(parse('produce q v --delay 720h --every 365d').flags).to.include({ delay: 30 * day, every: 365 * day });
-    expect(parse('acquire k --hold 30d --wait 30d --timeout 720h').flags).to.deep.equal({
+    expect(parseCommand('write k v --expire 30d').flags).to.include({ expire: 30 * day });
+    expect(parseCommand('produce q v --delay 720h --every 365d').flags).to.include({
+      delay: 30 * day,
+      every: 365 * day,
+    });
+    expect(parseCommand('acquire k --hold 30d --wait 30d --timeout 720h').flags).to.deep.equal({
       hold: 30 * day,
       wait: 2 ** 31 - 1,
       timeout: 2 ** 31 - 1,
@@ -169,19 +172,19 @@ describe('parsing of values', () => {
 
 describe('formatting of values', () => {
   it('formats values as they would be typed', () => {
-    expect(write(5)).to.equal('5');
-    expect(write('abc')).to.equal('abc');
-    expect(write('5')).to.equal('"5"');
-    expect(write('a b')).to.equal('"a b"');
-    expect(write('@n1')).to.equal('"@n1"');
-    expect(write(Buffer.from('hi'))).to.equal('hex:6869');
-    expect(write({ a: [1, 'x'] })).to.equal('{"a":[1,"x"]}');
-    expect(write(null)).to.equal('null');
+    expect(formatValue(5)).to.equal('5');
+    expect(formatValue('abc')).to.equal('abc');
+    expect(formatValue('5')).to.equal('"5"');
+    expect(formatValue('a b')).to.equal('"a b"');
+    expect(formatValue('@n1')).to.equal('"@n1"');
+    expect(formatValue(Buffer.from('hi'))).to.equal('hex:6869');
+    expect(formatValue({ a: [1, 'x'] })).to.equal('{"a":[1,"x"]}');
+    expect(formatValue(null)).to.equal('null');
   });
 
   it('escapes control characters and bidirectional overrides', () => {
-    expect(write('a\u001b[2Jb\u009b')).to.equal('"a\\u001b[2Jb\\u009b"');
-    expect(write({ k: '\u202egnp.exe' })).to.equal('{"k":"\\u202egnp.exe"}');
+    expect(formatValue('a\u001b[2Jb\u009b')).to.equal('"a\\u001b[2Jb\\u009b"');
+    expect(formatValue({ k: '\u202egnp.exe' })).to.equal('{"k":"\\u202egnp.exe"}');
   });
 
   it('produces text that parses back to the same value, in shell and call syntax', () => {
@@ -193,7 +196,7 @@ describe('formatting of values', () => {
     fc.assert(
       fc.property(fc.oneof(text, fc.jsonValue({ maxDepth: 3 }), fc.uint8Array().map(Buffer.from)), (value) => {
         fc.pre(!JSON.stringify(value).includes('__proto__'));
-        const back = valueIn(write(value));
+        const back = valueIn(formatValue(value));
         expect(back).to.deep.equal(Buffer.isBuffer(value) ? value : JSON.parse(JSON.stringify(value)));
       }),
     );

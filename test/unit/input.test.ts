@@ -47,7 +47,7 @@ class Typist {
       options: { ascii: false, readonly: false },
       recording: this.recording,
       observe: () => () => {},
-      names: () => ({ nodes: ['n1', 'n2'], groups: ['s0'], locks: [] }),
+      names: () => ({ nodes: ['n1', 'n2'], groups: ['s0'], heldLocks: [] }),
       heldLocks: () => [],
       onNotice: () => () => {},
       session: () => ({ id: 12, state: 'open' }),

@@ -1,6 +1,6 @@
 /** Values that are taken out on the screen: long ones can be read to their end, since they are nowhere else any more. */
 import { expect } from 'chai';
-import { write } from '../../tui/grammar/index.js';
+import { formatValue } from '../../tui/grammar/index.js';
 import { succeeded } from '../../tui/session/execute.js';
 import { widthOf } from '../../tui/terminal/cells.js';
 import { consoleRows, scrollToText } from '../../tui/view/console-rows.js';
@@ -36,7 +36,7 @@ describe('long values in the TUI', () => {
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
       // Spaces at the end of a row are not drawn.
-      expect(rows.join('').replaceAll(' ', '')).to.equal(write(value).replaceAll(' ', ''));
+      expect(rows.join('').replaceAll(' ', '')).to.equal(formatValue(value).replaceAll(' ', ''));
       for (const row of rows) expect(widthOf(row)).to.be.at.most(WIDTH);
     });
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, type MetricRow } from '../../protocol/metrics.js';
-import { complete, NO_NAMES, parse } from '../../tui/grammar/index.js';
+import { complete, NO_NAMES, parseCommand } from '../../tui/grammar/index.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import { execute } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
@@ -157,9 +157,9 @@ describe('`metrics` command', () => {
   });
 
   it('accepts at most one pattern, with or without quotes', () => {
-    expect(parse('metrics disk_*_seconds')).to.deep.include({ arguments: { pattern: 'disk_*_seconds' } });
-    expect(parse('metrics("*sync?")')).to.deep.include({ arguments: { pattern: '*sync?' } });
-    expect(() => parse('metrics a b')).to.throw(/too many arguments/);
+    expect(parseCommand('metrics disk_*_seconds')).to.deep.include({ arguments: { pattern: 'disk_*_seconds' } });
+    expect(parseCommand('metrics("*sync?")')).to.deep.include({ arguments: { pattern: '*sync?' } });
+    expect(() => parseCommand('metrics a b')).to.throw(/too many arguments/);
   });
 
   it('completes metric names with their help text', () => {

@@ -1,7 +1,7 @@
 /** What commands come to on the screen, row by row. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { write } from '../../tui/grammar/index.js';
+import { formatValue } from '../../tui/grammar/index.js';
 import { failed, succeeded } from '../../tui/session/execute.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { lookOf } from '../../tui/view/look.js';
@@ -118,7 +118,7 @@ describe('TUI output of a reply', () => {
         76,
       );
       const text = rows.join('').replaceAll(' ', '');
-      for (const body of bodies) expect(text).to.include(write(body).replaceAll(' ', ''));
+      for (const body of bodies) expect(text).to.include(formatValue(body).replaceAll(' ', ''));
     }
     expect(shown('consume jobs --auto-ack', [message(1, 5), message(2, 6)], 76)).to.have.length(4);
   });

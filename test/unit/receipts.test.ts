@@ -24,9 +24,9 @@ describe('Tab completion of message receipts', () => {
   });
 
   it('offers receipts for ack, nack, extend and reject', () => {
-    const receipts = ['s7.jobs.2.1', 's7.jobs.1.1'];
-    const names = { nodes: [], groups: [], locks: [], receipts };
+    const pendingReceipts = ['s7.jobs.2.1', 's7.jobs.1.1'];
+    const names = { nodes: [], groups: [], heldLocks: [], pendingReceipts };
     for (const line of ['ack ', 'nack s', 'extend ', 'reject '])
-      expect(complete(line, line.length, names).candidates.map(({ text }) => text)).to.deep.equal(receipts);
+      expect(complete(line, line.length, names).candidates.map(({ text }) => text)).to.deep.equal(pendingReceipts);
   });
 });

@@ -7,7 +7,7 @@ import { TimerHeap } from '../../protocol/alarms.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { parseConfig } from '../../tui/cluster/config.js';
-import { parse } from '../../tui/grammar/index.js';
+import { parseCommand } from '../../tui/grammar/index.js';
 import type { Survey } from '../../tui/session/survey.js';
 import { toleranceOf } from '../../tui/session/tolerance.js';
 import { verdictOf } from '../../tui/session/verdict.js';
@@ -204,7 +204,7 @@ describe('the command `replicas`', () => {
   const context = (answer: unknown) => contextOf(new FakeCluster({ 'shard.replicas': answer, status: statusBut() }));
 
   it('counts as a change only if a replication factor is given', () => {
-    expect([parse('replicas').effect, parse('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
+    expect([parseCommand('replicas').effect, parseCommand('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
   });
 
   it('returns the new and the previous factor, and warns about an even one', async () => {
@@ -214,7 +214,7 @@ describe('the command `replicas`', () => {
 
   it('rejects a replication factor outside 1 to 9', async () => {
     expect(await code(context(3), 'replicas 10')).to.equal('USAGE');
-    expect(() => parse('replicas 0')).to.throw('1 to 9,');
+    expect(() => parseCommand('replicas 0')).to.throw('1 to 9,');
   });
 
   it('names the required release if the nodes are too old', async () => {

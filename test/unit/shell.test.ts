@@ -1,7 +1,7 @@
 /** The command line of `concord`: options before and after a word, and words that reach the grammar as they were given. */
 import { expect } from 'chai';
 import { CommanderError } from 'commander';
-import { parse } from '../../tui/grammar/index.js';
+import { parseCommand } from '../../tui/grammar/index.js';
 import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/options.js';
 import { linesIn, runProgram } from '../../tui/shell/program.js';
 import { WITH_LOCK_DEFAULTS } from '../../tui/with-lock/options.js';
@@ -104,7 +104,7 @@ describe('concord command line', () => {
   it('passes values to the command parser unchanged', async () => {
     const value = async (...words: string[]) => {
       const { lines } = await concord('enqueue', ...words);
-      return (parse(lines[0] ?? '').arguments as { x: unknown }).x;
+      return (parseCommand(lines[0] ?? '').arguments as { x: unknown }).x;
     };
     expect(await value('-5')).to.equal(-5);
     expect(await value('-x')).to.equal('-x');

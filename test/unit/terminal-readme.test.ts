@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Command, Option } from 'commander';
 import { wrapParagraph } from '../../tui/grammar/columns.js';
-import { HABITS } from '../../tui/grammar/habits.js';
-import { parameterRows, showFlag, usage } from '../../tui/grammar/help.js';
-import { type CommandName, isShellOnly, type ShellOnlyName, TOPICS } from '../../tui/grammar/topics.js';
-import type { Word } from '../../tui/grammar/word.js';
-import { GLOBAL_FLAGS, type WordName, wordOf } from '../../tui/grammar/words.js';
+import { FOREIGN_COMMANDS } from '../../tui/grammar/habits.js';
+import { describeParameters, formatFlag, formatUsage } from '../../tui/grammar/help.js';
+import { HELP_TOPICS, isShellOnly, type ShellOnlyName, type SubcommandName } from '../../tui/grammar/topics.js';
+import type { CommandSpec } from '../../tui/grammar/word.js';
+import { type CommandName, GLOBAL_FLAGS, getCommandDefinition } from '../../tui/grammar/words.js';
 import { type Actions, createProgram } from '../../tui/shell/program.js';
 import { formatExamples, SHELL_EXAMPLES } from '../../tui/shell/shell-help.js';
 import type { Shown } from '../../tui/words/row.js';
@@ -77,8 +77,8 @@ const PIPE: Readonly<Record<Extract<Shown, string>, string>> = {
 };
 
 function page(program: Command): string {
-  const commandOf = (name: CommandName) => program.commands.find((one) => one.name() === name) as Command;
-  const topics = Object.entries(TOPICS);
+  const commandOf = (name: SubcommandName) => program.commands.find((one) => one.name() === name) as Command;
+  const topics = Object.entries(HELP_TOPICS);
   const blocks = [
     INTRODUCTION,
     table(
@@ -92,7 +92,7 @@ function page(program: Command): string {
     'Every command at the prompt accepts `--json` and `--timeout`. The entry of a command names the others that apply.',
     table(
       ['Flag', 'Description'],
-      GLOBAL_FLAGS.map((flag) => [`\`${showFlag(flag)}\``, flag.help]),
+      GLOBAL_FLAGS.map((flag) => [`\`${formatFlag(flag)}\``, flag.help]),
     ),
     OUTPUT,
     '## Redis and etcdctl equivalents',
@@ -101,7 +101,7 @@ function page(program: Command): string {
       ['Redis or etcdctl', 'Concord'],
       [
         ['`lock`', 'To take a lock, use `acquire <name>` or `concord with-lock <name> -- <program>`.'],
-        ...HABITS.map(({ names, advice }) => [names.map((name) => `\`${name}\``).join(', '), `${advice}.`]),
+        ...FOREIGN_COMMANDS.map(({ names, advice }) => [names.map((name) => `\`${name}\``).join(', '), `${advice}.`]),
       ],
     ),
     ...topics.flatMap(([title, names]) => [
@@ -113,26 +113,26 @@ function page(program: Command): string {
   return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
 }
 
-function promptEntry(name: WordName): string[] {
-  const word = wordOf(name);
+function promptEntry(name: CommandName): string[] {
+  const word = getCommandDefinition(name);
   const aliases = word.aliases?.map((alias) => `\`${alias}\``).join(', ');
-  const lines = word.text.split('\n').filter((line) => line !== '');
+  const lines = word.details.split('\n').filter((line) => line !== '');
   const isField = (line: string) => /^`[^` ]+`(, `[^` ]+`)*: /.test(line);
   const common = [
-    ...(word.values === undefined ? [] : ['`--raw`']),
-    ...(word.fenced ? ['`--fence`'] : []),
+    ...(word.rawValues === undefined ? [] : ['`--raw`']),
+    ...(word.supportsFence ? ['`--fence`'] : []),
     ...(effectsOf(word).includes('destroys') ? ['`--yes`'] : []),
   ];
   return [
     `### ${name}`,
     wrap(`${sentence(word.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
     code(word.examples.join('\n')),
-    wrap(`Usage: \`${usage(name)}\``),
+    wrap(`Usage: \`${formatUsage(name)}\``),
     ...lines.filter((line) => !isField(line)).map(wrap),
     bullets(lines.filter(isField)),
     table(
       ['Argument or flag', 'Description'],
-      parameterRows(word).map(([term, help]) => [`${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``, help]),
+      describeParameters(word).map(([term, help]) => [`${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``, help]),
     ),
     bullets([
       ...(common.length === 0 ? [] : [`**Common flags:** ${common.join(', ')}`]),
@@ -186,8 +186,8 @@ function optionRow({ flags, description }: Option): string[] {
   return [`\`${flags}\``, description];
 }
 
-function outputOf(name: WordName): string {
-  const { shown } = wordOf(name);
+function outputOf(name: CommandName): string {
+  const { shown } = getCommandDefinition(name);
   const escaped = 'On a terminal, control characters are escaped and the limit is 1 MB';
   if (name === 'help') return 'the help text';
   if (name === 'get') return `a record; with \`-\` as the destination, the bytes of the file. ${escaped}`;
@@ -197,19 +197,19 @@ function outputOf(name: WordName): string {
   return `${PIPE[shown]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
 }
 
-function effectsOf({ effect, arguments: wanted }: Word): (string | undefined)[] {
+function effectsOf({ effect, arguments: wanted }: CommandSpec): (string | undefined)[] {
   const choices = wanted.flatMap((one) => Object.values(one.choices ?? {}));
   return [effect, ...[...wanted, ...choices].map((one) => one.effect)];
 }
 
-function codesOf(name: WordName, word: Word): string {
+function codesOf(name: CommandName, word: CommandSpec): string {
   if (name === 'trace') return 'those of the traced command';
   if (name === 'save') return '0, 1, 2';
   const effects = effectsOf(word);
   const changes = effects.includes('changes') || effects.includes('destroys');
   const isLocal = word.effect === 'none' && !word.arguments.some(({ kind }) => kind === 'node' || kind === 'group');
   const codes = isLocal ? '0, 2' : changes ? '0, 1, 2, 3, 4' : '0, 1, 2, 3';
-  return word.unwell === undefined ? codes : `${codes}. The code is also 1 if ${word.unwell}`;
+  return word.failsIf === undefined ? codes : `${codes}. The code is also 1 if ${word.failsIf}`;
 }
 
 function shapesAsCode(returns: string): string {

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { complete, NO_NAMES } from '../../tui/grammar/complete.js';
-import { withYes } from '../../tui/grammar/confirm.js';
-import { signature } from '../../tui/grammar/help.js';
-import { parse } from '../../tui/grammar/parse.js';
+import { addYesFlag } from '../../tui/grammar/confirm.js';
+import { usageForLine } from '../../tui/grammar/help.js';
+import { parseCommand } from '../../tui/grammar/parse.js';
 import { renderJson } from '../../tui/plain/render.js';
 import { traceLines } from '../../tui/session/trace-lines.js';
 import { otlpOf } from '../../tui/words/otlp.js';
@@ -17,7 +17,7 @@ import { TRACED } from './traced.js';
 describe('`trace` command', () => {
   it('can precede any command, and accepts its own flags at any position', () => {
     for (const line of ['trace produce jobs {a: 1} @n2 --otlp t.json', 'trace --otlp=t.json produce jobs {a: 1} @n2']) {
-      const { word, arguments: args, node, ahead } = parse(line);
+      const { word, arguments: args, node, ahead } = parseCommand(line);
       expect({ word, args, node, ahead }, line).to.deep.equal({
         word: 'produce',
         args: { queue: 'jobs', body: { a: 1 } },
@@ -25,28 +25,28 @@ describe('`trace` command', () => {
         ahead: { word: 'trace', flags: { otlp: 't.json' } },
       });
     }
-    expect(parse('trace enqueue(5)').arguments).to.deep.equal({ x: 5 });
-    expect(parse('trace enqueue -- --otlp').arguments, 'a value').to.deep.equal({ x: '--otlp' });
+    expect(parseCommand('trace enqueue(5)').arguments).to.deep.equal({ x: 5 });
+    expect(parseCommand('trace enqueue -- --otlp').arguments, 'a value').to.deep.equal({ x: '--otlp' });
   });
 
   it('reports a syntax error at the correct character position', () => {
     const positions = ['trace', 'trace enqeue 5', 'trace enqueue 5 --fast', 'trace trace size'].map(
-      (line) => failureOf(() => parse(line)).details['position'],
+      (line) => failureOf(() => parseCommand(line)).details['position'],
     );
     expect(positions).to.deep.equal([5, 6, 16, 0]);
   });
 
   it('needs --yes if the traced command is destructive', () => {
-    const { effect } = parse('trace purge jobs');
+    const { effect } = parseCommand('trace purge jobs');
     expect(effect).to.equal('destroys');
-    expect(parse(withYes(parse('trace purge jobs'))).flags).to.deep.equal({ yes: true });
+    expect(parseCommand(addYesFlag(parseCommand('trace purge jobs'))).flags).to.deep.equal({ yes: true });
   });
 
   it('provides completion and signature help for the traced command', () => {
     const { from, candidates } = complete('trace enq', 9, NO_NAMES);
     expect([from, candidates[0]?.text]).to.deep.equal([6, 'enqueue']);
-    expect(signature('trace dequeue ')).to.equal(signature('dequeue'));
-    expect(signature('trace ')).to.include('trace command...');
+    expect(usageForLine('trace dequeue ')).to.equal(usageForLine('dequeue'));
+    expect(usageForLine('trace ')).to.include('trace command...');
   });
 
   it("returns the traced command's result together with its spans", async () => {

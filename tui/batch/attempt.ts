@@ -1,5 +1,5 @@
 /** One run of a command: tried until its expectation holds, or its time is over. */
-import { parse } from '../grammar/parse.js';
+import { parseCommand } from '../grammar/parse.js';
 import type { ParsedCommand } from '../grammar/words.js';
 import type { Context } from '../session/call.js';
 import { failed, run } from '../session/execute.js';
@@ -82,7 +82,7 @@ async function runOnce(
 ): Promise<{ reply: Reply; isWrite: boolean }> {
   let command: ParsedCommand;
   try {
-    command = parse(line);
+    command = parseCommand(line);
   } catch (error) {
     return { reply: failed(line, error, null), isWrite: false };
   }

@@ -1,7 +1,7 @@
 /** What a step expects of its reply, and what is different where the reply is not like that. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ErrorCode } from '../../protocol/errors.js';
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import { getReplyField, resultToJson } from './fields.js';
 import { fillText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
@@ -59,7 +59,8 @@ export function findDifference(expectation: Expectation | null, reply: Reply): R
   if (error !== undefined) {
     const codes: readonly string[] = typeof error === 'string' ? [error] : error;
     const expected = new Phrase(codes.map((code) => `error ${code}`).join(' or '));
-    if (reply.error === null) return { field: '', expected, actual: new Phrase(`success: ${write(reply.result)}`) };
+    if (reply.error === null)
+      return { field: '', expected, actual: new Phrase(`success: ${formatValue(reply.result)}`) };
     if (!codes.includes(reply.error.code)) return { field: '', expected, actual: describeError(reply) };
   } else if (reply.error !== null) {
     return { field: '', expected: describeExpectation(expectation), actual: describeError(reply) };
@@ -117,7 +118,7 @@ const PREDICATES: { readonly [O in (typeof OPERATORS)[number]]: (actual: unknown
   match: (actual, operand) =>
     actual !== undefined &&
     actual !== null &&
-    parsePattern(String(operand)).test(typeof actual === 'string' ? actual : write(actual)),
+    parsePattern(String(operand)).test(typeof actual === 'string' ? actual : formatValue(actual)),
   in: (actual, operand) => (operand as readonly unknown[]).some((item) => isEqual(actual, item)),
   above: (actual, operand) => isLessThan(coerceToNumber(operand), actual),
   below: (actual, operand) => isLessThan(actual, coerceToNumber(operand)),
@@ -141,8 +142,8 @@ function isLessThan(lower: unknown, upper: unknown): boolean {
 
 function describeCondition(name: (typeof OPERATORS)[number], operand: unknown): string {
   if (name === 'match') return `match ${operand}`;
-  if (name === 'in') return `one of ${(operand as readonly unknown[]).map(write).join(', ')}`;
-  return `${name} ${write(operand)}`;
+  if (name === 'in') return `one of ${(operand as readonly unknown[]).map(formatValue).join(', ')}`;
+  return `${name} ${formatValue(operand)}`;
 }
 
 /** What is expected, for a reply that failed. */

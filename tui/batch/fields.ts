@@ -1,5 +1,5 @@
 /** Fields of a reply by their path, as `--json` shows them: `result.id`, `result.s0.leader`, `error.details.leader`, `ms`. */
-import { nearest } from '../grammar/nearest.js';
+import { findClosestName } from '../grammar/nearest.js';
 import { toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 
@@ -10,7 +10,7 @@ const ROOT_KEYS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 
 export function findFieldPathError(path: string): string | null {
   const [root = '', ...rest] = path.split('.');
   if (ROOT_KEYS.includes(root) && rest.every((segment) => segment !== '')) return null;
-  const suggestion = nearest(root, ROOT_KEYS) ?? (path === '' ? 'result' : `result.${path}`);
+  const suggestion = findClosestName(root, ROOT_KEYS) ?? (path === '' ? 'result' : `result.${path}`);
   return `expected the path of a reply field, such as result.id, node or error.code; did you mean ${suggestion}?`;
 }
 

@@ -1,10 +1,10 @@
 /** A batch of plain text: one command a line, comments behind `#`; each is run as `concord < file` would. */
 import { basename, extname } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
-import { needsYes } from '../grammar/confirm.js';
-import { isBlank } from '../grammar/lex.js';
-import { parse } from '../grammar/parse.js';
-import type { WordName } from '../grammar/words.js';
+import { needsConfirmation } from '../grammar/confirm.js';
+import { isBlankLine } from '../grammar/lex.js';
+import { parseCommand } from '../grammar/parse.js';
+import type { CommandName } from '../grammar/words.js';
 import { type Batch, DEFAULT_DRILL_SETTINGS, type RunStep } from './batch.js';
 import { BATCH_LIMITS } from './limits.js';
 import type { BatchErrors } from './source.js';
@@ -17,7 +17,7 @@ export const DEFAULT_CLIENT_NAME = 'main';
 export function parsePlainBatch(text: string, file: string, errors: BatchErrors): Batch {
   const steps: RunStep[] = [];
   for (const [i, line] of text.split(/\r?\n/).entries()) {
-    if (isBlank(line)) continue;
+    if (isBlankLine(line)) continue;
     const location = { line: i + 1, column: line.search(/\S/) + 1 };
     const checked = checkCommand(line);
     if ('message' in checked)
@@ -53,10 +53,10 @@ export interface CommandProblem {
 }
 
 /** The word that a line runs, or what is wrong with it. */
-export function checkCommand(line: string): { readonly commandName: WordName } | CommandProblem {
+export function checkCommand(line: string): { readonly commandName: CommandName } | CommandProblem {
   try {
-    const command = parse(line);
-    if (!needsYes(command)) return { commandName: command.word };
+    const command = parseCommand(line);
+    if (!needsConfirmation(command)) return { commandName: command.word };
     return {
       code: 'CONFIRM',
       message: `this ${command.word} command is destructive: add --yes to confirm it`,

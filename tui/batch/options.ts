@@ -1,6 +1,6 @@
 /** The subcommand `concord run` and its options. */
 import { Command, InvalidArgumentError } from 'commander';
-import { valueNotes } from '../grammar/value.js';
+import { getValueWarnings } from '../grammar/value.js';
 import { addGlobalOptions } from '../options.js';
 import { standardError } from '../plain/standard-streams.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -48,7 +48,7 @@ function parseSetOption(
   if ((previous?.size ?? 0) >= BATCH_LIMITS.variables_max)
     throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
   const valueText = text.slice(separator + 1);
-  for (const note of valueNotes({ form: 'bare', text: valueText })) void standardError().line(note);
+  for (const note of getValueWarnings({ form: 'bare', text: valueText })) void standardError().line(note);
   return new Map(previous).set(name, parseValue(valueText));
 }
 

@@ -1,6 +1,6 @@
 /** Variables of a batch, and the quantities that are written with them. */
 
-import { waitOf } from '../grammar/value.js';
+import { parseWaitTime } from '../grammar/value.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
 import { fillText, MissingVariableError, parseTemplate } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
@@ -32,7 +32,7 @@ export class QuantityReader {
   /** Milliseconds. */
   readDuration_ms(raw: unknown, path: ValuePath): number {
     const value = this.#resolve(raw, path);
-    const ms = typeof value === 'string' ? waitOf(value) : undefined;
+    const ms = typeof value === 'string' ? parseWaitTime(value) : undefined;
     if (ms !== undefined) return ms;
     if (value !== undefined)
       this.#errors.add(

@@ -6,7 +6,7 @@ import type * as z from 'zod';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/text.js';
-import { isBlank } from '../grammar/lex.js';
+import { isBlankLine } from '../grammar/lex.js';
 import { findPasteArtifact, findVersionMismatch, findYamlErrors, type YamlProblem } from '../yaml-mistakes.js';
 import type { Batch } from './batch.js';
 import { compileBatch } from './compile.js';
@@ -44,7 +44,7 @@ export function parseBatch(text: string, file: string, { set }: BatchReadOptions
 
 /** No command begins so: it is a batch that Windows calls b.yaml.txt, and shows without its last ending. */
 function isStructuredText(text: string): boolean {
-  return /^\s*(?:version\s*:|---\s*$|\{)/.test(text.split('\n').find((line) => !isBlank(line)) ?? '');
+  return /^\s*(?:version\s*:|---\s*$|\{)/.test(text.split('\n').find((line) => !isBlankLine(line)) ?? '');
 }
 
 function readText(file: string): string {

@@ -1,7 +1,7 @@
 /** What a batch tells people: a line for each step, a difference where one missed, a summary. */
 
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { escapeHidden, write } from '../grammar/write.js';
+import { escapeHidden, formatValue } from '../grammar/write.js';
 import { renderText } from '../plain/render.js';
 import type { Reply } from '../session/reply.js';
 import { isOnlyCopy } from '../session/sentences.js';
@@ -121,7 +121,7 @@ function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: 
 
 /** What a command took out of a queue; null for every other reply. Such a text is never cut: the queue no longer has the value. */
 function formatRemovedValue({ parsed, ok, found, result }: Reply): string | null {
-  return ok && found !== false && parsed !== undefined && isOnlyCopy(parsed) ? write(result) : null;
+  return ok && found !== false && parsed !== undefined && isOnlyCopy(parsed) ? formatValue(result) : null;
 }
 
 /** The answer to a step that held, on one line; '' when it needs more. */

@@ -1,7 +1,7 @@
 /** The shape of a batch file, as zod checks it. What the parts mean together is checked by `compile.ts`. */
 import * as z from 'zod';
 import { CODES, isErrorCode } from '../../protocol/errors.js';
-import { nearest } from '../grammar/nearest.js';
+import { findClosestName } from '../grammar/nearest.js';
 import { isPattern, parsePattern } from './expectation.js';
 import { findFieldPathError } from './fields.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -148,7 +148,9 @@ const step: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
   const [kind] = kinds;
   if (kind !== undefined && kinds.length === 1) return parseNested(kind[1] as z.ZodType<RawStep>, input, context);
   const looksUnquoted = keys.some((key) => key.includes('(') || key.includes('{'));
-  const suggestion = keys.map((key) => nearest(key, Object.keys(STEP_SCHEMAS))).find((name) => name !== undefined);
+  const suggestion = keys
+    .map((key) => findClosestName(key, Object.keys(STEP_SCHEMAS)))
+    .find((name) => name !== undefined);
   const rule =
     kinds.length > 1
       ? `a step can have only one of the keys ${kinds.map(([name]) => name).join(' and ')}`

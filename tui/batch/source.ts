@@ -1,7 +1,7 @@
 /** The text of a batch: where in it things stand, and the mistakes found in it. */
 import { type Document, isMap, isScalar, isSeq, type LineCounter, type Node } from 'yaml';
 import { ConcordError } from '../../protocol/errors.js';
-import { nearest } from '../grammar/nearest.js';
+import { findClosestName } from '../grammar/nearest.js';
 import { BATCH_LIMITS } from './limits.js';
 
 /** A place in a file, both counted from 1. */
@@ -113,6 +113,6 @@ export class BatchSource {
 
 /** The suffix of an error message that suggests the nearest of `names`, or '' if none is near. */
 export function didYouMean(typed: string, names: readonly string[], format = (name: string) => name): string {
-  const suggestion = nearest(typed, names);
+  const suggestion = findClosestName(typed, names);
   return suggestion === undefined ? '' : `; did you mean ${format(suggestion)}?`;
 }

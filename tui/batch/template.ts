@@ -2,7 +2,7 @@
 import { tryOr } from '../control-flow.js';
 import { lex } from '../grammar/lex.js';
 import { readValue } from '../grammar/value.js';
-import { toJson, write } from '../grammar/write.js';
+import { formatValue, toJson } from '../grammar/write.js';
 
 /** A text in its parts. */
 export interface Template {
@@ -137,9 +137,9 @@ export function fillText(
 
 /** The value that `text` is when it is typed at the prompt: JSON, `hex:00ff`, or the text itself. @throws ConcordError */
 export function parseTypedValue(text: string): unknown {
-  const { inside, problem } = lex(`- ${text}`);
-  const [token] = inside;
-  if (problem !== null || inside.length !== 1 || token?.text !== text) return text;
+  const { argumentTokens, error } = lex(`- ${text}`);
+  const [token] = argumentTokens;
+  if (error !== null || argumentTokens.length !== 1 || token?.text !== text) return text;
   return readValue(token, { name: 'value', kind: 'value', help: '' });
 }
 
@@ -150,7 +150,7 @@ function requireVariable(name: string, lookup: VariableLookup): unknown {
 }
 
 function asText(value: unknown): string {
-  return typeof value === 'string' ? value : write(value);
+  return typeof value === 'string' ? value : formatValue(value);
 }
 
 /** Where in a command line one stands: inside a quoted text, or inside brackets. */
@@ -178,7 +178,7 @@ function isTokenBoundary(character: string | undefined): boolean {
 function encodeVariable(value: unknown, { quoted, depth }: NestingScanner, isAlone: boolean): string {
   if (quoted) return JSON.stringify(asText(value)).slice(1, -1);
   if (depth > 0 && isAlone) return JSON.stringify(toJson(value));
-  return typeof value === 'string' && (!isAlone || canOmitQuotes(value)) ? value : write(value);
+  return typeof value === 'string' && (!isAlone || canOmitQuotes(value)) ? value : formatValue(value);
 }
 
 /** True when `text` typed as it is, in either form of a command, is this text again. */

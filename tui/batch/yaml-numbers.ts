@@ -1,7 +1,7 @@
 /** Numbers in a batch that is YAML. Where a value stands they are what they would be at the prompt: YAML takes the hash 72225e2 and the code 0150 for numbers. */
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
-import { isWhole, valueNumber } from '../grammar/number.js';
-import { valueNotes } from '../grammar/value.js';
+import { isLossless, parseBareNumber } from '../grammar/number.js';
+import { getValueWarnings } from '../grammar/value.js';
 import type { SourceMessage } from '../yaml-mistakes.js';
 
 /** What stands behind these is a value, whatever it is. */
@@ -21,11 +21,11 @@ export function normalizeNumbers(
       const offset = range?.[0] ?? 0;
       const keys = pathToKeys(path);
       if (!isJson && isValuePath(keys)) {
-        if (valueNumber(source) === undefined) scalar.value = source;
+        if (parseBareNumber(source) === undefined) scalar.value = source;
         // What is expected is compared, and comes back nowhere.
         else if (keys[0] === 'vars')
-          for (const message of valueNotes({ form: 'bare', text: source })) notes.push({ offset, message });
-      } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isWhole(source, value)) {
+          for (const message of getValueWarnings({ form: 'bare', text: source })) notes.push({ offset, message });
+      } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isLossless(source, value)) {
         errors.push({
           offset,
           message: `the number ${source} would be rounded to ${value}: put it in quotes to use it as a string`,
@@ -47,6 +47,6 @@ function isValuePath(keys: readonly string[]): boolean {
 
 /** A text that was a number in the file, where a number is wanted: `repeat: ${jobs}` with the variable 1e3. Anything else as it is. */
 export function coerceToNumber(value: unknown): unknown {
-  const looksNumeric = typeof value === 'string' && /^[-+]?\.?\d/.test(value) && valueNumber(value) === undefined;
+  const looksNumeric = typeof value === 'string' && /^[-+]?\.?\d/.test(value) && parseBareNumber(value) === undefined;
   return looksNumeric && !Number.isNaN(Number(value)) ? Number(value) : value;
 }

@@ -3,7 +3,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
-import { durationOf } from '../grammar/value.js';
+import { parseDuration } from '../grammar/value.js';
 import { addGlobalOptions, type GlobalOptions } from '../options.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './loads.js';
 
@@ -239,7 +239,7 @@ function parseDepths(text: string): number[] {
 }
 
 function parseSlowDisk(text: string): number {
-  const ms = durationOf(text);
+  const ms = parseDuration(text);
   if (ms !== undefined && ms > 0 && ms <= SLOW_DISK_MS_MAX) return ms;
   throw new InvalidArgumentError(`Expected a duration from 1ms to ${SLOW_DISK_MS_MAX}ms.`);
 }

@@ -1,14 +1,14 @@
 /** Commands of Redis and etcdctl whose Concord equivalent needs more explanation than its name. */
-import type { WordName } from './words.js';
+import type { CommandName } from './words.js';
 
-export interface Habit {
+export interface ForeignCommand {
   readonly names: readonly string[];
   /** The closest command that can be typed at the prompt, if there is one. */
-  readonly command?: WordName;
+  readonly command?: CommandName;
   readonly advice: string;
 }
 
-export const HABITS: readonly Habit[] = [
+export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
   // Lower-case `put` and `get` are commands, so these two names match only spellings such as GET.
   {
     names: ['set', 'put', 'mset', 'hset', 'getset'],

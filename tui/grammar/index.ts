@@ -1,9 +1,9 @@
 /** The grammar: a line into a command, ways to go on, signatures, help. Pure. */
-export { type Candidate, type Completion, complete, type Names, NO_NAMES } from './complete.js';
-export { help, signature, usage } from './help.js';
-export { isBlank } from './lex.js';
+export { type Completion, type CompletionCandidate, type CompletionNames, complete, NO_NAMES } from './complete.js';
+export { formatUsage, help, usageForLine } from './help.js';
+export { isBlankLine } from './lex.js';
 export { LINE_BYTES_MAX } from './limits.js';
-export { commandIn, lineOf, parse } from './parse.js';
-export type { Effect } from './word.js';
-export type { CommandOf, ParsedCommand, WordName } from './words.js';
-export { toJson, write } from './write.js';
+export { joinShellArguments, parseCommand, tryParseCommand } from './parse.js';
+export type { CommandEffect } from './word.js';
+export type { CommandName, ParsedCommand, ParsedCommandOf } from './words.js';
+export { formatValue, toJson } from './write.js';

@@ -1,16 +1,16 @@
 /** JSON as it is typed: the values of JSON, with object keys that need no quotes. */
 import { LIMITS } from '../../protocol/limits.js';
-import { isWhole, numberIn } from './number.js';
-import { quoteShort, usageError } from './usage.js';
+import { isLossless, parseJsonNumber } from './number.js';
+import { quoteTruncated, usageError } from './usage.js';
 
 /** A value and the position after it. */
-export interface Read {
+export interface JsonReadResult {
   readonly value: unknown;
   readonly end: number;
 }
 
 const SPACE = /\s*/y;
-const NAME = /[^\s"',:{}[\]]+/y;
+const BARE_TOKEN = /[^\s"',:{}[\]]+/y;
 const LITERALS = new Map<string, unknown>([
   ['null', null],
   ['true', true],
@@ -18,21 +18,21 @@ const LITERALS = new Map<string, unknown>([
 ]);
 
 /** Reads the value that starts at `at`: an object, array, string, number, true, false or null. @throws ConcordError USAGE */
-export function readJson(line: string, at: number, depth = 0): Read {
+export function readJson(line: string, at: number, depth = 0): JsonReadResult {
   switch (line[at]) {
     case '"':
       return readString(line, at);
     case '{':
-      return readObject(line, at, deeper(depth, at));
+      return readObject(line, at, incrementDepth(depth, at));
     case '[':
-      return readArray(line, at, deeper(depth, at));
+      return readArray(line, at, incrementDepth(depth, at));
     default:
-      return readPlain(line, at);
+      return readScalar(line, at);
   }
 }
 
 /** Reads the string whose opening quote is at `at`. @throws ConcordError USAGE */
-export function readString(line: string, at: number): Read {
+export function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
   while (line[end] !== '"') {
     if (end >= line.length) throw usageError('missing closing quote', at);
@@ -51,37 +51,37 @@ export function readLiteral(text: string): unknown {
   return LITERALS.get(text);
 }
 
-function readObject(line: string, at: number, depth: number): Read {
+function readObject(line: string, at: number, depth: number): JsonReadResult {
   const value: Record<string, unknown> = {};
   const end = readItems(line, at, '}', (start) => {
     const key = readKey(line, start);
     const colon = skipSpace(line, key.end);
-    if (line[colon] !== ':') throw unexpected(line, colon, at, '":"');
-    const inside = readJson(line, skipSpace(line, colon + 1), depth);
-    value[key.name] = inside.value;
-    return inside.end;
+    if (line[colon] !== ':') throw unexpectedCharError(line, colon, at, '":"');
+    const element = readJson(line, skipSpace(line, colon + 1), depth);
+    value[key.name] = element.value;
+    return element.end;
   });
   return { value, end };
 }
 
-function readArray(line: string, at: number, depth: number): Read {
+function readArray(line: string, at: number, depth: number): JsonReadResult {
   const value: unknown[] = [];
   const end = readItems(line, at, ']', (start) => {
-    const inside = readJson(line, start, depth);
-    value.push(inside.value);
-    return inside.end;
+    const element = readJson(line, start, depth);
+    value.push(element.value);
+    return element.end;
   });
   return { value, end };
 }
 
 /** Reads items between commas up to `close`, each by `item`, which returns where it ended. Returns the position after `close`. */
-function readItems(line: string, open: number, close: string, item: (start: number) => number): number {
+function readItems(line: string, open: number, close: string, readItem: (start: number) => number): number {
   let at = skipSpace(line, open + 1);
   if (line[at] === close) return at + 1;
   for (;;) {
-    at = skipSpace(line, item(at));
+    at = skipSpace(line, readItem(at));
     if (line[at] === close) return at + 1;
-    if (line[at] !== ',') throw unexpected(line, at, open, `"," or "${close}"`);
+    if (line[at] !== ',') throw unexpectedCharError(line, at, open, `"," or "${close}"`);
     at = skipSpace(line, at + 1);
   }
 }
@@ -94,7 +94,7 @@ function readKey(line: string, at: number): { name: string; end: number } {
     name = String(quoted.value);
     end = quoted.end;
   } else {
-    name = match(NAME, line, at);
+    name = matchAt(BARE_TOKEN, line, at);
     end = at + name.length;
     if (name === '') throw usageError('expected an object key', at);
   }
@@ -103,42 +103,42 @@ function readKey(line: string, at: number): { name: string; end: number } {
 }
 
 /** A number, true, false or null inside brackets. */
-function readPlain(line: string, at: number): Read {
-  const text = match(NAME, line, at);
+function readScalar(line: string, at: number): JsonReadResult {
+  const text = matchAt(BARE_TOKEN, line, at);
   const end = at + text.length;
-  const number = numberIn(text);
-  if (number !== undefined) return { value: unrounded(text, number, at), end };
+  const number = parseJsonNumber(text);
+  if (number !== undefined) return { value: requireExactNumber(text, number, at), end };
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
   if (text === '') throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
-  throw usageError(`a string inside brackets must be quoted: write ${quoteShort(text)} with its quotes`, at);
+  throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
 }
 
 /** @throws ConcordError USAGE */
-function unrounded(text: string, number: number, at: number): number {
+function requireExactNumber(text: string, number: number, at: number): number {
   if (!Number.isFinite(number)) throw usageError('this number is too large: quote it to store it as a string', at);
   // Of a fraction the last digits are not meant: programs write more of them than there are.
-  if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isWhole(text, number))
-    throw usageError(`${quoteShort(text)} would be rounded to ${number}: quote it to store it as a string`, at);
+  if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isLossless(text, number))
+    throw usageError(`${quoteTruncated(text)} would be rounded to ${number}: quote it to store it as a string`, at);
   return number;
 }
 
-function unexpected(line: string, at: number, open: number, wanted: string): Error {
+function unexpectedCharError(line: string, at: number, open: number, expected: string): Error {
   if (at >= line.length) return usageError('missing closing bracket', open);
-  return usageError(`expected ${wanted}`, at);
+  return usageError(`expected ${expected}`, at);
 }
 
-function deeper(depth: number, at: number): number {
+function incrementDepth(depth: number, at: number): number {
   if (depth === LIMITS.depth_max)
     throw usageError(`brackets are nested too deeply (maximum: ${LIMITS.depth_max} levels)`, at);
   return depth + 1;
 }
 
 function skipSpace(line: string, at: number): number {
-  return at + match(SPACE, line, at).length;
+  return at + matchAt(SPACE, line, at).length;
 }
 
-function match(pattern: RegExp, line: string, at: number): string {
+function matchAt(pattern: RegExp, line: string, at: number): string {
   pattern.lastIndex = at;
   return pattern.exec(line)?.[0] ?? '';
 }

@@ -19,68 +19,75 @@ export interface Token {
 }
 
 /** A line as far as it could be read. */
-export interface Lexed {
+export interface LexedLine {
   /** The first token, or null on an empty line. */
-  readonly word: Token | null;
+  readonly nameToken: Token | null;
   /** True for `word(...)`. */
-  readonly call: boolean;
+  readonly isCall: boolean;
   /** What stands inside the parentheses; in the plain form everything after the word. */
-  readonly inside: readonly Token[];
+  readonly argumentTokens: readonly Token[];
   /** What stands after the parentheses. */
-  readonly after: readonly Token[];
+  readonly trailingTokens: readonly Token[];
   /** Where in a call the line stands: `closed` after its parenthesis; always `closed` in the plain form. */
   readonly state: 'closed' | 'item' | 'comma';
   /** What is wrong, or null. */
-  readonly problem: ConcordError | null;
+  readonly error: ConcordError | null;
 }
 
 /** True for a line that asks for nothing: empty, or a comment, which starts with `#`. */
-export function isBlank(line: string): boolean {
+export function isBlankLine(line: string): boolean {
   return /^\s*(?:#|$)/.test(line);
 }
 
 /** Reads a line into tokens. */
-export function lex(line: string): Lexed {
-  const out: Draft = { word: null, call: false, inside: [], after: [], state: 'closed', problem: null };
+export function lex(line: string): LexedLine {
+  const result: MutableLexedLine = {
+    nameToken: null,
+    isCall: false,
+    argumentTokens: [],
+    trailingTokens: [],
+    state: 'closed',
+    error: null,
+  };
   try {
-    fill(line, out);
+    scanLine(line, result);
   } catch (error) {
     if (!(error instanceof ConcordError)) throw error;
-    out.problem = error;
+    result.error = error;
   }
-  return out;
+  return result;
 }
 
 /** A `Lexed` while it is being filled. */
-interface Draft {
-  word: Token | null;
-  call: boolean;
-  inside: Token[];
-  after: Token[];
-  state: Lexed['state'];
-  problem: ConcordError | null;
+interface MutableLexedLine {
+  nameToken: Token | null;
+  isCall: boolean;
+  argumentTokens: Token[];
+  trailingTokens: Token[];
+  state: LexedLine['state'];
+  error: ConcordError | null;
 }
 
 const SPACE = /\s*/y;
-const WORD = /[^\s(]+/y;
-const PLAIN = /\S+/y;
-const IN_CALL = /[^\s,()]+/y;
+const COMMAND_NAME = /[^\s(]+/y;
+const PLAIN_TOKEN = /\S+/y;
+const CALL_TOKEN = /[^\s,()]+/y;
 
-function fill(line: string, out: Draft): void {
+function scanLine(line: string, result: MutableLexedLine): void {
   let at = skipSpace(line, 0);
   if (at === line.length) return;
-  out.word = bare(WORD, line, at);
-  if (out.word === null) throw usageError('expected a command name', at);
-  at = out.word.end;
+  result.nameToken = readBareToken(COMMAND_NAME, line, at);
+  if (result.nameToken === null) throw usageError('expected a command name', at);
+  at = result.nameToken.end;
   if (line[at] === '(') {
-    out.call = true;
-    at = fillCall(line, at, out);
+    result.isCall = true;
+    at = scanCallArguments(line, at, result);
     if (at < line.length && !/\s/.test(line[at] ?? ''))
       throw usageError('expected a space after the closing parenthesis', at);
   }
-  const rest = out.call ? out.after : out.inside;
+  const rest = result.isCall ? result.trailingTokens : result.argumentTokens;
   for (at = skipSpace(line, at); at < line.length; at = skipSpace(line, at)) {
-    const token = readToken(line, at, PLAIN);
+    const token = readToken(line, at, PLAIN_TOKEN);
     if (token === null) throw usageError('expected a value', at);
     rest.push(token);
     at = token.end;
@@ -88,28 +95,28 @@ function fill(line: string, out: Draft): void {
 }
 
 /** Reads from the opening parenthesis and returns the position after the closing one. */
-function fillCall(line: string, open: number, out: Draft): number {
-  out.state = 'item';
+function scanCallArguments(line: string, open: number, result: MutableLexedLine): number {
+  result.state = 'item';
   let at = skipSpace(line, open + 1);
   if (line[at] === ')') {
-    out.state = 'closed';
+    result.state = 'closed';
     return at + 1;
   }
   for (;;) {
     if (at >= line.length) throw usageError('missing closing parenthesis', open);
-    const token = readToken(line, at, IN_CALL);
+    const token = readToken(line, at, CALL_TOKEN);
     if (token === null) throw usageError('expected a value', at);
-    out.inside.push(token);
-    out.state = 'comma';
+    result.argumentTokens.push(token);
+    result.state = 'comma';
     at = skipSpace(line, token.end);
     if (at >= line.length) throw usageError('missing closing parenthesis', open);
     if (line[at] === ')') {
-      out.state = 'closed';
+      result.state = 'closed';
       return at + 1;
     }
     if (line[at] !== ',')
       throw usageError('expected "," or ")"; quote a string that contains spaces or parentheses', at);
-    out.state = 'item';
+    result.state = 'item';
     at = skipSpace(line, at + 1);
   }
 }
@@ -117,13 +124,14 @@ function fillCall(line: string, open: number, out: Draft): number {
 /** The token at `at`; null when there is none. */
 function readToken(line: string, at: number, pattern: RegExp): Token | null {
   const first = line[at];
-  if (first !== '"' && first !== '{' && first !== '[') return bare(pattern, line, at);
+  if (first !== '"' && first !== '{' && first !== '[') return readBareToken(pattern, line, at);
   const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
-  if (bare(pattern, line, end) !== null) throw usageError('expected a space after the closing quote or bracket', end);
+  if (readBareToken(pattern, line, end) !== null)
+    throw usageError('expected a space after the closing quote or bracket', end);
   return { text: line.slice(at, end), start: at, end, form: first === '"' ? 'string' : 'brackets', value };
 }
 
-function bare(pattern: RegExp, line: string, at: number): Token | null {
+function readBareToken(pattern: RegExp, line: string, at: number): Token | null {
   pattern.lastIndex = at;
   const text = pattern.exec(line)?.[0];
   return text === undefined ? null : { text, start: at, end: at + text.length, form: 'bare' };

@@ -18,4 +18,4 @@ export const WAIT_MS_MAX = 2 ** 31 - 1;
 export const LINE_BYTES_MAX = 1 << 20;
 
 /** Most permits that a semaphore can have. */
-export const PERMITS_MAX = 2 ** 32 - 1;
+export const SEMAPHORE_PERMITS_MAX = 2 ** 32 - 1;

@@ -3,19 +3,19 @@ import type { LockMode } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import type { Token } from './lex.js';
-import { quoteShort, usageError } from './usage.js';
+import { quoteTruncated, usageError } from './usage.js';
 
 const LOCKS_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
 
 /** The modes of a lock, each with a few words about it. */
-export const MODES: Readonly<Record<LockMode, string>> = {
+export const LOCK_MODE_HELP: Readonly<Record<LockMode, string>> = {
   x: 'exclusive: allows no other holder',
   u: 'update: allows shared holders, and can be converted to x',
   s: 'shared: allows other shared holders and one update holder',
 };
 
 /** The names in all of `tokens`. @throws ConcordError USAGE at what is wrong */
-export function readLocks(tokens: readonly Token[]): readonly string[] {
+export function readLockNames(tokens: readonly Token[]): readonly string[] {
   const names: string[] = [];
   for (const { text, start, form, value } of tokens) {
     const name = form === 'string' ? String(value) : text;
@@ -30,19 +30,19 @@ export function readLocks(tokens: readonly Token[]): readonly string[] {
 }
 
 /** The mode in a token. @throws ConcordError USAGE at the token */
-export function readMode(token: Token): LockMode {
-  return modeOf(token.form === 'bare' ? token.text : '', token);
+export function readLockMode(token: Token): LockMode {
+  return parseLockMode(token.form === 'bare' ? token.text : '', token);
 }
 
 /** The modes in a token, with commas between them. @throws ConcordError USAGE at the token */
-export function readModes(token: Token): readonly LockMode[] {
-  if (token.form !== 'bare') return [modeOf('', token)];
-  return token.text.split(',').map((one) => modeOf(one, token));
+export function readLockModes(token: Token): readonly LockMode[] {
+  if (token.form !== 'bare') return [parseLockMode('', token)];
+  return token.text.split(',').map((item) => parseLockMode(item, token));
 }
 
-function modeOf(text: string, token: Token): LockMode {
-  const modes = Object.keys(MODES) as LockMode[];
-  const mode = modes.find((one) => one === text);
+function parseLockMode(text: string, token: Token): LockMode {
+  const modes = Object.keys(LOCK_MODE_HELP) as LockMode[];
+  const mode = modes.find((item) => item === text);
   if (mode !== undefined) return mode;
-  throw usageError(`the lock mode must be s, u or x, got ${quoteShort(token.text)}`, token.start);
+  throw usageError(`the lock mode must be s, u or x, got ${quoteTruncated(token.text)}`, token.start);
 }

@@ -1,136 +1,156 @@
 /** A line into a command: word, arguments, flags, node. */
 
-import { isAhead, lineBehind, without } from './ahead.js';
-import { usage } from './help.js';
-import { isBlank, type Lexed, lex, type Token } from './lex.js';
+import { blankPrefixCommand, blankTokens, isPrefixCommand } from './ahead.js';
+import { formatUsage } from './help.js';
+import { isBlankLine, type LexedLine, lex, type Token } from './lex.js';
 import { LINE_BYTES_MAX } from './limits.js';
-import { readLocks } from './locks.js';
-import { unknownCommand } from './meant.js';
-import { nearest } from './nearest.js';
-import { readSides } from './sides.js';
+import { readLockNames } from './locks.js';
+import { explainUnknownCommand } from './meant.js';
+import { findClosestName } from './nearest.js';
+import { readPartitionSides } from './sides.js';
 import { usageError } from './usage.js';
-import { readMessage, readValue, TYPOGRAPHIC, valueNotes } from './value.js';
-import { type Argument, type Effect, isRest, type Kind, tokensOf, type Word } from './word.js';
-import { flagsOf, type ParsedCommand, type WordName, wordName, wordOf } from './words.js';
+import { getValueWarnings, readMessage, readValue, TYPOGRAPHIC_QUOTE } from './value.js';
+import {
+  type ArgumentKind,
+  type ArgumentSpec,
+  type CommandEffect,
+  type CommandSpec,
+  countValueTokens,
+  isVariadic,
+} from './word.js';
+import {
+  type CommandName,
+  getCommandDefinition,
+  getSupportedFlags,
+  type ParsedCommand,
+  resolveCommandName,
+} from './words.js';
 
 /**
  * The command that `line` asks for.
  * @throws ConcordError UNKNOWN_WORD, or USAGE; `details.position` is the character that is wrong, `details.suggestion` what was
  * perhaps meant, `details.usage` how the word is used
  */
-export function parse(line: string): ParsedCommand {
+export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
     throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes)`, 0);
   const lexed = lex(line);
-  if (isBlank(line) || lexed.word === null) throw lexed.problem ?? usageError('the line contains no command', 0);
-  const name = wordName(lexed.word.text);
-  if (name === undefined) throw unknownCommand(lexed.word.text, lexed.word.start);
-  if (lexed.problem !== null) throw lexed.problem;
-  const word = wordOf(name);
-  if (isAhead(word)) return parseBehind(name, word, lexed, line);
-  const parts = divide(lexed, word, usage(name));
-  const args = readArguments(parts, word, usage(name), line.length);
+  if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
+  const name = resolveCommandName(lexed.nameToken.text);
+  if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start);
+  if (lexed.error !== null) throw lexed.error;
+  const spec = getCommandDefinition(name);
+  if (isPrefixCommand(spec)) return parsePrefixed(name, spec, lexed, line);
+  const parts = classifyTokens(lexed, spec, formatUsage(name));
+  const args = readArguments(parts, spec, formatUsage(name), line.length);
   const command = {
     word: name,
     line,
     arguments: args,
     flags: parts.flags,
     node: parts.node,
-    notes: parts.bodies.flatMap(valueNotes),
-    effect: worst(word, args),
+    notes: parts.dataTokens.flatMap(getValueWarnings),
+    effect: getWorstEffect(spec, args),
   };
   // The table's types say what the kinds in it read: readValue keeps that promise.
   return command as unknown as ParsedCommand;
 }
 
 /** The command behind `name`, which has flags of its own: these may stand anywhere. */
-function parseBehind(name: WordName, word: Word, lexed: Lexed, line: string): ParsedCommand {
-  const use = usage(name);
+function parsePrefixed(name: CommandName, spec: CommandSpec, lexed: LexedLine, line: string): ParsedCommand {
+  const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
-  let rest = lineBehind(line, lexed);
-  const tokens = lexed.inside;
-  for (let i = 0; i < tokens.length && !isEnd(tokens[i]); i++) {
+  let rest = blankPrefixCommand(line, lexed);
+  const tokens = lexed.argumentTokens;
+  for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
     const token = tokens[i] as Token;
-    if (!isFlag(token) || !word.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
-    i += readFlag(token, tokens.slice(i + 1), word, flags, []);
-    rest = without(rest, token, tokens[i]);
+    if (!isFlag(token) || !spec.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
+    i += readFlag(token, tokens.slice(i + 1), spec, flags, []);
+    rest = blankTokens(rest, token, tokens[i]);
   }
-  if (isBlank(rest)) throw usageError(`missing the command to run; usage: ${use}`, line.length, { usage: use });
-  const command = parse(rest);
-  if (command.ahead !== undefined) throw usageError(`${name} cannot be nested; usage: ${use}`, 0, { usage: use });
+  if (isBlankLine(rest))
+    throw usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine });
+  const command = parseCommand(rest);
+  if (command.ahead !== undefined)
+    throw usageError(`${name} cannot be nested; usage: ${usageLine}`, 0, { usage: usageLine });
   return { ...command, line, ahead: { word: name, flags } };
 }
 
 /** Nothing behind it is a flag. */
-function isEnd(token: Token | undefined): boolean {
+function isEndOfFlags(token: Token | undefined): boolean {
   return token?.form === 'bare' && token.text === '--';
 }
 
 /** A shell's arguments as one line: each stays one token. */
-export function lineOf(words: readonly string[]): string {
-  return words.map((word, i) => (i === 0 || isShellToken(word) ? word : JSON.stringify(word))).join(' ');
+export function joinShellArguments(args: readonly string[]): string {
+  return args.map((arg, i) => (i === 0 || isSingleToken(arg) ? arg : JSON.stringify(arg))).join(' ');
 }
 
 /** True when `word` is one token by itself, so that it can stand in a line as it is. */
-function isShellToken(word: string): boolean {
-  const { inside, problem } = lex(`- ${word}`);
-  return problem === null && inside.length === 1 && inside[0]?.text === word;
+function isSingleToken(arg: string): boolean {
+  const { argumentTokens, error } = lex(`- ${arg}`);
+  return error === null && argumentTokens.length === 1 && argumentTokens[0]?.text === arg;
 }
 
 /** The tokens of a command by their part in it. */
-interface Parts {
-  readonly values: readonly Token[];
+interface ClassifiedTokens {
+  readonly positionals: readonly Token[];
   readonly flags: Readonly<Record<string, unknown>>;
   readonly node: string | null;
   /** The tokens that are any value: what is stored or sent. */
-  readonly bodies: Token[];
+  readonly dataTokens: Token[];
 }
 
 /** Tells values, flags and the node apart. */
-function divide(lexed: Lexed, word: Word, use: string): Parts {
-  const misplaced = lexed.call ? lexed.inside.find(isFlag) : undefined;
+function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string): ClassifiedTokens {
+  const misplaced = lexed.isCall ? lexed.argumentTokens.find(isFlag) : undefined;
   if (misplaced !== undefined)
-    throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: use });
-  const tokens = lexed.call ? lexed.after : lexed.inside;
-  const dashes = lexed.call ? -1 : tokens.findIndex((token) => token.form === 'bare' && token.text === '--');
-  const open = dashes === -1 ? tokens : tokens.slice(0, dashes);
-  const values: Token[] = [];
+    throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: usageLine });
+  const tokens = lexed.isCall ? lexed.trailingTokens : lexed.argumentTokens;
+  const dashesIndex = lexed.isCall ? -1 : tokens.findIndex((token) => token.form === 'bare' && token.text === '--');
+  const beforeDashes = dashesIndex === -1 ? tokens : tokens.slice(0, dashesIndex);
+  const positionals: Token[] = [];
   const flags: Record<string, unknown> = {};
-  const bodies: Token[] = [];
-  for (let i = 0; i < open.length; i++) {
-    const token = open[i] as Token;
-    if (isFlag(token)) i += readFlag(token, open.slice(i + 1), word, flags, bodies);
-    else values.push(token);
+  const dataTokens: Token[] = [];
+  for (let i = 0; i < beforeDashes.length; i++) {
+    const token = beforeDashes[i] as Token;
+    if (isFlag(token)) i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, dataTokens);
+    else positionals.push(token);
   }
-  const last = dashes === -1 ? values.at(-1) : undefined;
+  const last = dashesIndex === -1 ? positionals.at(-1) : undefined;
   const isNode =
     last?.form === 'bare' &&
-    NODE.test(last.text) &&
+    NODE_TOKEN.test(last.text) &&
     // Flags may stand behind it, unless it is a value that the word cannot do without.
-    (lexed.call || last === tokens.at(-1) || values.length > needed(word, flags));
+    (lexed.isCall || last === tokens.at(-1) || positionals.length > countRequiredArguments(spec, flags));
   const node = isNode ? last.text.slice(1) : null;
-  if (isNode) values.pop();
-  const [extra] = lexed.call ? values : [];
+  if (isNode) positionals.pop();
+  const [extra] = lexed.isCall ? positionals : [];
   if (extra !== undefined)
-    throw usageError('only flags and @node can follow the closing parenthesis', extra.start, { usage: use });
-  if (lexed.call) return { values: lexed.inside, flags, node, bodies };
-  return { values: dashes === -1 ? values : values.concat(tokens.slice(dashes + 1)), flags, node, bodies };
+    throw usageError('only flags and @node can follow the closing parenthesis', extra.start, { usage: usageLine });
+  if (lexed.isCall) return { positionals: lexed.argumentTokens, flags, node, dataTokens };
+  return {
+    positionals: dashesIndex === -1 ? positionals : positionals.concat(tokens.slice(dashesIndex + 1)),
+    flags,
+    node,
+    dataTokens,
+  };
 }
 
 /** How the last value names a node. */
-const NODE = /^@[A-Za-z0-9][A-Za-z0-9._-]{0,31}$/;
+const NODE_TOKEN = /^@[A-Za-z0-9][A-Za-z0-9._-]{0,31}$/;
 
 /** How many values the word needs, given these flags. */
-function needed(word: Word, flags: Readonly<Record<string, unknown>>): number {
-  return word.arguments.filter((one) => !mayLack(one, flags)).length;
+function countRequiredArguments(spec: CommandSpec, flags: Readonly<Record<string, unknown>>): number {
+  return spec.arguments.filter((item) => !canOmit(item, flags)).length;
 }
 
-function mayLack(argument: Argument, flags: Readonly<Record<string, unknown>>): boolean {
-  const { optional, insteadFlag } = argument;
-  return optional === true || argument.default !== undefined || isReplaced(insteadFlag, flags);
+function canOmit(argument: ArgumentSpec, flags: Readonly<Record<string, unknown>>): boolean {
+  const { optional, replacedByFlag } = argument;
+  return optional === true || argument.default !== undefined || isReplacedByFlag(replacedByFlag, flags);
 }
 
-function isReplaced(insteadFlag: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
+function isReplacedByFlag(insteadFlag: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
   return insteadFlag !== undefined && Object.hasOwn(flags, insteadFlag);
 }
 
@@ -141,14 +161,14 @@ function isFlag(token: Token): boolean {
 /** Reads the flag at `token` into `flags` and returns how many tokens its value took. */
 function readFlag(
   token: Token,
-  behind: readonly Token[],
-  word: Word,
+  following: readonly Token[],
+  spec: CommandSpec,
   flags: Record<string, unknown>,
-  bodies: Token[],
+  dataTokens: Token[],
 ): number {
-  const known = flagsOf(word);
+  const knownFlags = getSupportedFlags(spec);
   const [name = '', ...rest] = token.text.slice(2).split('=');
-  const flag = known.find((one) => one.name === name);
+  const flag = knownFlags.find((item) => item.name === name);
   if (flag === undefined) {
     if (name === 'fence') throw usageError('this command does not support --fence', token.start);
     if (name === 'raw')
@@ -156,9 +176,9 @@ function readFlag(
         'this command does not support --raw, because its result is not a plain value: use --json',
         token.start,
       );
-    const suggestion = nearest(
+    const suggestion = findClosestName(
       name,
-      known.map((one) => one.name),
+      knownFlags.map((item) => item.name),
     );
     throw usageError(`unknown flag --${name}`, token.start, {
       suggestion: suggestion === undefined ? undefined : `--${suggestion}`,
@@ -170,63 +190,70 @@ function readFlag(
     flags[name] = true;
     return 0;
   }
-  const inline = rest.length > 0;
-  const [next, second] = behind;
+  const isInline = rest.length > 0;
+  const [next, second] = following;
   if (flag.kind === 'message') {
-    if (inline || next === undefined || second === undefined || isFlag(next))
+    if (isInline || next === undefined || second === undefined || isFlag(next))
       throw usageError(`--${name} needs a queue and a value, as in --${name} done 5`, token.end);
     flags[name] = readMessage(next, second);
-    bodies.push(second);
-    return tokensOf(flag.kind);
+    dataTokens.push(second);
+    return countValueTokens(flag.kind);
   }
-  const value = inline ? tail(token, name.length + 3) : next;
-  if (value === undefined || (!inline && isFlag(value))) throw usageError(`--${name} needs a value`, token.end);
+  const value = isInline ? sliceToken(token, name.length + 3) : next;
+  if (value === undefined || (!isInline && isFlag(value))) throw usageError(`--${name} needs a value`, token.end);
   flags[name] = readValue(value, flag);
-  return inline ? 0 : 1;
+  return isInline ? 0 : 1;
 }
 
 /** The part of a bare token from its character `from`. */
-function tail(token: Token, from: number): Token {
+function sliceToken(token: Token, from: number): Token {
   return { text: token.text.slice(from), start: token.start + from, end: token.end, form: 'bare' };
 }
 
-function readArguments(parts: Parts, word: Word, use: string, end: number): Record<string, unknown> {
-  const { values, flags } = parts;
-  const out: Record<string, unknown> = {};
+function readArguments(
+  parts: ClassifiedTokens,
+  spec: CommandSpec,
+  usageLine: string,
+  end: number,
+): Record<string, unknown> {
+  const { positionals, flags } = parts;
+  const parsed: Record<string, unknown> = {};
   let used = 0;
-  for (const argument of word.arguments) {
-    if (isReplaced(argument.insteadFlag, flags)) continue;
-    const token = values[used++];
-    if (token !== undefined && isRest(argument.kind)) {
-      const rest = values.slice(used - 1);
-      out[argument.name] = readRest(argument.kind, rest, end);
-      used = values.length;
+  for (const argument of spec.arguments) {
+    if (isReplacedByFlag(argument.replacedByFlag, flags)) continue;
+    const token = positionals[used++];
+    if (token !== undefined && isVariadic(argument.kind)) {
+      const rest = positionals.slice(used - 1);
+      parsed[argument.name] = readVariadic(argument.kind, rest, end);
+      used = positionals.length;
     } else if (token !== undefined) {
-      out[argument.name] = readArgument(token, argument, word);
-      if (argument.kind === 'value') parts.bodies.push(token);
+      parsed[argument.name] = readArgument(token, argument, spec);
+      if (argument.kind === 'value') parts.dataTokens.push(token);
       // Before anybody is asked for a yes.
       const needs = argument.choices?.[token.text]?.needs;
-      if (needs !== undefined && values[used] === undefined)
-        throw usageError(`${token.text} needs ${needs}`, end, { usage: use });
-    } else if (argument.default !== undefined) out[argument.name] = argument.default;
+      if (needs !== undefined && positionals[used] === undefined)
+        throw usageError(`${token.text} needs ${needs}`, end, { usage: usageLine });
+    } else if (argument.default !== undefined) parsed[argument.name] = argument.default;
     else if (argument.optional !== true)
       throw usageError(
-        `missing argument <${argument.shown?.replace('...', '') ?? argument.name}>; usage: ${use}`,
+        `missing argument <${argument.placeholder?.replace('...', '') ?? argument.name}>; usage: ${usageLine}`,
         end,
         {
-          usage: use,
+          usage: usageLine,
         },
       );
   }
-  const extra = values[used];
-  if (extra === undefined) return out;
-  const torn = values.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC.test(text));
-  if (torn !== undefined)
-    throw usageError('typographic quotes do not delimit a string: use straight quotes (")', torn.start, { usage: use });
-  throw usageError(word.tooMany ?? `too many arguments; usage: ${use}`, extra.start, { usage: use });
+  const extra = positionals[used];
+  if (extra === undefined) return parsed;
+  const typographic = positionals.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC_QUOTE.test(text));
+  if (typographic !== undefined)
+    throw usageError('typographic quotes do not delimit a string: use straight quotes (")', typographic.start, {
+      usage: usageLine,
+    });
+  throw usageError(spec.tooManyMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, { usage: usageLine });
 }
 
-function readArgument(token: Token, argument: Argument, { badPathAdvice }: Word): unknown {
+function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CommandSpec): unknown {
   try {
     return readValue(token, argument);
   } catch (error) {
@@ -236,28 +263,33 @@ function readArgument(token: Token, argument: Argument, { badPathAdvice }: Word)
 }
 
 /** What takes all tokens that are left. */
-function readRest(kind: Kind, rest: readonly Token[], end: number): unknown {
-  if (kind === 'sides') return readSides(rest, end);
-  if (kind === 'locks') return readLocks(rest);
-  return rest.map((token) => (kind === 'receipts' ? readValue(token, { ...RECEIPT, kind: 'receipt' }) : token.text));
+function readVariadic(kind: ArgumentKind, rest: readonly Token[], end: number): unknown {
+  if (kind === 'sides') return readPartitionSides(rest, end);
+  if (kind === 'locks') return readLockNames(rest);
+  return rest.map((token) =>
+    kind === 'receipts' ? readValue(token, { ...RECEIPT_ARGUMENT, kind: 'receipt' }) : token.text,
+  );
 }
 
-const RECEIPT = { name: 'receipt', help: '' };
+const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
 
-const EFFECTS: readonly Effect[] = ['none', 'reads', 'changes', 'destroys'];
+const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
 
 /** The worst effect of the word and the choices made. */
-function worst(word: Word, args: Readonly<Record<string, unknown>>): Effect {
-  const chosen = word.arguments.map(({ name, choices, effect = 'none' }) =>
+function getWorstEffect(spec: CommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
+  const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
     args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
   );
-  return chosen.reduce((a, b) => (EFFECTS.indexOf(b) > EFFECTS.indexOf(a) ? b : a), word.effect);
+  return effects.reduce(
+    (a, b) => (EFFECTS_BY_SEVERITY.indexOf(b) > EFFECTS_BY_SEVERITY.indexOf(a) ? b : a),
+    spec.effect,
+  );
 }
 
 /** The command in a line; null when it has none that makes sense. */
-export function commandIn(line: string): ParsedCommand | null {
+export function tryParseCommand(line: string): ParsedCommand | null {
   try {
-    return parse(line);
+    return parseCommand(line);
   } catch {
     return null;
   }

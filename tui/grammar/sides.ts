@@ -4,40 +4,40 @@ import type { Token } from './lex.js';
 import { usageError } from './usage.js';
 
 /** The ids of the nodes on either side: at least one each, none twice. */
-export interface Sides {
+export interface PartitionSides {
   readonly left: readonly string[];
   readonly right: readonly string[];
 }
 
 /** Reads all of `tokens`, which end at `end`. @throws ConcordError USAGE at what is wrong */
-export function readSides(tokens: readonly Token[], end: number): Sides {
+export function readPartitionSides(tokens: readonly Token[], end: number): PartitionSides {
   const left: string[] = [];
   const right: string[] = [];
-  let bar = false;
-  for (const { text, start } of tokens.flatMap(pieces)) {
+  let hasSeparator = false;
+  for (const { text, start } of tokens.flatMap(splitAtSeparator)) {
     if (text === '|') {
-      if (bar) throw usageError('a partition has two sides: use only one |', start);
+      if (hasSeparator) throw usageError('a partition has two sides: use only one |', start);
       if (left.length === 0) throw usageError('expected a node ID before the |', start);
-      bar = true;
+      hasSeparator = true;
     } else {
       if (text.length > LIMITS.id_length_max)
         throw usageError(`the node ID is too long (maximum: ${LIMITS.id_length_max} characters)`, start);
       if (left.includes(text) || right.includes(text)) throw usageError(`node ${text} is listed twice`, start);
-      (bar ? right : left).push(text);
+      (hasSeparator ? right : left).push(text);
     }
   }
-  if (!bar) throw usageError('expected a | between the two sides of the partition, as in n1 | n2 n3', end);
+  if (!hasSeparator) throw usageError('expected a | between the two sides of the partition, as in n1 | n2 n3', end);
   if (right.length === 0) throw usageError('expected a node ID after the |', end);
   return { left, right };
 }
 
-interface Piece {
+interface TokenFragment {
   readonly text: string;
   readonly start: number;
 }
 
 /** A bar needs no spaces around it. */
-function pieces(token: Token): Piece[] {
+function splitAtSeparator(token: Token): TokenFragment[] {
   if (token.form === 'brackets') throw usageError('expected a node ID or a |', token.start);
   if (token.form === 'string') return [{ text: String(token.value), start: token.start }];
   return [...token.text.matchAll(/\||[^|]+/g)].map((match) => ({ text: match[0], start: token.start + match.index }));

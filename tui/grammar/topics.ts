@@ -1,8 +1,8 @@
 /** The topics under which `help`, `concord --help` and the command reference list the commands. */
-import type { WordName } from './words.js';
+import type { CommandName } from './words.js';
 
 /** Subcommands of `concord` that cannot be typed at its prompt. */
-export const SHELL_ONLY = [
+export const SHELL_ONLY_COMMANDS = [
   'with-lock',
   'doctor',
   'dashboard',
@@ -18,10 +18,10 @@ export const SHELL_ONLY = [
   'completion',
 ] as const;
 
-export type ShellOnlyName = (typeof SHELL_ONLY)[number];
-export type CommandName = WordName | ShellOnlyName;
+export type ShellOnlyName = (typeof SHELL_ONLY_COMMANDS)[number];
+export type SubcommandName = CommandName | ShellOnlyName;
 
-export const TOPICS: Readonly<Record<string, readonly CommandName[]>> = {
+export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = {
   Queues: [
     'produce',
     'consume',
@@ -90,5 +90,5 @@ export const TOPICS: Readonly<Record<string, readonly CommandName[]>> = {
 };
 
 export function isShellOnly(name: string): name is ShellOnlyName {
-  return (SHELL_ONLY as readonly string[]).includes(name);
+  return (SHELL_ONLY_COMMANDS as readonly string[]).includes(name);
 }

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 
 /** Facts about a line's error beyond its message. */
-export interface UsageFacts {
+export interface UsageErrorHints {
   /** What was perhaps meant instead. */
   readonly suggestion?: string | undefined;
   /** How the word is used. */
@@ -10,39 +10,39 @@ export interface UsageFacts {
 }
 
 /** A USAGE error at the character `position` of the line, counted from 0. */
-export function usageError(message: string, position: number, facts: UsageFacts = {}): ConcordError {
-  return new ConcordError('USAGE', withSuggestion(message, facts.suggestion), { details: details(position, facts) });
+export function usageError(message: string, position: number, hints: UsageErrorHints = {}): ConcordError {
+  return new ConcordError('USAGE', withSuggestion(message, hints.suggestion), { details: details(position, hints) });
 }
 
 /** An UNKNOWN_WORD error. */
-export function unknownWord(
-  word: string,
+export function unknownCommandError(
+  command: string,
   position: number,
   suggestion: string | undefined,
   advice?: string,
 ): ConcordError {
-  const isQuoted = word.startsWith('"');
-  const what = isQuoted
+  const isQuoted = command.startsWith('"');
+  const problem = isQuoted
     ? 'the command line is enclosed in quotes, as in a spreadsheet export: remove them'
-    : `unknown command ${quoteShort(word)}`;
-  const message = advice === undefined ? withSuggestion(what, suggestion) : `${what}. ${advice}`;
+    : `unknown command ${quoteTruncated(command)}`;
+  const message = advice === undefined ? withSuggestion(problem, suggestion) : `${problem}. ${advice}`;
   return new ConcordError('UNKNOWN_WORD', message, {
     details: details(position, { suggestion }),
   });
 }
 
 /** `text` in quotes, cut where it is long. */
-export function quoteShort(text: string): string {
-  return JSON.stringify(text.length > SHOWN_MAX ? `${text.slice(0, SHOWN_MAX)}…` : text);
+export function quoteTruncated(text: string): string {
+  return JSON.stringify(text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}…` : text);
 }
 
 /** Characters of a token that an error repeats. */
-const SHOWN_MAX = 40;
+const QUOTED_LENGTH_MAX = 40;
 
 function withSuggestion(message: string, suggestion: string | undefined): string {
   return suggestion === undefined ? message : `${message}; did you mean ${suggestion}?`;
 }
 
-function details(position: number, facts: UsageFacts): Record<string, unknown> {
-  return Object.fromEntries(Object.entries({ position, ...facts }).filter(([, fact]) => fact !== undefined));
+function details(position: number, hints: UsageErrorHints): Record<string, unknown> {
+  return Object.fromEntries(Object.entries({ position, ...hints }).filter(([, value]) => value !== undefined));
 }

@@ -10,29 +10,29 @@ import { PRIORITY } from '../../protocol/services/queues.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../names.js';
 import { readLiteral } from './json.js';
 import type { Token } from './lex.js';
-import { COUNT_MAX, DAY_MS, DURATION_MS_MAX, PERMITS_MAX, SPAN_MS_MAX, WAIT_MS_MAX } from './limits.js';
-import { readLocks, readMode, readModes } from './locks.js';
-import { nearest } from './nearest.js';
-import { numberIn, valueNumber } from './number.js';
-import { readSides } from './sides.js';
-import { quoteShort, usageError } from './usage.js';
-import type { Argument, Flag, Kinds, MessageToPut } from './word.js';
+import { COUNT_MAX, DAY_MS, DURATION_MS_MAX, SEMAPHORE_PERMITS_MAX, SPAN_MS_MAX, WAIT_MS_MAX } from './limits.js';
+import { readLockMode, readLockModes, readLockNames } from './locks.js';
+import { findClosestName } from './nearest.js';
+import { parseBareNumber, parseJsonNumber } from './number.js';
+import { readPartitionSides } from './sides.js';
+import { quoteTruncated, usageError } from './usage.js';
+import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './word.js';
 
 /** The value of `token` as the argument or flag `wanted`. @throws ConcordError USAGE at the token */
-export function readValue(token: Token, wanted: Argument | Flag): unknown {
-  if ('also' in wanted && wanted.also?.includes(token.text)) return token.text;
-  switch (wanted.kind) {
+export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
+  if ('keywords' in parameter && parameter.keywords?.includes(token.text)) return token.text;
+  switch (parameter.kind) {
     case 'value':
-      return readAny(token);
+      return readDataValue(token);
     case 'word':
     case 'path':
-      return readText(token, wanted.name);
+      return readText(token, parameter.name);
     case 'file':
-      return readFilePath(token, wanted.name);
+      return readFilePath(token, parameter.name);
     case 'node':
-      return within(readText(token, wanted.name), LIMITS.id_length_max, token);
+      return requireMaxLength(readText(token, parameter.name), LIMITS.id_length_max, token);
     case 'newcomer':
-      return readNewcomer(token, wanted.name);
+      return readNewNode(token, parameter.name);
     case 'group':
     case 'queue':
     case 'key':
@@ -40,9 +40,9 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
     case 'lock':
     case 'semaphore':
     case 'glob':
-      return within(readText(token, wanted.name), LIMITS.name_length_max, token);
+      return requireMaxLength(readText(token, parameter.name), LIMITS.name_length_max, token);
     case 'locks':
-      return readLocks([token]);
+      return readLockNames([token]);
     case 'receipt':
       return readDelivery(token);
     case 'receipts':
@@ -50,46 +50,46 @@ export function readValue(token: Token, wanted: Argument | Flag): unknown {
     case 'texts':
       return [token.text];
     case 'message':
-      throw usageError(`${wanted.name} must be a queue followed by a value`, token.start);
+      throw usageError(`${parameter.name} must be a queue followed by a value`, token.start);
     case 'command':
-      throw usageError(`${wanted.name} must be the rest of the command line`, token.start);
+      throw usageError(`${parameter.name} must be the rest of the command line`, token.start);
     case 'priority':
-      return readInteger(token, wanted, PRIORITY.lowest, PRIORITY.highest);
+      return readInteger(token, parameter, PRIORITY.lowest, PRIORITY.highest);
     case 'mode':
-      return readMode(token);
+      return readLockMode(token);
     case 'modes':
-      return readModes(token);
+      return readLockModes(token);
     case 'fence':
-      return readFenceToken(token, wanted.name);
+      return readFenceToken(token, parameter.name);
     case 'text':
-      if ('allowsEmpty' in wanted && token.form === 'string' && token.value === '') return '';
-      return within(readText(token, wanted.name), LOCK_SERVICE.limits.note_length_max.value, token);
+      if ('allowsEmpty' in parameter && token.form === 'string' && token.value === '') return '';
+      return requireMaxLength(readText(token, parameter.name), LOCK_SERVICE.limits.note_length_max.value, token);
     case 'count':
-      return readInteger(token, wanted, 1, 'max' in wanted ? (wanted.max ?? COUNT_MAX) : COUNT_MAX);
+      return readInteger(token, parameter, 1, 'max' in parameter ? (parameter.max ?? COUNT_MAX) : COUNT_MAX);
     case 'permits':
-      return readInteger(token, wanted, 0, PERMITS_MAX);
+      return readInteger(token, parameter, 0, SEMAPHORE_PERMITS_MAX);
     case 'version':
-      return readInteger(token, wanted, 0, Number.MAX_SAFE_INTEGER);
+      return readInteger(token, parameter, 0, Number.MAX_SAFE_INTEGER);
     case 'durability':
       return readChoice(token, DURABILITIES);
     case 'index':
     case 'token':
     case 'session':
-      return readInteger(token, wanted, 1, Number.MAX_SAFE_INTEGER);
+      return readInteger(token, parameter, 1, Number.MAX_SAFE_INTEGER);
     case 'duration':
-      return readDuration(token, wanted.name, DURATION_MS_MAX);
+      return readDuration(token, parameter.name, DURATION_MS_MAX);
     case 'span':
-      return readDuration(token, wanted.name, SPAN_MS_MAX);
+      return readDuration(token, parameter.name, SPAN_MS_MAX);
     case 'wait':
-      return Math.min(readDuration(token, wanted.name, SPAN_MS_MAX), WAIT_MS_MAX);
+      return Math.min(readDuration(token, parameter.name, SPAN_MS_MAX), WAIT_MS_MAX);
     case 'percent':
-      return readPercent(token, wanted.name);
+      return readPercent(token, parameter.name);
     case 'sides':
-      return readSides([token], token.end);
+      return readPartitionSides([token], token.end);
     case 'choice':
-      return readChoice(token, wanted.choices ?? {});
+      return readChoice(token, parameter.choices ?? {});
     case 'switch':
-      return true satisfies Kinds['switch'];
+      return true satisfies ArgumentKinds['switch'];
   }
 }
 
@@ -97,42 +97,45 @@ function readDelivery(token: Token): DeliveryReceipt {
   const delivery = parseReceipt(token.form === 'brackets' ? '' : token.text);
   if (delivery !== undefined) return delivery;
   throw usageError(
-    `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteShort(token.text)}`,
+    `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteTruncated(token.text)}`,
     token.start,
   );
 }
 
 /** A queue and a value for it. @throws ConcordError USAGE */
-export function readMessage(queue: Token, body: Token): MessageToPut {
-  return { queue: within(readText(queue, 'queue'), LIMITS.name_length_max, queue), body: readAny(body) };
+export function readMessage(queue: Token, body: Token): MessageArgument {
+  return {
+    queue: requireMaxLength(readText(queue, 'queue'), LIMITS.name_length_max, queue),
+    body: readDataValue(body),
+  };
 }
 
-const DURABILITIES: Readonly<Record<Kinds['durability'], null>> = { memory: null, quorum: null };
+const DURABILITIES: Readonly<Record<ArgumentKinds['durability'], null>> = { memory: null, quorum: null };
 
 /** A token that is JSON is that value, `hex:` are bytes, any other is itself as a string. */
-function readAny(token: Token): unknown {
+function readDataValue(token: Token): unknown {
   if (token.form !== 'bare') return token.value;
   const { text, start } = token;
   if (text.startsWith('hex:')) return readHex(text.slice(4), start);
-  const number = valueNumber(text);
+  const number = parseBareNumber(text);
   if (number !== undefined) return number;
   const literal = readLiteral(text);
   return literal === undefined ? text : literal;
 }
 
 /** What has to be said of a value that may not be what was meant: `3.10` comes back as 3.1, and “a” with quotes that an editor has put there. */
-export function valueNotes({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
-  if (form === 'bare' && TYPOGRAPHIC.test(text))
+export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
+  if (form === 'bare' && TYPOGRAPHIC_QUOTE.test(text))
     return [
       `the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`,
     ];
-  const number = form === 'bare' ? valueNumber(text) : undefined;
+  const number = form === 'bare' ? parseBareNumber(text) : undefined;
   if (number === undefined || String(number) === text) return [];
   return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
 }
 
 /** Quotes as text programs make them of plain ones. */
-export const TYPOGRAPHIC = /^[“”„]/;
+export const TYPOGRAPHIC_QUOTE = /^[“”„]/;
 
 function readHex(digits: string, start: number): Buffer {
   if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits))
@@ -148,7 +151,7 @@ function readText(token: Token, name: string): string {
   return text;
 }
 
-function within(text: string, max: number, token: Token): string {
+function requireMaxLength(text: string, max: number, token: Token): string {
   if (text.length > max) throw usageError(`this argument is too long (maximum: ${max} characters)`, token.start);
   return text;
 }
@@ -156,11 +159,11 @@ function within(text: string, max: number, token: Token): string {
 function readFilePath(token: Token, name: string): string {
   const path = readText(token, name);
   const problem = findPathProblem(path);
-  if (problem !== undefined) throw usageError(`${quoteShort(path)} ${problem}`, token.start);
+  if (problem !== undefined) throw usageError(`${quoteTruncated(path)} ${problem}`, token.start);
   return path;
 }
 
-function readNewcomer(token: Token, name: string): string {
+function readNewNode(token: Token, name: string): string {
   const text = readText(token, name);
   if (NAME_PATTERN.test(text) || isAddress(text)) return text;
   throw usageError(`expected a host:port address or a node ID (${NAME_RULE_TEXT})`, token.start);
@@ -168,31 +171,31 @@ function readNewcomer(token: Token, name: string): string {
 
 function readFenceToken(token: Token, name: string): Fence {
   const fence = parseFence(readText(token, name));
-  if (fence === undefined) throw usageError(`${FENCE_RULE}, got ${quoteShort(token.text)}`, token.start);
+  if (fence === undefined) throw usageError(`${FENCE_RULE}, got ${quoteTruncated(token.text)}`, token.start);
   return fence;
 }
 
-function readInteger(token: Token, wanted: Argument | Flag, min: number, max: number): number {
-  const number = token.form === 'bare' ? numberIn(token.text) : undefined;
+function readInteger(token: Token, parameter: ArgumentSpec | FlagSpec, min: number, max: number): number {
+  const number = token.form === 'bare' ? parseJsonNumber(token.text) : undefined;
   if (number === undefined || !Number.isInteger(number) || number < min || number > max)
     throw usageError(
-      `${wanted.name} must be ${numberRule(wanted, min, max)}, got ${quoteShort(token.text)}`,
+      `${parameter.name} must be ${describeIntegerRange(parameter, min, max)}, got ${quoteTruncated(token.text)}`,
       token.start,
     );
   return number;
 }
 
-function numberRule(wanted: Argument | Flag, min: number, max: number): string {
+function describeIntegerRange(parameter: ArgumentSpec | FlagSpec, min: number, max: number): string {
   const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
-  const also = 'also' in wanted ? (wanted.also ?? []) : [];
-  return [`an integer ${range}`, ...also].join(' or ');
+  const keywords = 'keywords' in parameter ? (parameter.keywords ?? []) : [];
+  return [`an integer ${range}`, ...keywords].join(' or ');
 }
 
 function readDuration(token: Token, name: string, max_ms: number): number {
-  const duration_ms = token.form === 'bare' ? durationOf(token.text) : undefined;
+  const duration_ms = token.form === 'bare' ? parseDuration(token.text) : undefined;
   if (duration_ms === undefined)
     throw usageError(
-      `${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteShort(token.text)}`,
+      `${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteTruncated(token.text)}`,
       token.start,
     );
   if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
@@ -200,28 +203,28 @@ function readDuration(token: Token, name: string, max_ms: number): number {
 }
 
 /** The milliseconds of a duration as it is typed, or undefined. */
-export function durationOf(text: string): number | undefined {
+export function parseDuration(text: string): number | undefined {
   // A command has no setting's name to imply the unit, so a plain number is rejected.
   return /^(\d+[a-z]+|0)$/.test(text) ? parseQuantity(text, 'ms') : undefined;
 }
 
 /** The same of a time that is waited for: whoever says more waits for as long as anything can. */
-export function waitOf(text: string): number | undefined {
-  const duration_ms = durationOf(text);
+export function parseWaitTime(text: string): number | undefined {
+  const duration_ms = parseDuration(text);
   return duration_ms === undefined ? undefined : Math.min(duration_ms, WAIT_MS_MAX);
 }
 
 function readPercent(token: Token, name: string): number {
   const percent = token.form === 'bare' && /^\d+(?:\.\d+)?%$/.test(token.text) ? Number(token.text.slice(0, -1)) : -1;
   if (percent < 0 || percent > 100)
-    throw usageError(`${name} must be a percentage from 0% to 100%, got ${quoteShort(token.text)}`, token.start);
+    throw usageError(`${name} must be a percentage from 0% to 100%, got ${quoteTruncated(token.text)}`, token.start);
   return percent;
 }
 
 function readChoice(token: Token, choices: object): string {
   const names = Object.keys(choices);
   if (token.form === 'bare' && names.includes(token.text)) return token.text;
-  throw usageError(`expected ${names.join(' or ')}, got ${quoteShort(token.text)}`, token.start, {
-    suggestion: nearest(token.text, names),
+  throw usageError(`expected ${names.join(' or ')}, got ${quoteTruncated(token.text)}`, token.start, {
+    suggestion: findClosestName(token.text, names),
   });
 }

@@ -3,10 +3,10 @@
 import type { LockMode } from '../../protocol/client/types.js';
 import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import type { Fence } from '../../protocol/fence.js';
-import type { Sides } from './sides.js';
+import type { PartitionSides } from './sides.js';
 
 /** What an argument or the value of a flag may be, and what a parsed one is in TypeScript. */
-export interface Kinds {
+export interface ArgumentKinds {
   /** Any value: JSON, an object with unquoted keys, `hex:00ff`, or else the text itself. */
   value: unknown;
   /** A word of this table. */
@@ -28,7 +28,7 @@ export interface Kinds {
   /** All tokens that are left, each a receipt. */
   receipts: readonly DeliveryReceipt[];
   /** Two tokens: a queue, and a value for it. */
-  message: MessageToPut;
+  message: MessageArgument;
   /** All tokens that are left, as they are. */
   texts: readonly string[];
   /** The name of a value in the cache. */
@@ -72,7 +72,7 @@ export interface Kinds {
   /** A part of a whole, typed as 10%: 0 to 100. */
   percent: number;
   /** Two sides of a cut: all tokens that are left, ids of nodes and a | between them. */
-  sides: Sides;
+  sides: PartitionSides;
   /** A remark in a few words. */
   text: string;
   /** A file of this machine. */
@@ -84,39 +84,39 @@ export interface Kinds {
   /** A flag without a value. */
   switch: true;
 }
-export type Kind = keyof Kinds;
+export type ArgumentKind = keyof ArgumentKinds;
 
 /** A message that is to be put into a queue. */
-export interface MessageToPut {
+export interface MessageArgument {
   readonly queue: string;
   readonly body: unknown;
 }
 
 /** True for a kind that takes all tokens that are left. */
-export function isRest(kind: Kind): boolean {
+export function isVariadic(kind: ArgumentKind): boolean {
   return kind === 'sides' || kind === 'locks' || kind === 'receipts' || kind === 'texts';
 }
 
 /** How many tokens stand behind a flag whose value is of this kind. */
-export function tokensOf(kind: Kind): number {
+export function countValueTokens(kind: ArgumentKind): number {
   return kind === 'switch' ? 0 : kind === 'message' ? 2 : 1;
 }
 
 /** What running a command does: the worst of its word and of the choices made in it. */
-export type Effect = 'none' | 'reads' | 'changes' | 'destroys';
+export type CommandEffect = 'none' | 'reads' | 'changes' | 'destroys';
 
 /** One of the things an argument may be told to do. */
-export interface Choice {
+export interface ArgumentChoice {
   readonly help: string;
-  readonly effect: Effect;
+  readonly effect: CommandEffect;
   /** What the next argument has to be, when this choice needs one. */
   readonly needs?: string;
 }
 
 /** An argument by its position. */
-export interface Argument {
+export interface ArgumentSpec {
   readonly name: string;
-  readonly kind: Kind;
+  readonly kind: ArgumentKind;
   readonly help: string;
   /** The argument may be left out. With a default it always has a value. */
   readonly optional?: true;
@@ -124,73 +124,73 @@ export interface Argument {
   /** The maximum of a `count`, if it is not the general one. */
   readonly max?: number;
   /** The effect of the command if this argument is given, where that is worse than the word's own. */
-  readonly effect?: Effect;
+  readonly effect?: CommandEffect;
   /** This flag stands in for the argument. */
-  readonly insteadFlag?: string;
+  readonly replacedByFlag?: string;
   /** What the usage shows in place of the name. */
-  readonly shown?: string;
+  readonly placeholder?: string;
   /** Texts accepted besides what the kind accepts. */
-  readonly also?: readonly string[];
+  readonly keywords?: readonly string[];
   /** For the kind `choice`. */
-  readonly choices?: Readonly<Record<string, Choice>>;
+  readonly choices?: Readonly<Record<string, ArgumentChoice>>;
 }
 
 /** A flag: `--name`, with a value unless its kind is `switch`. */
-export interface Flag {
+export interface FlagSpec {
   readonly name: string;
-  readonly kind: Kind;
+  readonly kind: ArgumentKind;
   readonly help: string;
   /** For the kind `choice`. */
-  readonly choices?: Readonly<Record<string, Choice>>;
+  readonly choices?: Readonly<Record<string, ArgumentChoice>>;
   /** For the kind `text`: if true, the flag accepts an empty string. */
   readonly allowsEmpty?: true;
 }
 
 /** The area that a command acts on. `help` groups commands by TOPICS instead. */
-export const SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
+export const COMMAND_SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
 
 /** A row of the table of words. */
-export interface Word {
-  readonly section: (typeof SECTIONS)[number];
+export interface CommandSpec {
+  readonly section: (typeof COMMAND_SECTIONS)[number];
   /** Other spellings of the same word. */
   readonly aliases?: readonly string[];
   /** Names that other tools have for the word. Whoever types one is asked whether this word was meant. */
-  readonly otherNames?: readonly string[];
-  readonly arguments: readonly Argument[];
-  readonly flags: readonly Flag[];
+  readonly synonyms?: readonly string[];
+  readonly arguments: readonly ArgumentSpec[];
+  readonly flags: readonly FlagSpec[];
   /** A group of the cluster serves it: `--fence` can guard it. */
-  readonly fenced?: true;
-  readonly effect: Effect;
+  readonly supportsFence?: true;
+  readonly effect: CommandEffect;
   /** The shape of the result, as people read it. */
   readonly returns: string;
   /** The values in a result, which `--raw` prints and nothing else. null: the command has written them itself. Words without values do not take `--raw`. */
-  values?(result: unknown, flags: Readonly<Record<string, unknown>>): readonly unknown[] | null;
+  rawValues?(result: unknown, flags: Readonly<Record<string, unknown>>): readonly unknown[] | null;
   /** For words that check something: when the exit code is 1 although the command succeeded. */
-  readonly unwell?: string;
+  readonly failsIf?: string;
   /** What the word does, in the one line that lists have for it. */
   readonly help: string;
   /** The rest of its help. */
-  readonly text: string;
+  readonly details: string;
   readonly examples: readonly string[];
   /** The error message for more arguments than the word takes. */
-  readonly tooMany?: string;
+  readonly tooManyMessage?: string;
   /** Appended to the error for an invalid file path, for users who meant a key. */
   readonly badPathAdvice?: string;
 }
 
 /** The type of a parsed argument; it includes undefined when the argument may be left out. */
-type ParsedArgument<A extends Argument> =
-  | Kinds[A['kind']]
+type ParsedArgument<A extends ArgumentSpec> =
+  | ArgumentKinds[A['kind']]
   | (A extends { readonly default: number }
       ? never
-      : A extends { readonly optional: true } | { readonly insteadFlag: string }
+      : A extends { readonly optional: true } | { readonly replacedByFlag: string }
         ? undefined
         : never);
 
-export type ParsedArguments<A extends readonly Argument[]> = {
-  readonly [One in A[number] as One['name']]: ParsedArgument<One>;
+export type ParsedArguments<A extends readonly ArgumentSpec[]> = {
+  readonly [Spec in A[number] as Spec['name']]: ParsedArgument<Spec>;
 };
 
-export type ParsedFlags<F extends readonly Flag[]> = {
-  readonly [One in F[number] as One['name']]?: Kinds[One['kind']];
+export type ParsedFlags<F extends readonly FlagSpec[]> = {
+  readonly [Spec in F[number] as Spec['name']]?: ArgumentKinds[Spec['kind']];
 };

@@ -1,6 +1,6 @@
 /** The table of words, as the grammar looks into it. */
 import { type AnyRow, WORDS } from '../words/rows.js';
-import type { Flag, ParsedArguments, ParsedFlags, Word } from './word.js';
+import type { CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from './word.js';
 
 /** Flags that all words take; but `fence` only words that a group serves, and `raw` only words that answer with values. */
 export const GLOBAL_FLAGS = [
@@ -13,59 +13,62 @@ export const GLOBAL_FLAGS = [
     help: "guard the command with a lock's fencing token: fail if a newer token of that lock has been seen",
   },
   { name: 'yes', kind: 'switch', help: 'confirm a destructive command without a prompt' },
-] as const satisfies readonly Flag[];
+] as const satisfies readonly FlagSpec[];
 
 /** The name of a word: of `exit`, `quit` and `-1` it is `exit`. */
-export type WordName = keyof typeof WORDS;
+export type CommandName = keyof typeof WORDS;
 
 /** A parsed command of the word `W`. */
-export interface CommandOf<W extends WordName> {
-  readonly word: W;
+export interface ParsedCommandOf<Name extends CommandName> {
+  readonly word: Name;
   /** The line as typed. */
   readonly line: string;
-  readonly arguments: ParsedArguments<(typeof WORDS)[W]['arguments']>;
-  readonly flags: ParsedFlags<(typeof WORDS)[W]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
+  readonly arguments: ParsedArguments<(typeof WORDS)[Name]['arguments']>;
+  readonly flags: ParsedFlags<(typeof WORDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
   /** The node named by a last token @id, else null. */
   readonly node: string | null;
   /** Notes on values that were not understood as they look: `3.10` is stored as the number 3.1. */
   readonly notes: readonly string[];
   /** What running it does. */
-  readonly effect: Word['effect'];
+  readonly effect: CommandSpec['effect'];
   /** The word that was typed ahead of it, which runs it: `trace`. */
-  readonly ahead?: { readonly word: WordName; readonly flags: Readonly<Record<string, unknown>> };
+  readonly ahead?: { readonly word: CommandName; readonly flags: Readonly<Record<string, unknown>> };
 }
 
 /** A parsed command of any word. */
-export type ParsedCommand = { [W in WordName]: CommandOf<W> }[WordName];
+export type ParsedCommand = { [Name in CommandName]: ParsedCommandOf<Name> }[CommandName];
 
-const NAMES = new Map<string, WordName>();
-for (const [name, word] of entries()) {
-  NAMES.set(name, name);
-  for (const alias of word.aliases ?? []) NAMES.set(alias, name);
+const CANONICAL_NAMES = new Map<string, CommandName>();
+for (const [name, spec] of listCommands()) {
+  CANONICAL_NAMES.set(name, name);
+  for (const alias of spec.aliases ?? []) CANONICAL_NAMES.set(alias, name);
 }
 
 /** Every word with its row, in the order of `help`. */
-export function entries(): [WordName, Word][] {
-  return Object.entries(WORDS) as [WordName, Word][];
+export function listCommands(): [CommandName, CommandSpec][] {
+  return Object.entries(WORDS) as [CommandName, CommandSpec][];
 }
 
 /** The row of a word. */
-export function wordOf(name: WordName): AnyRow {
+export function getCommandDefinition(name: CommandName): AnyRow {
   return WORDS[name];
 }
 
 /** The flags that a word takes. */
-export function flagsOf(word: Word): readonly Flag[] {
-  const refused = { fence: word.fenced !== true, raw: word.values === undefined };
-  return [...word.flags, ...GLOBAL_FLAGS.filter(({ name }) => !(name in refused && refused[name as 'fence' | 'raw']))];
+export function getSupportedFlags(spec: CommandSpec): readonly FlagSpec[] {
+  const unsupported = { fence: spec.supportsFence !== true, raw: spec.rawValues === undefined };
+  return [
+    ...spec.flags,
+    ...GLOBAL_FLAGS.filter(({ name }) => !(name in unsupported && unsupported[name as 'fence' | 'raw'])),
+  ];
 }
 
 /** The name of the word that `text` spells, or undefined. */
-export function wordName(text: string): WordName | undefined {
-  return NAMES.get(text);
+export function resolveCommandName(text: string): CommandName | undefined {
+  return CANONICAL_NAMES.get(text);
 }
 
 /** Every spelling of every word. */
-export function spellings(): string[] {
-  return [...NAMES.keys()];
+export function listNamesAndAliases(): string[] {
+  return [...CANONICAL_NAMES.keys()];
 }

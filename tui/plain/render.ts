@@ -1,6 +1,6 @@
 /** Replies as text: one renderer for each shape of result, and one object a line for programs. */
-import { type WordName, wordOf } from '../grammar/words.js';
-import { escapeHidden, toJson, write } from '../grammar/write.js';
+import { type CommandName, getCommandDefinition } from '../grammar/words.js';
+import { escapeHidden, formatValue, toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import type { Shown } from '../words/row.js';
 import { record, rowsText, type TableRow } from '../words/table.js';
@@ -21,26 +21,26 @@ export function jsonFields({ command, ok, result, error, node, group, term, inde
  * The reply to the word `word` (null when the line has no word) as text for people: one line or a table, '' for nothing. Cells of more than `most`
  * letters are cut.
  */
-export function renderText(reply: Reply, word: WordName | null, most?: number): string {
+export function renderText(reply: Reply, word: CommandName | null, most?: number): string {
   const { error, result } = reply;
   if (error !== null)
     return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
   if (reply.found === false) return '(empty)';
-  return word === null ? write(result) : rendererOf(word)(result, most);
+  return word === null ? formatValue(result) : rendererOf(word)(result, most);
 }
 
 /** Values for a script: bytes as they are; text without quotes, and any other value as JSON, each on a line of its own. */
 export function renderRaw(values: readonly unknown[]): Buffer {
   return Buffer.concat(
     values.map((value) =>
-      Buffer.isBuffer(value) ? value : Buffer.from(`${typeof value === 'string' ? value : write(value)}\n`),
+      Buffer.isBuffer(value) ? value : Buffer.from(`${typeof value === 'string' ? value : formatValue(value)}\n`),
     ),
   );
 }
 
 /** Values for a terminal: control characters, which it would obey, are escaped. */
 export function renderRawText(values: readonly unknown[]): string {
-  return values.map((value) => (typeof value === 'string' ? lines(value) : write(value))).join('\n');
+  return values.map((value) => (typeof value === 'string' ? lines(value) : formatValue(value))).join('\n');
 }
 
 /** The proof of a reply: which node answered, for which group, where in its log, and how fast. '' when nothing of that is known. */
@@ -57,7 +57,7 @@ export function renderProof({ node, group, term, index, ms }: Reply): string {
 
 type Renderer = (result: unknown, most?: number) => string;
 
-const value: Renderer = (result) => write(result);
+const value: Renderer = (result) => formatValue(result);
 const one: Renderer = (result, most) => (Array.isArray(result) ? many(result, most) : record(result as TableRow, most));
 const many: Renderer = (result, most) => rowsText(result as readonly TableRow[], most);
 /** Stored text for people: line ends and tabs stay, all other control characters are escaped. */
@@ -78,7 +78,7 @@ const text: Renderer = (result, most) =>
 /** Renderers by `shown` in the row of a word. */
 const SHOWN: Readonly<Record<Extract<Shown, string>, Renderer>> = { value, record: one, rows: many, text };
 
-function rendererOf(word: WordName): Renderer {
-  const { shown } = wordOf(word);
+function rendererOf(word: CommandName): Renderer {
+  const { shown } = getCommandDefinition(word);
   return typeof shown === 'string' ? SHOWN[shown] : shown.text;
 }

@@ -1,9 +1,9 @@
 /** Line mode: commands one after another, a reply to each, and one exit code at the end. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { TextDecodingError } from '../../protocol/text.js';
-import { isBlank } from '../grammar/lex.js';
-import { parse } from '../grammar/parse.js';
-import { type ParsedCommand, wordOf } from '../grammar/words.js';
+import { isBlankLine } from '../grammar/lex.js';
+import { parseCommand } from '../grammar/parse.js';
+import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
 import { escapeHidden } from '../grammar/write.js';
 import type { Context } from '../session/call.js';
 import { failed, run } from '../session/execute.js';
@@ -75,10 +75,10 @@ export async function runLines(mode: LineMode): Promise<number> {
       if (code === EXIT.interrupted) break;
       const next = await Promise.race([lines.next(), left]);
       if (next === LEFT || next.done === true) break;
-      if (typeof next.value === 'string' && isBlank(next.value)) continue;
+      if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
       running = new AbortController();
       const command = parsed(next.value, mode);
-      const ownsOutput = 'word' in command && wordOf(command.word).ownsOutput?.(command) === true;
+      const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
       // Any later text would corrupt the stream too.
       if (ownsOutput && !mode.terminal) replies = mode.notes;
       const [given, within] = ownsOutput ? withOwnOutput(command, mode, context) : [command, context];
@@ -138,8 +138,8 @@ function parsed(line: string | TextDecodingError, mode: LineMode): ParsedCommand
     return failed('', new ConcordError('USAGE', message, { details: { line: number, column } }), null);
   }
   try {
-    const command = parse(line);
-    const raw = command.flags.raw || (mode.raw && wordOf(command.word).values !== undefined);
+    const command = parseCommand(line);
+    const raw = command.flags.raw || (mode.raw && getCommandDefinition(command.word).rawValues !== undefined);
     if (!raw) return command;
     if (mode.json || command.flags.json)
       throw new ConcordError(

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/fence.js';
 import type { Supervisor } from '../cluster/types.js';
 import { WAIT_MS_MAX } from '../grammar/limits.js';
-import { nearest } from '../grammar/nearest.js';
+import { findClosestName } from '../grammar/nearest.js';
 import { compareNames } from '../names.js';
 import { firstStart } from './first-start.js';
 import type { Common } from './login.js';
@@ -286,7 +286,7 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
     .filter((known) => known !== '')
     .sort(compareNames);
   if (ids.length === 0 || ids.includes(id)) return;
-  const suggestion = nearest(id, ids);
+  const suggestion = findClosestName(id, ids);
   throw new ConcordError('UNKNOWN_NODE', `unknown node ${id}; the nodes are ${ids.join(', ')}`, {
     details: suggestion === undefined ? { node: id } : { node: id, suggestion },
   });

@@ -1,7 +1,7 @@
 /** What the screen is handed: the cluster it watches, the language it speaks and the way out. */
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
 import type { LocalNode } from '../cluster/types.js';
-import type { Completion, Names } from '../grammar/index.js';
+import type { Completion, CompletionNames } from '../grammar/index.js';
 import type { Recording } from './recording.js';
 import type { Reply } from './reply.js';
 import type { Question } from './state.js';
@@ -9,7 +9,7 @@ import type { Question } from './state.js';
 /** The language of the terminal as its prompt sees it. Pure functions. */
 export interface Grammar {
   /** What can stand at `cursor`, a UTF-16 index into `line`. For an empty line: every word. */
-  complete(line: string, cursor: number, names: Names): Completion;
+  complete(line: string, cursor: number, names: CompletionNames): Completion;
   /** The signature of the word being typed, such as `dequeue [--wait 0]`; '' when there is none. */
   hint(line: string): string;
 }
@@ -48,7 +48,7 @@ export interface ScreenContext {
   /** The processes of local nodes, at once and at every change. Absent when none were started from here. */
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
   /** The names that exist at the moment. */
-  names(): Names;
+  names(): CompletionNames;
   /** The session of this terminal as it stands. */
   session(): SessionInfo;
   /** The names of the locks that it holds. */

@@ -1,12 +1,12 @@
 /** Runs a line of the terminal and answers with a reply, whatever happens. Screen, line mode and batches run their commands here. */
 import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../protocol/secret-text.js';
-import { needsYes } from '../grammar/confirm.js';
-import { help, usage } from '../grammar/help.js';
+import { needsConfirmation } from '../grammar/confirm.js';
+import { formatUsage, help } from '../grammar/help.js';
 import { lex } from '../grammar/lex.js';
-import { parse } from '../grammar/parse.js';
-import type { Word } from '../grammar/word.js';
-import { type ParsedCommand, wordName, wordOf } from '../grammar/words.js';
+import { parseCommand } from '../grammar/parse.js';
+import type { CommandSpec } from '../grammar/word.js';
+import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../grammar/words.js';
 import { type Answer, Call, type Context } from './call.js';
 import type { Reply } from './reply.js';
 import { valuesOf } from './sentences.js';
@@ -16,7 +16,7 @@ import { withStoredNames } from './stored-names.js';
 export async function execute(line: string, context: Context, signal: AbortSignal): Promise<Reply> {
   let command: ParsedCommand;
   try {
-    command = parse(line);
+    command = parseCommand(line);
   } catch (error) {
     return failed(line, error, null);
   }
@@ -32,14 +32,14 @@ export async function run(command: ParsedCommand, context: Context, signal: Abor
   try {
     const refused = refusal(command, context);
     if (refused !== null) throw refused;
-    const word = wordOf(command.word);
+    const word = getCommandDefinition(command.word);
     if (!WITHOUT_DATA.has(word.section)) await call.firstStart();
     const run = async () => word.run(await withStoredNames(command, call), call);
     const { ahead } = command;
     const answer =
       ahead === undefined
         ? await run()
-        : await wordOf(ahead.word).run({ arguments: { command: run }, flags: ahead.flags }, call);
+        : await getCommandDefinition(ahead.word).run({ arguments: { command: run }, flags: ahead.flags }, call);
     // A script that asks for the value alone can only learn from the exit code that there is none.
     const lacks = valuesOf(command, answer)?.length === 0;
     const reply = succeeded(command.line, lacks ? { ...answer, unwell: true } : answer, elapsed());
@@ -75,19 +75,19 @@ export function failed(line: string, error: unknown, ms: number | null): Reply {
 
 /** Names the help of the word that was typed, or of all words. */
 function usageHint(line: string): string {
-  const word = wordName(lex(line).word?.text ?? '');
+  const word = resolveCommandName(lex(line).nameToken?.text ?? '');
   return word === undefined ? 'Run `help` to list the commands.' : `Run \`help ${word}\` for usage.`;
 }
 
 const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
 /** Sections whose words use no stored data: they need not wait until a new cluster has started for the first time. */
-const WITHOUT_DATA: ReadonlySet<string> = new Set<Word['section']>(['nodes', 'cluster', 'terminal']);
+const WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
 
 /** What `help` answers. */
 function explained(word: string | undefined): object {
-  const name = word === undefined ? undefined : wordName(word);
-  return { word: name ?? null, usage: usage(name ?? 'help'), text: help(word) };
+  const name = word === undefined ? undefined : resolveCommandName(word);
+  return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
 }
 
 /** Why the command may not run here, or null. */
@@ -95,7 +95,7 @@ function refusal(command: ParsedCommand, context: Context): ConcordError | null 
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
     return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);
-  if (needsYes(command)) return new ConcordError('CONFIRM');
+  if (needsConfirmation(command)) return new ConcordError('CONFIRM');
   return null;
 }
 

@@ -1,7 +1,7 @@
 /** Hands a recording to the screen, in place of a terminal on its cluster. */
 import { ConcordError } from '../../protocol/errors.js';
 import { allGroupNames, routeQueue } from '../../protocol/groups.js';
-import { commandIn, complete, signature } from '../grammar/index.js';
+import { complete, tryParseCommand, usageForLine } from '../grammar/index.js';
 import type { Context, Groups } from './call.js';
 import type { ScreenContext } from './context.js';
 import { execute } from './execute.js';
@@ -38,19 +38,19 @@ export function replayContext(recording: Recording, ascii: boolean): ScreenConte
   };
   return {
     title: last.title,
-    grammar: { complete, hint: signature },
+    grammar: { complete, hint: usageForLine },
     history: { load: async () => [], add: () => {} },
     view,
     options: { ascii, readonly: false },
     recording,
     over: true,
     observe: () => () => {},
-    names: () => ({ nodes: nodesInOrder(last).map(({ id }) => id), groups: groups.groups, locks: [] }),
+    names: () => ({ nodes: nodesInOrder(last).map(({ id }) => id), groups: groups.groups, heldLocks: [] }),
     session: () => last.session,
     heldLocks: () => [],
     onNotice: () => () => {},
     confirm: () => null,
-    leaves: (line) => commandIn(line)?.word === 'exit',
+    leaves: (line) => tryParseCommand(line)?.word === 'exit',
     execute: (line, signal, progress) => execute(line, { ...context, progress }, signal),
     stops: () => [],
     leave: async () => {},

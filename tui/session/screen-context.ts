@@ -1,8 +1,8 @@
 /** Hands a terminal to the screen: everything the screen may ask of it. */
 
 import type { Observation } from '../../protocol/client/types.js';
-import { needsYes, withYes } from '../grammar/confirm.js';
-import { commandIn, complete, type ParsedCommand, signature } from '../grammar/index.js';
+import { addYesFlag, needsConfirmation } from '../grammar/confirm.js';
+import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../grammar/index.js';
 import { compareNames } from '../names.js';
 import type { HistoryFile, ScreenContext } from './context.js';
 import { execute } from './execute.js';
@@ -31,7 +31,7 @@ export function screenContext(terminal: Terminal, options: ScreenOptions): Scree
   };
   return {
     title: options.title,
-    grammar: { complete, hint: signature },
+    grammar: { complete, hint: usageForLine },
     history: options.history,
     view: context.view,
     options: { ascii: options.ascii, readonly: options.readonly },
@@ -53,13 +53,13 @@ export function screenContext(terminal: Terminal, options: ScreenOptions): Scree
         .map((member) => member.id)
         .filter((id) => id !== '')
         .sort(compareNames);
-      return { nodes, groups: terminal.cluster?.groups ?? [], locks: context.locks.names };
+      return { nodes, groups: terminal.cluster?.groups ?? [], heldLocks: context.locks.names };
     },
     session: () => terminal.cluster?.session ?? { id: 0, state: 'none' },
     heldLocks: () => context.locks.names,
     onNotice: (listener) => context.locks.onNews((news) => listener(newsText(news))),
-    confirm: (line) => questionAbout(commandIn(line)),
-    leaves: (line) => commandIn(line)?.word === 'exit',
+    confirm: (line) => questionAbout(tryParseCommand(line)),
+    leaves: (line) => tryParseCommand(line)?.word === 'exit',
     execute: (line, signal, progress) => execute(line, { ...context, progress, meter: progress, recorded }, signal),
     stops: () => terminal.stops,
     leave: () => terminal.leave(),
@@ -91,6 +91,6 @@ function observeWhenOpen(terminal: Terminal, listener: (news: Observation) => vo
 }
 
 function questionAbout(command: ParsedCommand | null): Question | null {
-  if (command === null || !needsYes(command)) return null;
-  return { text: `${command.line.trim()}: this cannot be undone`, line: withYes(command) };
+  if (command === null || !needsConfirmation(command)) return null;
+  return { text: `${command.line.trim()}: this cannot be undone`, line: addYesFlag(command) };
 }

@@ -1,5 +1,5 @@
 /** How a reply is presented, as declared in the row of its command. */
-import { type ParsedCommand, wordOf } from '../grammar/words.js';
+import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
 import type { AnyRow } from '../words/rows.js';
 import type { Answer } from './call.js';
 import type { Reply } from './reply.js';
@@ -8,7 +8,7 @@ import type { Reply } from './reply.js';
 export function sentenceOf(reply: Reply): string {
   const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
-  const word = wordOf(parsed.word);
+  const word = getCommandDefinition(parsed.word);
   if (found === false) return word.nothing?.(parsed) ?? 'not found';
   return result == null ? '' : (word.said?.(result, parsed, node) ?? '');
 }
@@ -36,7 +36,7 @@ export function isGivenUp(reply: Reply): boolean {
 }
 
 function rowOf({ parsed }: Reply): AnyRow | undefined {
-  return parsed === undefined ? undefined : wordOf(parsed.word);
+  return parsed === undefined ? undefined : getCommandDefinition(parsed.word);
 }
 
 /** The values to print; none when nothing was found. null: the command has no --raw, or has written its values itself. */
@@ -44,12 +44,12 @@ export function valuesOf(
   { word, flags }: ParsedCommand,
   { result, found }: Pick<Answer, 'result' | 'found'>,
 ): readonly unknown[] | null {
-  const row = wordOf(word);
-  if (flags.raw !== true || row.values === undefined) return null;
-  return found === false ? [] : row.values(result, flags);
+  const row = getCommandDefinition(word);
+  if (flags.raw !== true || row.rawValues === undefined) return null;
+  return found === false ? [] : row.rawValues(result, flags);
 }
 
 /** True when the command took its result out of a queue, so that nobody else has it any more. */
 export function isOnlyCopy({ word, flags }: ParsedCommand): boolean {
-  return wordOf(word).isOnlyCopy?.(flags) === true;
+  return getCommandDefinition(word).isOnlyCopy?.(flags) === true;
 }

@@ -7,8 +7,8 @@ import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fence } from '../../protocol/fence.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import type { Argument, Flag, Kind, MessageToPut } from '../grammar/word.js';
-import { flagsOf, type ParsedCommand, wordOf } from '../grammar/words.js';
+import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../grammar/word.js';
+import { getCommandDefinition, getSupportedFlags, type ParsedCommand } from '../grammar/words.js';
 import type { Call } from './call.js';
 
 /** Is there anything of that name? */
@@ -60,17 +60,21 @@ export async function withStoredNames<C extends ParsedCommand>(command: C, call:
   if (line.normalize('NFC') === line && line.normalize('NFD') === line) return command;
   const { fence: _, ...options } = call.asking(call.node);
   const named = async (kind: keyof typeof FINDS, name: string) => storedName(kind, name, await call.cluster(), options);
-  const word = wordOf(command.word);
+  const word = getCommandDefinition(command.word);
   return {
     ...command,
     arguments: await replaced(args, word.arguments, named),
-    flags: await replaced(flags, flagsOf(word), named),
+    flags: await replaced(flags, getSupportedFlags(word), named),
   };
 }
 
 type Named = (kind: keyof typeof FINDS, name: string) => Promise<string>;
 
-async function replaced<T extends object>(given: T, wanted: readonly (Argument | Flag)[], named: Named): Promise<T> {
+async function replaced<T extends object>(
+  given: T,
+  wanted: readonly (ArgumentSpec | FlagSpec)[],
+  named: Named,
+): Promise<T> {
   const entries = Object.entries(given).map(async ([name, value]) => {
     const kind = wanted.find((one) => one.name === name)?.kind;
     return [name, kind === undefined || value === undefined ? value : await renamed(kind, value, named)] as const;
@@ -78,7 +82,7 @@ async function replaced<T extends object>(given: T, wanted: readonly (Argument |
   return Object.fromEntries(await Promise.all(entries)) as T;
 }
 
-async function renamed(kind: Kind, value: unknown, named: Named): Promise<unknown> {
+async function renamed(kind: ArgumentKind, value: unknown, named: Named): Promise<unknown> {
   const inQueue = async <T extends { readonly queue: string }>(one: T) => ({
     ...one,
     queue: await named('queue', one.queue),
@@ -96,7 +100,7 @@ async function renamed(kind: Kind, value: unknown, named: Named): Promise<unknow
       return { ...(value as Fence), lock: await named('lock', (value as Fence).lock) };
     case 'receipt':
     case 'message':
-      return inQueue(value as DeliveryReceipt | MessageToPut);
+      return inQueue(value as DeliveryReceipt | MessageArgument);
     case 'receipts':
       return Promise.all((value as readonly DeliveryReceipt[]).map(inQueue));
     default:

@@ -1,5 +1,5 @@
 /** A line of a recording: one thing that the screen was told, and when. Bytes and dates in it are as in `toJson`. */
-import { commandIn } from '../grammar/index.js';
+import { tryParseCommand } from '../grammar/index.js';
 import { toJson } from '../grammar/write.js';
 import type { Told } from './reducer.js';
 import type { Reply } from './reply.js';
@@ -44,7 +44,7 @@ function plainReply({ parsed: _, ...reply }: Reply): Reply {
 
 /** The command is parsed anew: sentences are made from it, by the words of the Concord that shows them. */
 function readReply(reply: Reply): Reply {
-  const parsed = commandIn(reply.command);
+  const parsed = tryParseCommand(reply.command);
   return { ...reply, ...(parsed === null ? {} : { parsed }), result: fromJson(reply.result) };
 }
 

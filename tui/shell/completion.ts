@@ -1,7 +1,7 @@
 /** `concord completion`: what a shell has to know to complete a command line, made of the table of words and the subcommands as they are. */
 import type { Command } from 'commander';
 import { complete, NO_NAMES } from '../grammar/complete.js';
-import { flagsOf, wordName, wordOf } from '../grammar/words.js';
+import { getCommandDefinition, getSupportedFlags, resolveCommandName } from '../grammar/words.js';
 
 /** The shells that there are scripts for. */
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
@@ -48,7 +48,7 @@ function subcommandsOf(command: Command, shared: ReadonlySet<string>): Subcomman
   const own = once([...flagsOfWord(name), ...[command, ...command.commands].flatMap(optionsOf)]);
   const rest = {
     help: command.description(),
-    arguments: wordName(name) === undefined ? choices : choicesOf(name),
+    arguments: resolveCommandName(name) === undefined ? choices : choicesOf(name),
     options: own.filter(({ text }) => !shared.has(text)),
   };
   return [name, ...command.aliases()].map((text) => ({ text, ...rest }));
@@ -59,12 +59,12 @@ function optionsOf({ options }: Command): Option[] {
 }
 
 function flagsOfWord(name: string): Option[] {
-  const known = wordName(name);
+  const known = resolveCommandName(name);
   if (known === undefined) return [];
-  const word = wordOf(known);
+  const word = getCommandDefinition(known);
   const choices = word.arguments.flatMap((argument) => Object.values(argument.choices ?? {}));
   const destroys = [word, ...choices].some(({ effect }) => effect === 'destroys');
-  const flags = flagsOf(word).filter(({ name }) => name !== 'yes' || destroys);
+  const flags = getSupportedFlags(word).filter(({ name }) => name !== 'yes' || destroys);
   return flags.map(({ name, help, kind }) => ({ text: `--${name}`, help, valued: kind !== 'switch' }));
 }
 

@@ -6,9 +6,9 @@ import { createRunCommand } from '../batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../bench/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../drill/options.js';
 import { help } from '../grammar/help.js';
-import { commandIn, lineOf } from '../grammar/parse.js';
+import { joinShellArguments, tryParseCommand } from '../grammar/parse.js';
 import { isShellOnly } from '../grammar/topics.js';
-import { entries } from '../grammar/words.js';
+import { listCommands } from '../grammar/words.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
@@ -131,7 +131,7 @@ export function createProgram(
       } catch (error) {
         // A mode can fail before it reports errors itself, for example on an unreadable secret.
         if (!(error instanceof ConcordError)) throw error;
-        const line = lineOf(command === program ? command.args : [...namesOf(command), ...command.args]);
+        const line = joinShellArguments(command === program ? command.args : [...namesOf(command), ...command.args]);
         code = await reportFailure(line, error, options, standardOutput());
       }
     };
@@ -142,16 +142,16 @@ export function createProgram(
   program.action(
     act(async (given, options) => {
       if (program.opts()['version'] === true) return print(version());
-      return given.length === 0 ? actions.interact(options) : actions.run([lineOf(given)], options);
+      return given.length === 0 ? actions.interact(options) : actions.run([joinShellArguments(given)], options);
     }, true),
   );
-  for (const [name, word] of entries()) {
+  for (const [name, word] of listCommands()) {
     const command = new WordCommand(name, word.help, () => help(name));
     const aliases = (word.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     add(command.aliases(aliases), (given, options) => {
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
       const timed = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
-      return actions.run([lineOf([name, ...given])], timed);
+      return actions.run([joinShellArguments([name, ...given])], timed);
     });
   }
   add(
@@ -221,8 +221,8 @@ const EXEC_HELP = [
 
 /** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */
 export function linesIn(words: readonly string[]): string[] {
-  const isCommand = (line: string) => commandIn(line) !== null;
-  const whole = lineOf(words);
+  const isCommand = (line: string) => tryParseCommand(line) !== null;
+  const whole = joinShellArguments(words);
   return words.length > 1 && !words.every(isCommand) && isCommand(whole) ? [whole] : [...words];
 }
 
@@ -238,7 +238,12 @@ async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promi
     return await resolveAddresses(options, usual);
   } catch (error) {
     if (options.json) {
-      const exitCode = await reportFailure(lineOf(commands[0]?.args ?? []), error, options, standardOutput());
+      const exitCode = await reportFailure(
+        joinShellArguments(commands[0]?.args ?? []),
+        error,
+        options,
+        standardOutput(),
+      );
       throw new CommanderError(exitCode, 'concord.options', (error as Error).message);
     }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;

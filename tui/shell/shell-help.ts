@@ -1,13 +1,13 @@
 /** The text of `concord --help`, and the examples of the commands that exist only in a shell. */
 import type { Command } from 'commander';
 import { formatTerms, wrapParagraph } from '../grammar/columns.js';
-import { type CommandName, type ShellOnlyName, TOPICS } from '../grammar/topics.js';
-import { wordOf } from '../grammar/words.js';
+import { HELP_TOPICS, type ShellOnlyName, type SubcommandName } from '../grammar/topics.js';
+import { getCommandDefinition } from '../grammar/words.js';
 
 const WIDTH = 80;
 
 /** With the lines around them, these must fit in a terminal of 24 rows. */
-const COMMON: readonly CommandName[] = [
+const COMMON: readonly SubcommandName[] = [
   'up',
   'down',
   'status',
@@ -61,9 +61,9 @@ export function formatProgramHelp(program: Command): string {
     paragraph(program.description()),
     list('Common commands', COMMON),
     'All commands and options follow. For details, run `concord <command> --help`.',
-    ...Object.entries(TOPICS).map(([title, names]) => list(title, names)),
+    ...Object.entries(HELP_TOPICS).map(([title, names]) => list(title, names)),
     `Options:\n${formatTerms(options, WIDTH)}`,
-    paragraph(wordOf('exit').text),
+    paragraph(getCommandDefinition('exit').details),
   ];
   return `${sections.join('\n\n')}\n`;
 }

@@ -1,5 +1,5 @@
 /** Help over the whole screen: the keys from the table of keys, the words from the grammar. */
-import type { Candidate } from '../grammar/index.js';
+import type { CompletionCandidate } from '../grammar/index.js';
 import { formatKeys, KEY_BINDINGS } from '../keys.js';
 import { fitTo, widthOf } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
@@ -12,7 +12,7 @@ const TWO_COLUMNS = 90;
 const GAP = 4;
 
 interface HelpProps {
-  readonly words: readonly Candidate[];
+  readonly words: readonly CompletionCandidate[];
   readonly columns: number;
   readonly rows: number;
   /** Rows scrolled down from the top. */
@@ -38,11 +38,16 @@ export function Help({ words, columns, rows, scroll, look }: HelpProps) {
 }
 
 /** Rows that the help can be scrolled by. */
-export function helpScrollMax(words: readonly Candidate[], columns: number, rows: number, look: Look): number {
+export function helpScrollMax(
+  words: readonly CompletionCandidate[],
+  columns: number,
+  rows: number,
+  look: Look,
+): number {
   return Math.max(0, helpRows(words, columns, look).length - Math.max(1, rows - 2));
 }
 
-function helpRows(words: readonly Candidate[], columns: number, look: Look): ScreenRow[] {
+function helpRows(words: readonly CompletionCandidate[], columns: number, look: Look): ScreenRow[] {
   const keys = section('KEYS', keyPairs(), look);
   const terms = section(
     'COMMANDS',

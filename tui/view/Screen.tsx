@@ -1,6 +1,6 @@
 /** The whole screen as a picture of the state: always exactly as many rows and columns as the terminal has. */
 import { Box } from 'ink';
-import type { Candidate } from '../grammar/index.js';
+import type { CompletionCandidate } from '../grammar/index.js';
 import { nodesInOrder } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import { Console } from './Console.js';
@@ -22,7 +22,7 @@ export interface ScreenProps {
   /** The signature of the word being typed. */
   readonly hint: string;
   /** All words of the language, for the help. */
-  readonly words: readonly Candidate[];
+  readonly words: readonly CompletionCandidate[];
 }
 
 /** The picture of a state. */

@@ -1,7 +1,7 @@
 /** Puts the screen on a stdout and keeps it there: the one place where Ink and the store meet. */
 import { render } from 'ink';
 import { useLayoutEffect, useSyncExternalStore } from 'react';
-import { type Candidate, NO_NAMES } from '../grammar/index.js';
+import { type CompletionCandidate, NO_NAMES } from '../grammar/index.js';
 import type { Grammar } from '../session/context.js';
 import type { ScreenState } from '../session/state.js';
 import type { FrameSink } from '../terminal/frame-out.js';
@@ -60,7 +60,7 @@ function filled(out: FrameSink, slots: Slots): NodeJS.WriteStream {
   return stdout as unknown as NodeJS.WriteStream;
 }
 
-function Root({ source, out, look, grammar, words }: MountOptions & { words: readonly Candidate[] }) {
+function Root({ source, out, look, grammar, words }: MountOptions & { words: readonly CompletionCandidate[] }) {
   const state = useSyncExternalStore(source.subscribe, source.get);
   const hint = hintFor(state, grammar);
   useLayoutEffect(() => out.setCursor(cursorPlace(state, hint, look)), [state, hint, look, out]);

@@ -1,5 +1,5 @@
 /** The output of the screen as rows: each line that was typed, its answer, and which node answered how fast. */
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
 import { hasRows, isBare, isGivenUp, isOnlyCopy, pictureOf, sentenceOf } from '../session/sentences.js';
 import type { OutputEntry } from '../session/state.js';
@@ -286,13 +286,13 @@ function isLongValue(value: unknown, width: number): boolean {
 /** How much there is of a value. */
 function sizeOfValue(value: unknown): string {
   if (value instanceof Uint8Array) return formatSize(value.length);
-  return formatSize(Buffer.byteLength(typeof value === 'string' ? value : write(value)));
+  return formatSize(Buffer.byteLength(typeof value === 'string' ? value : formatValue(value)));
 }
 
 /** The whole value, as it can be typed. It is never truncated: a dequeued message may exist nowhere else. */
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
   // Piece by piece: of a longer text only the beginning is made safe.
-  const text = (write(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
+  const text = (formatValue(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
   return linesIn(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
 }
 

@@ -3,8 +3,8 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { type LockMode, WAIT_MS } from '../../protocol/client/index.js';
 import { LOCK_SERVICE } from '../../protocol/services/locks.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
-import { MODES } from '../grammar/locks.js';
-import { durationOf, waitOf } from '../grammar/value.js';
+import { LOCK_MODE_HELP } from '../grammar/locks.js';
+import { parseDuration, parseWaitTime } from '../grammar/value.js';
 import { addGlobalOptions } from '../options.js';
 
 const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
@@ -41,7 +41,7 @@ export function withLockCommand(): Command {
     .usage('[options] <lock> -- <program...>')
     .argument('<lock>', 'the name of the lock')
     .argument('<program...>', 'the program to run and its arguments, after --')
-    .addOption(mode.choices(Object.keys(MODES)))
+    .addOption(mode.choices(Object.keys(LOCK_MODE_HELP)))
     .option('--wait <time>', 'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)', waiting)
     .option(
       '--hold <time>',
@@ -71,9 +71,9 @@ const HELP = [
   '3 cluster unreachable, 130 interrupted.',
 ].join('\n');
 
-const waiting = (text: string) => duration(text, waitOf(text));
+const waiting = (text: string) => duration(text, parseWaitTime(text));
 
-function duration(text: string, ms = durationOf(text)): number {
+function duration(text: string, ms = parseDuration(text)): number {
   if (ms === undefined || ms > DURATION_MS_MAX)
     throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
   return ms;

@@ -48,11 +48,12 @@ export const CACHE_WORDS = {
         help: "also return the key's version, its cache state, and whether the read was a cache hit or miss",
       },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: 'the value; with --full {value, version, state, source}',
     help: 'get the value of a key',
-    text: 'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
+    details:
+      'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
     examples: ['read city', 'read city @n2', 'read city --full'],
     shown: 'value',
     async run({ arguments: { key }, flags }, call) {
@@ -61,7 +62,7 @@ export const CACHE_WORDS = {
       const { value, version, state, source } = entry;
       return answer(flags.full ? { value, version, state, source } : value);
     },
-    values: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
+    rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
     nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
   write: row({
@@ -76,18 +77,19 @@ export const CACHE_WORDS = {
       },
       { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{key, version, state, durability}',
     help: 'set the value of a key',
-    text: 'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    details:
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
       'write stock {a: 5} --if-version 3',
       'write seat 12 --expire 5m',
     ],
-    tooMany:
+    tooManyMessage:
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     shown: 'record',
     async run({ arguments: { key, value }, flags }, call) {
@@ -115,11 +117,12 @@ export const CACHE_WORDS = {
       { name: 'new', kind: 'value', help: 'the value to store under the key' },
     ],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
     help: 'compare and swap: set a key if it has the expected value',
-    text: 'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
+    details:
+      'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
@@ -134,13 +137,13 @@ export const CACHE_WORDS = {
     section: 'cache',
     arguments: [key],
     flags: [ifVersion],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
     help: 'delete a key',
-    text: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
+    details: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['del city', 'del city --if-version 3'],
-    tooMany: '`del` deletes one key: run it once for each key',
+    tooManyMessage: '`del` deletes one key: run it once for each key',
     shown: 'record',
     async run({ arguments: { key }, flags }, call) {
       if (!flags['if-version']) {
@@ -165,7 +168,8 @@ export const CACHE_WORDS = {
     effect: 'changes',
     returns: '{key, state}',
     help: "evict a key from one node's cache",
-    text: 'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    details:
+      'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: ['evict city @n1'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -190,8 +194,8 @@ export const CACHE_WORDS = {
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
     help: 'list cached keys and their cache state on each node',
-    text: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
-    unwell: PARTIAL_HELP,
+    details: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
+    failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     shown: 'rows',
     async run({ arguments: { state } }, call) {
@@ -210,7 +214,7 @@ export const CACHE_WORDS = {
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',
     help: 'show which nodes cache a key or have requested a copy',
-    text: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
     examples: ['line city'],
     shown: 'record',
     async run({ arguments: { key } }, call) {
@@ -272,8 +276,9 @@ export const CACHE_WORDS = {
     effect: 'reads',
     returns: '[{node, hits, misses, invalidations, lines, dirty, backup}]',
     help: 'show cache statistics for each node, or tune the caches',
-    text: 'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
-    unwell: PARTIAL_HELP,
+    details:
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
+    failsIf: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     shown: 'rows',
     async run({ arguments: { action, value } }, call) {

@@ -28,13 +28,14 @@ const group = {
 export const CLUSTER_WORDS = {
   status: row({
     section: 'cluster',
-    otherNames: ['info', 'state', 'overview'],
+    synonyms: ['info', 'state', 'overview'],
     arguments: [],
     flags: [],
     effect: 'reads',
     returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
     help: 'show an overview of nodes, Raft groups and fault tolerance',
-    text: 'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}, the failures that the current placement survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum.',
+    details:
+      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}, the failures that the current placement survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum.',
     examples: ['status', 'status --json'],
     shown: { is: 'a summary line, and tables of nodes and Raft groups', text: statusText },
     async run(_, call) {
@@ -72,8 +73,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{healthy, problems}',
     help: 'check that all nodes are up and every group has a leader',
-    text: '',
-    unwell: 'the cluster is not healthy',
+    details: '',
+    failsIf: 'the cluster is not healthy',
     examples: ['health', 'health --json'],
     shown: { is: '`healthy`, or `not healthy` and a line for each problem', text: healthText },
     async run(_, call) {
@@ -87,13 +88,14 @@ export const CLUSTER_WORDS = {
   }),
   nodes: row({
     section: 'cluster',
-    otherNames: ['members', 'peers', 'ps'],
+    synonyms: ['members', 'peers', 'ps'],
     arguments: [],
     flags: [group],
     effect: 'reads',
     returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
     help: 'list the nodes with their state and Raft role',
-    text: "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.",
+    details:
+      "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.",
     examples: ['nodes', 'nodes --group c'],
     shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
@@ -109,7 +111,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
     help: 'show the state and Raft role of one node',
-    text: '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.',
+    details:
+      '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.',
     examples: ['node n2'],
     shown: 'record',
     async run({ arguments: { node }, flags }, call) {
@@ -121,7 +124,7 @@ export const CLUSTER_WORDS = {
   }),
   groups: row({
     section: 'cluster',
-    otherNames: ['shards', 'partitions'],
+    synonyms: ['shards', 'partitions'],
     arguments: [
       {
         name: 'group',
@@ -134,7 +137,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{group, replicas, learners, leader, term, commit, applied, bytes, doing}]',
     help: 'list the Raft groups with their replicas and leaders',
-    text: 'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.',
+    details:
+      'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.',
     examples: ['groups', 'groups s0', 'groups jobs'],
     shown: 'rows',
     async run({ arguments: { group } }, call) {
@@ -157,7 +161,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{nodes: [{id, share, replicas, leads}]} or {name, group, replicas, leader, epoch, why}',
     help: 'show how shards are placed on nodes, or locate a queue',
-    text: "With a queue name, shows the queue's shard and the nodes that the shard is assigned to.\n`share`: the node's fraction of all replicas, from 0 to 1.\n`leads`: the number of shards that the node leads.\n`epoch`: the version of the shard's placement, which rises whenever its assigned replicas or leader change.\n`why`: an explanation of the placement.",
+    details:
+      "With a queue name, shows the queue's shard and the nodes that the shard is assigned to.\n`share`: the node's fraction of all replicas, from 0 to 1.\n`leads`: the number of shards that the node leads.\n`epoch`: the version of the shard's placement, which rises whenever its assigned replicas or leader change.\n`why`: an explanation of the placement.",
     examples: ['ring', 'ring jobs'],
     shown: { is: 'a table; with a queue name, one line', text: ringText },
     async run({ arguments: { name = '' } }, call) {
@@ -189,7 +194,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{index, term, kind, session, command, bytes, on}]',
     help: 'show entries of the Raft log',
-    text: "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.",
+    details:
+      "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.",
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
     shown: 'rows',
     async run({ arguments: { n }, flags }, call) {
@@ -203,7 +209,7 @@ export const CLUSTER_WORDS = {
   }),
   metrics: row({
     section: 'cluster',
-    otherNames: ['stats', 'top'],
+    synonyms: ['stats', 'top'],
     arguments: [
       {
         name: 'pattern',
@@ -216,7 +222,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '[{node, name, labels, value}]',
     help: 'show the metrics of all nodes',
-    text: 'Histograms of times and sizes are shown as quantiles (0.5, 0.99, and 1 for the maximum), a sum and a count since the node started. Buckets are shown only if the pattern names them. A metric that has a limit is accompanied by <name>_limit. The pattern can omit the prefix concord_. A node that does not respond has the single row concord_up 0.',
+    details:
+      'Histograms of times and sizes are shown as quantiles (0.5, 0.99, and 1 for the maximum), a sum and a count since the node started. Buckets are shown only if the pattern names them. A metric that has a limit is accompanied by <name>_limit. The pattern can omit the prefix concord_. A node that does not respond has the single row concord_up 0.',
     examples: ['metrics', 'metrics elections', 'metrics disk_*_seconds', 'metrics commands @n2'],
     shown: { is: 'a table with a column for each node', text: (values) => rowsText(metricTable(values)) },
     run: ({ arguments: { pattern = '' } }, call) => metricsOf(pattern, call),
@@ -224,7 +231,7 @@ export const CLUSTER_WORDS = {
   }),
   transfer: row({
     section: 'cluster',
-    otherNames: ['stepdown', 'elect'],
+    synonyms: ['stepdown', 'elect'],
     arguments: [node],
     flags: [
       { name: 'all', kind: 'switch', help: 'make the node the leader of every Raft group in which it is a voter' },
@@ -233,7 +240,8 @@ export const CLUSTER_WORDS = {
     effect: 'changes',
     returns: '{group, from, to, term}',
     help: 'transfer the leadership of a Raft group to a node',
-    text: 'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
+    details:
+      'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
@@ -244,12 +252,12 @@ export const CLUSTER_WORDS = {
   }),
   add: row({
     section: 'cluster',
-    otherNames: ['join'],
+    synonyms: ['join'],
     arguments: [
       {
         name: 'node',
         kind: 'newcomer',
-        shown: 'n4|host:port',
+        placeholder: 'n4|host:port',
         help: "the new node's ID or listen address (default: the next free ID and port)",
         optional: true,
       },
@@ -258,7 +266,8 @@ export const CLUSTER_WORDS = {
     effect: 'changes',
     returns: '{node, state, moved}',
     help: 'start a new local node and add it to the cluster',
-    text: 'Returns when the node is a member. Its share of the shards then moves to it in the background; `groups` shows the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
+    details:
+      'Returns when the node is a member. Its share of the shards then moves to it in the background; `groups` shows the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
     examples: ['add', 'add n5', 'add 127.0.0.1:7110'],
     shown: 'record',
     run: ({ arguments: { node = '' } }, call) => add(node, call),
@@ -266,7 +275,7 @@ export const CLUSTER_WORDS = {
   }),
   remove: row({
     section: 'cluster',
-    otherNames: ['leave', 'forget'],
+    synonyms: ['leave', 'forget'],
     arguments: [node],
     flags: [
       {
@@ -278,7 +287,8 @@ export const CLUSTER_WORDS = {
     effect: 'destroys',
     returns: '{node, state, moved}',
     help: 'permanently remove a node from the cluster',
-    text: "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.",
+    details:
+      "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.",
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
     shown: 'record',
     run: ({ arguments: { node }, flags }, call) => remove(node, flags.force === true, call),
@@ -286,13 +296,14 @@ export const CLUSTER_WORDS = {
   }),
   sessions: row({
     section: 'cluster',
-    otherNames: ['clients', 'who'],
+    synonyms: ['clients', 'who'],
     arguments: [],
     flags: [],
     effect: 'reads',
     returns: '[{id, client, user, address, node, ttl, age, locks, inflight}]',
     help: 'list the sessions of clients and node caches',
-    text: "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
+    details:
+      "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['sessions'],
     shown: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),
@@ -313,7 +324,8 @@ export const CLUSTER_WORDS = {
     effect: 'reads',
     returns: '{id, client, user, address, node, ttl, age, locks, inflight}',
     help: 'show or kill a session',
-    text: "A killed session cannot be resumed: its client gets SESSION_EXPIRED.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
+    details:
+      "A killed session cannot be resumed: its client gets SESSION_EXPIRED.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['session 14', 'session 14 kill --yes'],
     shown: 'record',
     async run({ arguments: { id, action } }, call) {

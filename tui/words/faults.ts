@@ -17,12 +17,12 @@ const NEEDS_FAULTS =
 export const FAULT_WORDS = {
   partition: row({
     section: 'nodes',
-    otherNames: ['cut', 'isolate', 'disconnect', 'split'],
+    synonyms: ['cut', 'isolate', 'disconnect', 'split'],
     arguments: [
       {
         name: 'sides',
         kind: 'sides',
-        shown: 'n1 | n2 n3',
+        placeholder: 'n1 | n2 n3',
         help: 'the two sides of the network partition: two lists of node IDs, separated by |',
       },
     ],
@@ -36,7 +36,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a network partition between nodes',
-    text: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS}`,
+    details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS}`,
     examples: ['partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
     shown: FAULTS,
     run({ arguments: { sides }, flags }, call) {
@@ -59,7 +59,7 @@ export const FAULT_WORDS = {
   }),
   slow: row({
     section: 'nodes',
-    otherNames: ['lag', 'latency'],
+    synonyms: ['lag', 'latency'],
     arguments: [node, { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' }],
     flags: [
       {
@@ -71,7 +71,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: "add latency to a node's network or disk",
-    text: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS}`,
+    details: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS}`,
     examples: ['slow n2 200ms', 'slow n2 10ms --disk', 'slow n2 0'],
     shown: FAULTS,
     run({ arguments: { node, time }, flags }, call) {
@@ -87,7 +87,7 @@ export const FAULT_WORDS = {
       {
         name: 'part',
         kind: 'percent',
-        shown: 'percent',
+        placeholder: 'percent',
         help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault',
       },
     ],
@@ -95,7 +95,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'drop some of the messages that a node sends to its peers',
-    text: NEEDS_FAULTS,
+    details: NEEDS_FAULTS,
     examples: ['lose n2 10%'],
     shown: FAULTS,
     run: ({ arguments: { node, part } }, call) =>
@@ -109,7 +109,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a full disk on a node',
-    text: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS}`,
+    details: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS}`,
     examples: ['fill n2'],
     shown: FAULTS,
     run: ({ arguments: { node } }, call) => breaking('fill', [node], call, [{ node, argument: {} }]),
@@ -125,7 +125,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'make an operation throw an exception, as a bug would',
-    text: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
+    details: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
     examples: ['throw queue.produce', 'throw lock.acquire n2'],
     shown: FAULTS,
     async run({ arguments: { operation, node } }, call) {
@@ -137,7 +137,7 @@ export const FAULT_WORDS = {
   }),
   heal: row({
     section: 'nodes',
-    otherNames: ['reconnect', 'unpartition', 'mend'],
+    synonyms: ['reconnect', 'unpartition', 'mend'],
     arguments: [
       {
         ...node,
@@ -149,7 +149,7 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'remove injected faults',
-    text: 'The result lists the faults that are still active.',
+    details: 'The result lists the faults that are still active.',
     examples: ['heal', 'heal n2'],
     shown: FAULTS,
     run: ({ arguments: { node } }, call) => heal(node, call),
@@ -162,7 +162,8 @@ export const FAULT_WORDS = {
     effect: 'reads',
     returns: '{faults}',
     help: 'list the active injected faults',
-    text: 'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
+    details:
+      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {

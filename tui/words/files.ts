@@ -12,7 +12,7 @@ import type {
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import { compareNames, formatList } from '../names.js';
 import { type Answer, type Call, receipted } from '../session/call.js';
 import { formatSize } from '../spelling.js';
@@ -69,11 +69,12 @@ export const FILE_WORDS = {
         help: `set metadata as an object of strings, such as {owner: "ada"}, quoted in a shell; {} for none (default: unchanged with --if-version, otherwise none)`,
       },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'upload a local file to the cluster',
-    text: 'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.\n`size`: the file size in bytes.',
+    details:
+      'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.\n`size`: the file size in bytes.',
     examples: [
       'put logo.png img/logo.png',
       'put logo.png img/logo.png --if-version 3',
@@ -109,11 +110,12 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [local, path],
     flags: [copies],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'append a local file to a file in the cluster',
-    text: 'Creates the file if it does not exist. Concurrent appends are applied one after the other.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.',
+    details:
+      'Creates the file if it does not exist. Concurrent appends are applied one after the other.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.',
     examples: ['append today.log logs/all.log', 'append - logs/all.log'],
     shown: 'record',
     run: ({ arguments: { local, path }, flags }, call) =>
@@ -134,11 +136,12 @@ export const FILE_WORDS = {
       },
     ],
     flags: [version],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, to}',
     help: 'download a file from the cluster',
-    text: 'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
+    details:
+      'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
     badPathAdvice: '`get` downloads a file; to get the value of a key, use `read <key>`',
     shown: 'text',
@@ -148,7 +151,7 @@ export const FILE_WORDS = {
         throw local === undefined && version === undefined ? withReadAdvice(error, path) : error;
       });
     },
-    values: contentIn,
+    rawValues: contentIn,
     said: ({ size: bytes, from, to }) =>
       to === undefined ? '' : `downloaded ${formatSize(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
   }),
@@ -156,15 +159,16 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [path],
     flags: [version],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, text}',
     help: 'print the contents of a file',
-    text: 'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.\n`from`: the node that served the file.\n`size`: the file size in bytes.',
+    details:
+      'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.\n`from`: the node that served the file.\n`size`: the file size in bytes.',
     examples: ['cat docs/notes.txt', 'cat docs/notes.txt @n3'],
     shown: 'text',
     run: ({ arguments: { path }, flags }, call) => printed(path, flags.version, call),
-    values: contentIn,
+    rawValues: contentIn,
   }),
   ls: row({
     section: 'files',
@@ -180,7 +184,8 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '[{path, version, size, on, missing, at, sha256}]',
     help: 'list the files in the cluster',
-    text: '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have the file yet.\n`at`: when the version was written, as an ISO 8601 time.\n`size`: the file size in bytes.',
+    details:
+      '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have the file yet.\n`at`: when the version was written, as an ISO 8601 time.\n`size`: the file size in bytes.',
     examples: ['ls', 'ls docs/'],
     shown: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
@@ -198,11 +203,12 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [path],
     flags: [version],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, on, missing, at, sha256, contentType, metadata}',
     help: "show a file's version, size, hash and replicas",
-    text: '`contentType`, `metadata`: the values that were set with `put`.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
+    details:
+      '`contentType`, `metadata`: the values that were set with `put`.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['stat docs/notes.txt'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
@@ -218,11 +224,11 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [path],
     flags: [ifVersion],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{path, version}',
     help: 'delete a file',
-    text: 'For 24 hours, `revert` can restore the file.',
+    details: 'For 24 hours, `revert` can restore the file.',
     examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
@@ -232,7 +238,7 @@ export const FILE_WORDS = {
       return answer({ path, version: entry });
     },
     said: ({ path }) =>
-      `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${write(path)}\``,
+      `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${formatValue(path)}\``,
   }),
   mv: row({
     section: 'files',
@@ -243,11 +249,11 @@ export const FILE_WORDS = {
     flags: [
       { ...ifVersion, help: 'rename only if the file at the new path has this version; 0: only if no file is there' },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{path, version}',
     help: 'rename a file',
-    text: 'An existing file at the new path is replaced.',
+    details: 'An existing file at the new path is replaced.',
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     shown: 'record',
     async run({ arguments: { from, to }, flags }, call) {
@@ -265,7 +271,8 @@ export const FILE_WORDS = {
     effect: 'reads',
     returns: '[{version, size, sha256, at}]',
     help: 'list the stored versions of a file',
-    text: 'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.\n`size`: the file size in bytes.\n`at`: when the version was written, as an ISO 8601 time.',
+    details:
+      'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.\n`size`: the file size in bytes.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['versions docs/notes.txt'],
     shown: 'rows',
     async run({ arguments: { path } }, call) {
@@ -277,11 +284,12 @@ export const FILE_WORDS = {
     section: 'files',
     arguments: [path, { ...version, help: 'the file version to restore, as listed by `versions`' }],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, on, missing, at, sha256}',
     help: 'restore an earlier version of a file',
-    text: 'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
+    details:
+      'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['revert docs/notes.txt 7'],
     shown: 'record',
     async run({ arguments: { path, version } }, call) {
@@ -314,7 +322,7 @@ async function emptied({ path, version, size: bytes }: StoredFile, call: Call): 
   const versions = await (await call.cluster()).files.versions(path, call.asking(call.node)).catch(() => []);
   const before = versions.find((one) => one.version < version && (one.size > 0 || one.sha256 === null));
   if (before === undefined || before.sha256 === null) return null;
-  const name = write(path);
+  const name = formatValue(path);
   const what = `version ${before.version} of ${name}, ${formatSize(before.size)}, was replaced by an empty file`;
   return `${what}: \`revert ${name} ${before.version}\` restores it`;
 }
@@ -448,14 +456,14 @@ function ifVersionIn(ifVersion: number | undefined): { ifVersion?: number } {
 /** In Redis and etcdctl, `get` and `put` act on keys. If the file does not exist, the error names the key command. */
 function withReadAdvice(error: unknown, path: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') return error;
-  return withAdvice(error, `\`get\` downloads a file; to get the value of a key, use \`read ${write(path)}\``);
+  return withAdvice(error, `\`get\` downloads a file; to get the value of a key, use \`read ${formatValue(path)}\``);
 }
 
 /** Adds advice to the error of `put <local> <path>` if `local` does not exist and has no file name extension. */
 function withWriteAdvice(error: unknown, local: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE') return error;
   if (local === '-' || extname(local) !== '' || existsSync(local)) return error;
-  return withAdvice(error, `\`put\` uploads a file; to set a key, use \`write ${write(local)} <value>\``);
+  return withAdvice(error, `\`put\` uploads a file; to set a key, use \`write ${formatValue(local)} <value>\``);
 }
 
 function withAdvice({ code, message, definite, details }: ConcordError, advice: string): ConcordError {

@@ -30,8 +30,9 @@ export const INTEGRITY_WORDS = {
     effect: 'changes',
     returns: '[{group, result, index, compared, absent, differ, tables}]',
     help: 'check that the replicas of each Raft group are equal',
-    text: 'A follower whose state differs in two comparisons is rebuilt automatically; `health` shows the remaining differences.\n`result`: equal, differs, or unknown if fewer than two replicas were compared.\n`absent`: replicas that were down, stopped or busy.\n`differ`: replicas that disagree with the majority, or all replicas if there is no majority.\n`index`: the log index at which the replicas were compared.\n`tables`: the names of the state tables that differ.',
-    unwell: 'replicas differ, or a Raft group is unavailable',
+    details:
+      'A follower whose state differs in two comparisons is rebuilt automatically; `health` shows the remaining differences.\n`result`: equal, differs, or unknown if fewer than two replicas were compared.\n`absent`: replicas that were down, stopped or busy.\n`differ`: replicas that disagree with the majority, or all replicas if there is no majority.\n`index`: the log index at which the replicas were compared.\n`tables`: the names of the state tables that differ.',
+    failsIf: 'replicas differ, or a Raft group is unavailable',
     examples: ['compare', 'compare s0'],
     shown: { is: 'a table of the groups that need attention, and a summary', text: comparisonText },
     async run({ arguments: { group } }, call) {
@@ -72,7 +73,8 @@ export const INTEGRITY_WORDS = {
     effect: 'destroys',
     returns: '{group, index, term, operation, resumed}',
     help: 'skip a log entry that has stopped every replica',
-    text: 'Every replica durably records the entry as skipped and applies it as an INTERNAL error, so the entry has no effect. `skip` is rejected if a replica has already applied the entry.\n`resumed`: the replicas that have moved past the entry.\n`operation`: the operation in the skipped log entry.',
+    details:
+      'Every replica durably records the entry as skipped and applies it as an INTERNAL error, so the entry has no effect. `skip` is rejected if a replica has already applied the entry.\n`resumed`: the replicas that have moved past the entry.\n`operation`: the operation in the skipped log entry.',
     examples: ['skip s3 1042 --yes'],
     shown: 'record',
     run: ({ arguments: { group, index }, flags }, call) => skip(group, index, flags.force === true, call),

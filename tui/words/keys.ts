@@ -1,5 +1,5 @@
 /** The word about many keys of the cache: their names, in order. */
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import { receipted } from '../session/call.js';
 import { PARTIAL_HELP, ShardListing } from './partial.js';
 import { row } from './row.js';
@@ -10,7 +10,7 @@ const ROWS = 100;
 export const KEY_WORDS = {
   keys: row({
     section: 'cache',
-    otherNames: ['scan'],
+    synonyms: ['scan'],
     arguments: [
       {
         name: 'prefix',
@@ -26,8 +26,8 @@ export const KEY_WORDS = {
     effect: 'reads',
     returns: '[{key}]',
     help: 'list keys in sorted order',
-    text: 'A key that is written or deleted during the listing may or may not be included.',
-    unwell: PARTIAL_HELP,
+    details: 'A key that is written or deleted during the listing may or may not be included.',
+    failsIf: PARTIAL_HELP,
     examples: ['keys', 'keys user: --n 500', 'keys user: --after user:7'],
     shown: 'rows',
     async run({ arguments: { prefix = '' }, flags: { n = ROWS, after } }, call) {
@@ -45,9 +45,11 @@ export const KEY_WORDS = {
       if (entry.length === 0 && prefix.includes('*'))
         return listing.finish({ ...told, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
       if (entry.length <= n) return listing.finish(told);
-      const on = ['keys', ...(prefix === '' ? [] : [write(prefix)]), '--after', write(entry[n - 1])].join(' ');
+      const on = ['keys', ...(prefix === '' ? [] : [formatValue(prefix)]), '--after', formatValue(entry[n - 1])].join(
+        ' ',
+      );
       return listing.finish({ ...told, notes: [`more keys exist: continue with \`${on}\``] });
     },
-    values: (rows) => rows.map(({ key }) => key),
+    rawValues: (rows) => rows.map(({ key }) => key),
   }),
 } as const;

@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import { type Answer, answerOf, type Call, withReceipt } from '../session/call.js';
 import { findLock, type LockRow, listLocks, listWaits, modeOf, spelled } from '../session/lock-pages.js';
@@ -19,7 +19,7 @@ const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
 const locks = {
   name: 'locks',
   kind: 'locks',
-  shown: 'lock...',
+  placeholder: 'lock...',
   help: 'one or more lock names; all are acquired together, or none',
 } as const;
 
@@ -45,14 +45,15 @@ const ROW = 'lock, mode, holders, queue, lastToken, sessions';
 export const LOCK_WORDS = {
   acquire: row({
     section: 'locks',
-    otherNames: ['hold', 'grab'],
+    synonyms: ['hold', 'grab'],
     arguments: [locks],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...HOLD_FLAGS],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: HELD,
     help: 'acquire one or more locks, waiting if necessary',
-    text: 'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    details:
+      'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: [
       'acquire build',
       'acquire build --wait 5s --note "nightly build"',
@@ -66,14 +67,15 @@ export const LOCK_WORDS = {
   }),
   try: row({
     section: 'locks',
-    otherNames: ['trylock', 'tryacquire'],
+    synonyms: ['trylock', 'tryacquire'],
     arguments: [locks],
     flags: HOLD_FLAGS,
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: HELD,
     help: 'acquire one or more locks without waiting',
-    text: 'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    details:
+      'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['try build', 'try(a, b) --mode s'],
     shown: 'record',
     run: ({ arguments: { locks }, flags }, call) => take(locks, flags, 0, call),
@@ -81,14 +83,14 @@ export const LOCK_WORDS = {
   }),
   release: row({
     section: 'locks',
-    otherNames: ['unlock', 'free', 'unhold'],
+    synonyms: ['unlock', 'free', 'unhold'],
     arguments: [lock],
     flags: [{ name: 'token', kind: 'token', help: 'release the lock only if this is still its fencing token' }],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{lock, held}',
     help: 'release a lock',
-    text: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
+    details: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
     examples: ['release build', 'release build --token 118'],
     shown: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
@@ -111,22 +113,23 @@ export const LOCK_WORDS = {
   }),
   convert: row({
     section: 'locks',
-    otherNames: ['upgrade', 'downgrade'],
+    synonyms: ['upgrade', 'downgrade'],
     arguments: [
       lock,
       {
         name: 'mode',
         kind: 'mode',
-        shown: 's|u|x',
+        placeholder: 's|u|x',
         help: 'the new lock mode: s (shared), u (update) or x (exclusive)',
       },
     ],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the lock to be upgraded (default: 30s)' }],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{lock, mode, token, session}',
     help: 'upgrade or downgrade the mode of a held lock',
-    text: 'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    details:
+      'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
     shown: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
@@ -152,11 +155,12 @@ export const LOCK_WORDS = {
     section: 'locks',
     arguments: [],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: `[{${ROW}}]`,
     help: 'list the locks that this session holds',
-    text: '`holders`, `queue`: the numbers of holders and of waiters of the lock.\n`lastToken`: the newest fencing token of the lock.\n`sessions`: the session IDs of the first few holders.',
+    details:
+      '`holders`, `queue`: the numbers of holders and of waiters of the lock.\n`lastToken`: the newest fencing token of the lock.\n`sessions`: the session IDs of the first few holders.',
     examples: ['holds'],
     shown: 'rows',
     async run(_, call) {
@@ -174,11 +178,12 @@ export const LOCK_WORDS = {
       { name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true },
     ],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: `[{${ROW}, clients}]`,
     help: 'list the locks that have holders or waiters',
-    text: '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
+    details:
+      '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
     examples: ['locks', 'locks build*'],
     shown: 'rows',
     async run({ arguments: { glob = '*' } }, call) {
@@ -197,13 +202,14 @@ export const LOCK_WORDS = {
     section: 'locks',
     arguments: [lock],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{lock, mode, holders, queue, lastToken, delay}',
     help: 'show the holders and waiters of a lock',
-    text: "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+    details:
+      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
-    tooMany:
+    tooManyMessage:
       '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
     shown: { is: 'one line, a table of holders and a table of waiters', text: lockText },
     async run({ arguments: { lock } }, call) {
@@ -216,7 +222,7 @@ export const LOCK_WORDS = {
       return answerOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
     said({ lock, holders, queue, lastToken }) {
-      if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${write(lock)}\` takes it`;
+      if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held with token ${lastToken}${wait}`;
     },
@@ -226,11 +232,12 @@ export const LOCK_WORDS = {
     section: 'locks',
     arguments: [],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{edges: [{waiter, holder, lock}]}',
     help: 'show which lock owners are waiting for which',
-    text: 'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: the owner that waits for the lock and the owner that blocks it, each as {session, client, owner, mode}.',
+    details:
+      'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: the owner that waits for the lock and the owner that blocks it, each as {session, client, owner, mode}.',
     examples: ['waits', 'waits --json'],
     shown: { is: 'a drawing', text: waitsText },
     async run(_, call) {
@@ -249,7 +256,7 @@ export const LOCK_WORDS = {
   }),
   revoke: row({
     section: 'locks',
-    otherNames: ['steal', 'break'],
+    synonyms: ['steal', 'break'],
     arguments: [lock],
     flags: [
       {
@@ -258,11 +265,12 @@ export const LOCK_WORDS = {
         help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)',
       },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'destroys',
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
-    text: 'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+    details:
+      'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
     shown: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
@@ -280,13 +288,14 @@ export const LOCK_WORDS = {
   }),
   fence: row({
     section: 'locks',
-    arguments: [{ name: 'fence', kind: 'fence', shown: 'lock:token', help: 'a lock name and a fencing token' }],
+    arguments: [{ name: 'fence', kind: 'fence', placeholder: 'lock:token', help: 'a lock name and a fencing token' }],
     flags: [],
     effect: 'reads',
     returns: '{lock, token, valid, current}',
     help: 'check that a fencing token is still valid',
-    text: "Check the token before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
-    unwell: 'the token is not valid',
+    details:
+      "Check the token before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
+    failsIf: 'the token is not valid',
     examples: ['fence build:118'],
     shown: 'record',
     async run({ arguments: { fence } }, call) {
@@ -357,7 +366,7 @@ function heldText(
   const [first = ''] = locks;
   const [what, release] = Array.isArray(held)
     ? [`you hold ${formatList(locks)}`, 'you release them']
-    : [modeText(first, held.mode), `\`release ${write(first)}\``];
+    : [modeText(first, held.mode), `\`release ${formatValue(first)}\``];
   if (flags.hold) return `${what} for ${formatDuration(flags.hold)}, or until ${release}`;
   return `${what} until ${release} or exit`;
 }

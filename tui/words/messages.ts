@@ -8,7 +8,7 @@ import { type DeliveryReceipt, formatReceipt } from '../../protocol/delivery.js'
 import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
-import type { MessageToPut } from '../grammar/word.js';
+import type { MessageArgument } from '../grammar/word.js';
 import { type Answer, answerOf, type Call, heard, receipted } from '../session/call.js';
 
 type Consumed = ResultOf<'queue.consume'>;
@@ -46,7 +46,7 @@ export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
 /** Acknowledges messages, with one command for each queue. */
 export async function acknowledge(
   receipts: readonly DeliveryReceipt[],
-  produce: MessageToPut | undefined,
+  produce: MessageArgument | undefined,
   call: Call,
 ): Promise<Answer<{ readonly receipt: string; readonly late: boolean }[]>> {
   const cluster = await call.cluster();
@@ -83,7 +83,7 @@ function partly(error: ConcordError, rows: readonly { readonly receipt: string }
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 
-function effectOf({ queue, body }: MessageToPut): [string, Buffer, number, number] {
+function effectOf({ queue, body }: MessageArgument): [string, Buffer, number, number] {
   return [queue, encode(body), 0, PRIORITY.normal];
 }
 

@@ -2,42 +2,42 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeAction } from '../cluster/types.js';
 import { withTimeout } from '../control-flow.js';
-import type { Word } from '../grammar/word.js';
+import type { CommandSpec } from '../grammar/word.js';
 import { type Call, requireNode } from '../session/call.js';
 import { row } from './row.js';
 
 export const NODE_WORDS = {
   start: orderWord('start', {
     help: 'start a local node',
-    text: 'Returns when the node is ready to serve requests.',
+    details: 'Returns when the node is ready to serve requests.',
     said: ({ node }) => `started ${node}`,
   }),
   stop: orderWord('stop', {
     help: 'stop a local node gracefully',
-    text: 'The node first transfers the leadership of its Raft groups to other nodes.',
+    details: 'The node first transfers the leadership of its Raft groups to other nodes.',
     said: ({ node }) => `stopped ${node}: \`start ${node}\` restarts it`,
   }),
   kill: orderWord('kill', {
-    otherNames: ['crash'],
+    synonyms: ['crash'],
     help: 'kill a local node to simulate a crash',
-    text: 'Sends SIGKILL. No acknowledged data is lost.',
+    details: 'Sends SIGKILL. No acknowledged data is lost.',
     said: ({ node }) => `killed ${node}: \`start ${node}\` restarts it`,
   }),
   restart: orderWord('restart', {
     help: 'stop a local node and start it again',
-    text: '',
+    details: '',
     said: ({ node }) => `restarted ${node}`,
   }),
   pause: orderWord('pause', {
-    otherNames: ['freeze', 'suspend'],
+    synonyms: ['freeze', 'suspend'],
     help: 'freeze the process of a local node',
-    text: 'Sends SIGSTOP. The node keeps its connections open but stops responding until `resume`.',
+    details: 'Sends SIGSTOP. The node keeps its connections open but stops responding until `resume`.',
     said: ({ node }) => `paused ${node} until \`resume ${node}\``,
   }),
   resume: orderWord('resume', {
-    otherNames: ['unfreeze', 'unpause', 'continue'],
+    synonyms: ['unfreeze', 'unpause', 'continue'],
     help: 'resume a paused local node',
-    text: '',
+    details: '',
     said: ({ node }) => `resumed ${node}`,
   }),
 } as const;
@@ -45,7 +45,7 @@ export const NODE_WORDS = {
 /** These words differ in their texts only. */
 function orderWord(
   verb: NodeAction,
-  texts: Pick<Word, 'otherNames' | 'help' | 'text'> & { said(result: { readonly node: string }): string },
+  texts: Pick<CommandSpec, 'synonyms' | 'help' | 'details'> & { said(result: { readonly node: string }): string },
 ) {
   return row({
     section: 'nodes',

@@ -16,7 +16,7 @@ import {
   SETTING_ENTRIES,
 } from '../../protocol/services/queue-settings.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
-import { durationOf } from '../grammar/value.js';
+import { parseDuration } from '../grammar/value.js';
 import { type Answer, type Call, withReceipt } from '../session/call.js';
 import { ShardListing } from './partial.js';
 import { deleteSchedules } from './schedules.js';
@@ -160,7 +160,7 @@ function settingsIn(what: readonly string[]): Partial<QueueSettings> {
 }
 
 function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSettingValue | undefined {
-  if (type === 'duration') return durationOf(text);
+  if (type === 'duration') return parseDuration(text);
   if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;
 }

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../protocol/operations.js';
 import { type MessageState, PRIORITY } from '../../protocol/services/queues.js';
-import { write } from '../grammar/write.js';
+import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import { answerOf } from '../session/call.js';
 import { formatDuration, pluralize } from '../spelling.js';
@@ -38,16 +38,16 @@ const ROWS = 20;
 export const QUEUE_WORDS = {
   enqueue: row({
     section: 'queue',
-    otherNames: ['push', 'send', 'offer'],
-    arguments: [{ name: 'x', kind: 'value', shown: 'value', help: 'the message body', insteadFlag: 'file' }],
+    synonyms: ['push', 'send', 'offer'],
+    arguments: [{ name: 'x', kind: 'value', placeholder: 'value', help: 'the message body', replacedByFlag: 'file' }],
     flags: [file],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{queue, id}',
     help: 'add a message to the queue `default`',
-    text: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
+    details: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
     examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
-    tooMany:
+    tooManyMessage:
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     shown: 'record',
     async run({ arguments: { x }, flags }, call) {
@@ -60,16 +60,17 @@ export const QUEUE_WORDS = {
   }),
   dequeue: row({
     section: 'queue',
-    otherNames: ['pop', 'take', 'receive', 'poll'],
+    synonyms: ['pop', 'take', 'receive', 'poll'],
     arguments: [],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' }],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: 'the value',
     help: 'remove and return the next message of the queue `default`',
-    text: 'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
+    details:
+      'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
-    tooMany: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
+    tooManyMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     shown: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
@@ -79,23 +80,23 @@ export const QUEUE_WORDS = {
       const [, body] = receipt.value as [number, Buffer];
       return answerOf(receipt, decodePlainBody(body));
     },
-    values: (value) => [value],
+    rawValues: (value) => [value],
     nothing: () => 'queue default is empty',
     waits: true,
     isOnlyCopy: () => true,
   }),
   size: row({
     section: 'queue',
-    otherNames: ['length', 'len', 'count', 'llen'],
+    synonyms: ['length', 'len', 'count', 'llen'],
     arguments: [
       { name: 'queue', kind: 'queue', help: 'the queue name (default: the queue named `default`)', optional: true },
     ],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: 'the number of messages',
     help: 'count the messages that are ready in a queue',
-    text: 'A queue is created by its first message. The size of a queue that does not exist is 0.',
+    details: 'A queue is created by its first message. The size of a queue that does not exist is 0.',
     examples: ['size', 'size jobs', 'size @n2'],
     shown: 'value',
     async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
@@ -103,12 +104,12 @@ export const QUEUE_WORDS = {
       const receipt = await cluster.read('queue.size', [], { ...call.asking(call.node), queue });
       return answerOf(receipt, receipt.value);
     },
-    values: (size) => [size],
+    rawValues: (size) => [size],
   }),
   produce: row({
     section: 'queue',
     aliases: ['publish'],
-    arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
+    arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
     flags: [
       { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
       {
@@ -138,11 +139,12 @@ export const QUEUE_WORDS = {
       },
       file,
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{queue, id, duplicate}',
     help: 'add a message to a queue',
-    text: 'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if --dedup matched an earlier message. `id` is then the ID of that message.',
+    details:
+      'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if --dedup matched an earlier message. `id` is then the ID of that message.',
     examples: [
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
@@ -174,7 +176,7 @@ export const QUEUE_WORDS = {
   }),
   consume: row({
     section: 'queue',
-    otherNames: ['reserve', 'subscribe', 'work'],
+    synonyms: ['reserve', 'subscribe', 'work'],
     arguments: [queue],
     flags: [
       { name: 'n', kind: 'count', help: 'the maximum number of messages to receive (default: 1)' },
@@ -190,15 +192,16 @@ export const QUEUE_WORDS = {
         help: 'acknowledge each message on delivery, so that it is never redelivered',
       },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '[{id, body, receipt, deliveries, failures}]',
     help: 'receive messages from a queue, to ack or nack later',
-    text: 'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+    details:
+      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
     shown: 'rows',
     run: ({ arguments: { queue }, flags }, call) => consumed(queue, flags, call),
-    values: bodiesIn,
+    rawValues: bodiesIn,
     said([first, ...others], { arguments: { queue }, flags }) {
       if (first === undefined) return `no message is available in queue ${queue}`;
       const count = pluralize(others.length + 1, 'message');
@@ -213,13 +216,13 @@ export const QUEUE_WORDS = {
   }),
   ack: row({
     section: 'queue',
-    otherNames: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
+    synonyms: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
     arguments: [
       {
         name: 'receipts',
         kind: 'receipts',
         help: 'the receipts that `consume` returned with the messages to acknowledge',
-        shown: 'receipt...',
+        placeholder: 'receipt...',
       },
     ],
     flags: [
@@ -229,11 +232,12 @@ export const QUEUE_WORDS = {
         help: 'atomically add a message to another queue, which must be in the same shard',
       },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '[{receipt, late}]',
     help: 'acknowledge messages and remove them from their queue',
-    text: 'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
+    details:
+      'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
     examples: ['ack s7.jobs.1042.1', 'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}'],
     shown: 'rows',
     run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags.produce, call),
@@ -243,17 +247,18 @@ export const QUEUE_WORDS = {
   }),
   nack: row({
     section: 'queue',
-    otherNames: ['retry', 'requeue', 'fail'],
+    synonyms: ['retry', 'requeue', 'fail'],
     arguments: [receipt],
     flags: [
       { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
       { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
     help: 'report that a message failed, so that it is retried',
-    text: 'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
+    details:
+      'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     shown: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
@@ -271,7 +276,7 @@ export const QUEUE_WORDS = {
   }),
   extend: row({
     section: 'queue',
-    otherNames: ['touch', 'renew'],
+    synonyms: ['touch', 'renew'],
     arguments: [
       receipt,
       {
@@ -282,11 +287,11 @@ export const QUEUE_WORDS = {
       },
     ],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
     help: 'extend the visibility timeout of a consumed message',
-    text: '`until`: milliseconds until the message is redelivered.',
+    details: '`until`: milliseconds until the message is redelivered.',
     examples: ['extend s7.jobs.1042.1 2m'],
     shown: 'record',
     run: ({ arguments: { receipt, time = 0 } }, call) =>
@@ -298,7 +303,7 @@ export const QUEUE_WORDS = {
   }),
   reject: row({
     section: 'queue',
-    otherNames: ['bury', 'term', 'discard'],
+    synonyms: ['bury', 'term', 'discard'],
     arguments: [
       receipt,
       {
@@ -309,11 +314,11 @@ export const QUEUE_WORDS = {
       },
     ],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
     help: 'move a message to the dead-letter queue without retrying',
-    text: '`state`, `until`: `dead` and null, because the message is not delivered again.',
+    details: '`state`, `until`: `dead` and null, because the message is not delivered again.',
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     shown: 'record',
     run: ({ arguments: { receipt, reason = '' } }, call) =>
@@ -341,11 +346,12 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
-    text: 'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
+    details:
+      'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs delayed 5'],
     shown: 'rows',
     run: ({ arguments: { queue, state = '', n } }, call) => looked(queue, state, n, call),
-    values: bodiesIn,
+    rawValues: bodiesIn,
   }),
   dead: row({
     section: 'queue',
@@ -357,15 +363,16 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
-    text: 'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+    details:
+      'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['dead jobs'],
     shown: 'rows',
     run: ({ arguments: { queue, n } }, call) => deadIn(queue, n, call),
-    values: bodiesIn,
+    rawValues: bodiesIn,
   }),
   redrive: row({
     section: 'queue',
-    otherNames: ['kick'],
+    synonyms: ['kick'],
     arguments: [
       queue,
       {
@@ -373,14 +380,14 @@ export const QUEUE_WORDS = {
         kind: 'index',
         help: 'the maximum number of dead letters to retry, or `all` (default: all)',
         optional: true,
-        also: ['all'],
+        keywords: ['all'],
       },
     ],
     flags: [],
     effect: 'changes',
     returns: '{queue, count}',
     help: 'retry dead letters, resetting their failure counts',
-    text: '`count`: the number of dead letters that were requeued.',
+    details: '`count`: the number of dead letters that were requeued.',
     examples: ['redrive jobs', 'redrive jobs 1'],
     shown: 'record',
     run: ({ arguments: { queue, n } }, call) =>
@@ -403,7 +410,8 @@ export const QUEUE_WORDS = {
     effect: 'destroys',
     returns: '{queue, count}',
     help: 'delete the messages in a queue, except those in flight',
-    text: 'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
+    details:
+      'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
     examples: ['purge jobs --yes', 'purge jobs dead --yes'],
     shown: 'record',
     run: ({ arguments: { queue, state } }, call) =>
@@ -414,7 +422,7 @@ export const QUEUE_WORDS = {
   }),
   queues: row({
     section: 'queue',
-    otherNames: ['topics'],
+    synonyms: ['topics'],
     arguments: [
       {
         name: 'glob',
@@ -427,8 +435,9 @@ export const QUEUE_WORDS = {
     effect: 'reads',
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
     help: 'list queues with their message counts',
-    text: '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
-    unwell: PARTIAL_HELP,
+    details:
+      '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
+    failsIf: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     shown: 'rows',
     run: ({ arguments: { glob = '*' } }, call) => queueRows(glob, call),
@@ -464,14 +473,14 @@ export const QUEUE_WORDS = {
         kind: 'texts',
         help: 'for `set`, queue settings as name=value; for `remove`, the ID of the message to delete',
         optional: true,
-        shown: 'argument...',
+        placeholder: 'argument...',
       },
     ],
     flags: [],
     effect: 'reads',
     returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
     help: 'show, configure, pause, resume or delete a queue',
-    text: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',
@@ -482,7 +491,7 @@ export const QUEUE_WORDS = {
     run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
     said({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
       if (action === 'pause')
-        return `paused queue ${queue}: no messages are delivered until \`queue ${write(queue)} resume\``;
+        return `paused queue ${queue}: no messages are delivered until \`queue ${formatValue(queue)} resume\``;
       if (action === 'resume') return `resumed queue ${queue}`;
       if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;

@@ -24,7 +24,7 @@ interface ReplicasResult {
 export const REPLICAS_WORDS = {
   replicas: row({
     section: 'cluster',
-    otherNames: ['replication'],
+    synonyms: ['replication'],
     arguments: [
       {
         name: 'n',
@@ -39,7 +39,8 @@ export const REPLICAS_WORDS = {
     effect: 'reads',
     returns: '{replicas, previous, shards, placed, nodes, tolerance}',
     help: 'show or change the replication factor',
-    text: 'With 3 replicas the cluster survives one node failure, and with 5 it survives two. If there are fewer nodes than replicas, each shard is on every node and gains replicas as nodes join. A change returns immediately, and the shards move in the background.\n`placed`: the shards that have their final replicas. The change is complete when `placed` equals `shards`.\n`tolerance`: the failures that the cluster survives, as described for `status`.',
+    details:
+      'With 3 replicas the cluster survives one node failure, and with 5 it survives two. If there are fewer nodes than replicas, each shard is on every node and gains replicas as nodes join. A change returns immediately, and the shards move in the background.\n`placed`: the shards that have their final replicas. The change is complete when `placed` equals `shards`.\n`tolerance`: the failures that the cluster survives, as described for `status`.',
     examples: ['replicas', 'replicas 5'],
     shown: {
       is: 'the factor, the progress of a change, and the failures that the cluster survives',

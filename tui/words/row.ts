@@ -1,6 +1,6 @@
 /** The row of a word has everything about it: how it is typed, what it does, and how its answer is shown. */
 import type { DeliveryReceipt } from '../../protocol/delivery.js';
-import type { Argument, Flag, ParsedArguments, ParsedFlags, Word } from '../grammar/word.js';
+import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../grammar/word.js';
 import type { Answer, Call } from '../session/call.js';
 
 /**
@@ -15,18 +15,19 @@ export type Shown<R = unknown> =
   | { readonly is: string; text(result: R): string };
 
 /** A command of a word with these arguments and flags. */
-interface Command<A extends readonly Argument[], F extends readonly Flag[]> {
+interface Command<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[]> {
   readonly arguments: ParsedArguments<A>;
   readonly flags: ParsedFlags<F>;
 }
 
 /** A row. Its functions get the arguments and flags that it declares. `R` is the type of the result of `run`: functions that take a result stand below it. */
-export interface WordRow<A extends readonly Argument[], F extends readonly Flag[], R = unknown> extends Word {
+export interface WordRow<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[], R = unknown>
+  extends CommandSpec {
   readonly arguments: A;
   readonly flags: F;
   readonly shown: Shown<NoInfer<R>>;
   /** As `Word` says, with the types of this row. */
-  values?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
+  rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: Command<A, F>, call: Call): Promise<Answer<R>>;
   /** The sentence on the screen when the command went well. Commands to type stand in backquotes. '' when the result speaks for itself. */
   said?(result: NonNullable<R>, command: Command<A, F>, node: string | null): string;
@@ -49,10 +50,10 @@ export interface WordRow<A extends readonly Argument[], F extends readonly Flag[
 }
 
 /** The row of any word. */
-export type AnyRow = WordRow<readonly Argument[], readonly Flag[]>;
+export type AnyRow = WordRow<readonly ArgumentSpec[], readonly FlagSpec[]>;
 
 /** Returns the row unchanged: this function only gives it its types. */
-export function row<const A extends readonly Argument[], const F extends readonly Flag[], R>(
+export function row<const A extends readonly ArgumentSpec[], const F extends readonly FlagSpec[], R>(
   word: WordRow<A, F, R>,
 ): WordRow<A, F> {
   return word;

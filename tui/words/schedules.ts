@@ -15,13 +15,14 @@ const schedule = { name: 'schedule', kind: 'text', help: 'the schedule name, uni
 export const SCHEDULE_WORDS = {
   schedules: row({
     section: 'queue',
-    otherNames: ['crontab'],
+    synonyms: ['crontab'],
     arguments: [queue],
     flags: [],
     effect: 'reads',
     returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
     help: 'list the schedules of a queue',
-    text: '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
+    details:
+      '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
     examples: ['schedules jobs'],
     shown: 'rows',
     async run({ arguments: { queue } }, call) {
@@ -30,12 +31,12 @@ export const SCHEDULE_WORDS = {
       return answer(entry.map(rowOf));
     },
     screen: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
-    values: (schedules) => schedules.map(({ body }) => body),
+    rawValues: (schedules) => schedules.map(({ body }) => body),
   }),
   schedule: row({
     section: 'queue',
-    otherNames: ['cron'],
-    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', insteadFlag: 'file' }],
+    synonyms: ['cron'],
+    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
     flags: [
       {
         name: 'cron',
@@ -68,11 +69,12 @@ export const SCHEDULE_WORDS = {
       },
       { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' },
     ],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{queue, schedule, next}',
     help: 'add a message to a queue on a cron schedule or interval',
-    text: "The cluster runs the schedule, even if no client is connected. An existing schedule with the same name is replaced.\n`next`: the next three runs as ISO 8601 times, according to this machine's clock.",
+    details:
+      "The cluster runs the schedule, even if no client is connected. An existing schedule with the same name is replaced.\n`next`: the next three runs as ISO 8601 times, according to this machine's clock.",
     examples: [
       'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
       'schedule jobs pulse 1 --every 1m --missed skip',
@@ -112,11 +114,12 @@ export const SCHEDULE_WORDS = {
     section: 'queue',
     arguments: [queue, schedule],
     flags: [],
-    fenced: true,
+    supportsFence: true,
     effect: 'changes',
     returns: '{queue, schedule}',
     help: 'delete a schedule',
-    text: 'Messages that the schedule has already added stay in the queue. If the schedule does not exist, nothing changes and the JSON reply has "found": false.',
+    details:
+      'Messages that the schedule has already added stay in the queue. If the schedule does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['unschedule jobs nightly'],
     shown: 'record',
     async run({ arguments: { queue, schedule } }, call) {

@@ -8,7 +8,7 @@ import { row } from './row.js';
 export const SEMAPHORE_WORDS = {
   sem: row({
     section: 'locks',
-    otherNames: ['semaphore', 'permits'],
+    synonyms: ['semaphore', 'permits'],
     arguments: [
       { name: 'name', kind: 'semaphore', help: 'the semaphore name' },
       {
@@ -30,11 +30,12 @@ export const SEMAPHORE_WORDS = {
       },
     ],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long `acquire` waits for the permits (default: 30s)' }],
-    fenced: true,
+    supportsFence: true,
     effect: 'reads',
     returns: '{name, limit, free, held}',
     help: 'show, create, acquire or release a semaphore',
-    text: 'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available.',
+    details:
+      'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available.',
     examples: ['sem pool set 3', 'sem pool acquire', 'sem pool acquire 2 --wait 0', 'sem pool release 2', 'sem pool'],
     shown: 'record',
     async run({ arguments: { name, action, n }, flags }, call) {

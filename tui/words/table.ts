@@ -1,5 +1,5 @@
 /** Rows as an aligned table, or as single lines. */
-import { escapeHidden, write } from '../grammar/write.js';
+import { escapeHidden, formatValue } from '../grammar/write.js';
 import { isEmptyValue, truncate } from '../spelling.js';
 import { fitTo, widthOf } from '../terminal/cells.js';
 
@@ -59,7 +59,7 @@ function cellText(column: string, value: unknown): string {
   if (typeof value === 'number' && DURATIONS.has(column)) return duration(value);
   if (typeof value === 'string') return escapeHidden(value);
   if (Array.isArray(value)) return value.map((one) => cellText(column, one)).join(',');
-  return write(value);
+  return formatValue(value);
 }
 
 /** A duration as people type it, rounded to one unit: 350ms, 4s, 12m, 3h. */

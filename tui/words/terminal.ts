@@ -15,14 +15,15 @@ export const TERMINAL_WORDS = {
         name: 'node',
         kind: 'node',
         help: 'the ID of the node to send commands to, or `auto` to send writes to the leader and other requests to any node',
-        also: ['auto'],
+        keywords: ['auto'],
       },
     ],
     flags: [],
     effect: 'none',
     returns: '{node}',
     help: 'select the node that receives your commands',
-    text: 'With `auto`, the default, writes go to the leader and other requests go to any node. To select a node for a single command, add @node to it.',
+    details:
+      'With `auto`, the default, writes go to the leader and other requests go to any node. To select a node for a single command, add @node to it.',
     examples: ['use n2', 'use auto'],
     shown: 'record',
     async run({ arguments: { node } }, call) {
@@ -39,14 +40,15 @@ export const TERMINAL_WORDS = {
         name: 'group',
         kind: 'group',
         help: 'the Raft group to select: `c` (the coordination group), a shard such as `s0`, a queue name (selects its shard), or `auto` (the shard of the queue `default`)',
-        also: ['auto'],
+        keywords: ['auto'],
       },
     ],
     flags: [],
     effect: 'none',
     returns: '{group}',
     help: 'select the Raft group for `nodes`, `log` and `transfer`',
-    text: 'The node cards and the Raft panel (F2) also show this group. A queue name selects the shard that stores the queue. `auto`, the default, selects the shard of the queue `default`.',
+    details:
+      'The node cards and the Raft panel (F2) also show this group. A queue name selects the shard that stores the queue. `auto`, the default, selects the shard of the queue `default`.',
     examples: ['focus c', 'focus auto'],
     shown: 'record',
     async run({ arguments: { group } }, call) {
@@ -57,13 +59,14 @@ export const TERMINAL_WORDS = {
   }),
   save: row({
     section: 'terminal',
-    otherNames: ['record'],
+    synonyms: ['record'],
     arguments: [{ name: 'file', kind: 'path', help: 'the local file or directory to write the recording to' }],
     flags: [{ name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a recording' }],
     effect: 'none',
     returns: '{file, bytes}',
     help: 'save the last ten minutes of the screen as a recording',
-    text: 'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
+    details:
+      'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
     examples: ['save outage.recording'],
     shown: 'record',
     async run({ arguments: { file }, flags }, call) {
@@ -78,12 +81,12 @@ export const TERMINAL_WORDS = {
   }),
   help: row({
     section: 'terminal',
-    otherNames: ['man', 'usage', 'commands', 'list', 'show', '?'],
+    synonyms: ['man', 'usage', 'commands', 'list', 'show', '?'],
     arguments: [
       {
         name: 'word',
         kind: 'word',
-        shown: 'command',
+        placeholder: 'command',
         help: 'the command to explain (default: list all commands)',
         optional: true,
       },
@@ -92,21 +95,22 @@ export const TERMINAL_WORDS = {
     effect: 'none',
     returns: '{word, usage, text}',
     help: 'list all commands, or explain one',
-    text: '',
+    details: '',
     examples: ['help', 'help log'],
     shown: 'text',
     run: async ({ arguments: { word } }, call) => ({ result: call.explain(word) }),
   }),
   exit: row({
     section: 'terminal',
-    otherNames: ['q', ':q', 'bye', 'logout', 'close'],
+    synonyms: ['q', ':q', 'bye', 'logout', 'close'],
     aliases: ['quit', '-1'],
     arguments: [],
     flags: [],
     effect: 'none',
     returns: 'nothing',
     help: 'end the session and exit',
-    text: 'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
+    details:
+      'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
     shown: { is: 'nothing', text: () => '' },
     // The readers of lines know this word, and leave by themselves.

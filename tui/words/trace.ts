@@ -14,15 +14,16 @@ import { row } from './row.js';
 export const TRACE_WORDS = {
   trace: row({
     section: 'cluster',
-    otherNames: ['why', 'profile', 'explain', 'time'],
+    synonyms: ['why', 'profile', 'explain', 'time'],
     arguments: [
-      { name: 'command', kind: 'command', shown: 'command...', help: 'the command to trace, with its arguments' },
+      { name: 'command', kind: 'command', placeholder: 'command...', help: 'the command to trace, with its arguments' },
     ],
     flags: [{ name: 'otlp', kind: 'path', help: 'also write the spans to this file as OpenTelemetry (OTLP) JSON' }],
     effect: 'none',
     returns: '{reply, spans: [{where, what, who, at_us, us, waited}]}',
     help: 'run a command and show a breakdown of its latency',
-    text: "Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. A node of an earlier release reports no details, so its whole time appears as a single span. Jaeger and similar tools can open the --otlp file.\n`where`: the node or client at which a span's time was spent.\n`what`: what the time was spent on: way (network), disk, work (processing), line (a wait queue), leader (an election), refused (a rejected attempt) or member (a node that reports no details).\n`who`: the other party of a span, such as the node at the other end of a network link.\n`at_us`, `us`: the start of a span within the trace, and its duration, in microseconds.\n`waited`: true if the span is on the critical path of the command.",
+    details:
+      "Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. A node of an earlier release reports no details, so its whole time appears as a single span. Jaeger and similar tools can open the --otlp file.\n`where`: the node or client at which a span's time was spent.\n`what`: what the time was spent on: way (network), disk, work (processing), line (a wait queue), leader (an election), refused (a rejected attempt) or member (a node that reports no details).\n`who`: the other party of a span, such as the node at the other end of a network link.\n`at_us`, `us`: the start of a span within the trace, and its duration, in microseconds.\n`waited`: true if the span is on the critical path of the command.",
     examples: ['trace enqueue 5', 'trace read city @n2', 'trace acquire deploy --otlp deploy.json'],
     shown: { is: "the traced command's output, followed by the trace", text: () => '' },
     async run({ arguments: { command }, flags: { otlp } }, call) {
@@ -45,13 +46,14 @@ export const TRACE_WORDS = {
   }),
   slowest: row({
     section: 'cluster',
-    otherNames: ['slowlog', 'latency'],
+    synonyms: ['slowlog', 'latency'],
     arguments: [],
     flags: [],
     effect: 'reads',
     returns: '[{ms, command, client, waits, node, group, index, age}]',
     help: 'list the slowest commands of the last hour',
-    text: 'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.',
+    details:
+      'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.',
     examples: ['slowest', 'slowest @n2'],
     shown: 'rows',
     listed: true,

@@ -29,7 +29,8 @@ export const USER_WORDS = {
     effect: 'reads',
     returns: '[{user, may, secrets, left, authorities}]',
     help: 'list users and their permissions',
-    text: "A cluster without a TLS certificate has no users, and every client has all permissions.\n`may`: the user's permissions.\n`left`: milliseconds until an invitation expires; otherwise null.\n`authorities`: the certificate authority of each secret, newest first; ? if unknown.",
+    details:
+      "A cluster without a TLS certificate has no users, and every client has all permissions.\n`may`: the user's permissions.\n`left`: milliseconds until an invitation expires; otherwise null.\n`authorities`: the certificate authority of each secret, newest first; ? if unknown.",
     examples: ['users'],
     shown: 'rows',
     async run(_, call) {
@@ -85,7 +86,7 @@ export const USER_WORDS = {
         kind: 'texts',
         help: 'resources: `queue=`, `lock=`, `sem=`, `key=` or `file=` followed by a name with * as a wildcard, or `all`',
         optional: true,
-        shown: 'resource...',
+        placeholder: 'resource...',
       },
     ],
     flags: [
@@ -98,7 +99,8 @@ export const USER_WORDS = {
     effect: 'reads',
     returns: '{user, may, secrets, secret, authority}',
     help: 'create a user, set permissions, or rotate a secret',
-    text: "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET or in a file.",
+    details:
+      "Everything that is not granted is denied. Granting permissions to an existing user replaces the user's previous permissions. A new user gets a secret, which is shown once and cannot be retrieved later. Clients pass the secret in CONCORD_SECRET or in a file.",
     examples: [
       'user resizer write queue=jobs* key=img:* read key=conf:*',
       'user ann operate',
