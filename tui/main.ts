@@ -6,8 +6,8 @@ import { CommanderError } from 'commander';
 import { tryOr } from './control-flow.js';
 import type { GlobalOptions } from './options.js';
 import { EXIT } from './plain/exit-code.js';
-import { runGiven, runInput } from './plain/line-mode.js';
-import { codeOfOutput, standardError, standardOutput } from './plain/standard-streams.js';
+import { runCommandLines, runStdin } from './plain/line-mode.js';
+import { finishOutput, standardError, standardOutput } from './plain/standard-streams.js';
 import { onLoginWarning } from './session/login.js';
 import { runProgram } from './shell/program.js';
 import { hasScreen } from './terminal/environment.js';
@@ -15,7 +15,7 @@ import { hasScreen } from './terminal/environment.js';
 /** The screen needs a terminal on both sides. */
 async function runInteractive(options: GlobalOptions): Promise<number> {
   const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
-  if (!isTty || options.plain || options.json || !hasScreen(process.env)) return runInput(options);
+  if (!isTty || options.plain || options.json || !hasScreen(process.env)) return runStdin(options);
   // A line on stderr would damage the screen.
   onLoginWarning(() => {});
   // Not before: a program that `with-lock` starts would have it too, and npm install less there.
@@ -45,16 +45,16 @@ function hasInvalidUtf8(args: readonly string[]): boolean {
 async function main(): Promise<number> {
   const args = process.argv.slice(2);
   if (hasInvalidUtf8(args)) {
-    await standardError().line(
+    await standardError().writeLine(
       'error: an argument is not valid UTF-8: set the terminal to UTF-8, or pass the bytes as hex:00ff',
     );
     return EXIT.usage;
   }
-  onLoginWarning((message) => void standardError().line(`warning: ${message}`));
+  onLoginWarning((message) => void standardError().writeLine(`warning: ${message}`));
   try {
     return await runProgram(args, version, {
       interact: runInteractive,
-      run: runGiven,
+      run: runCommandLines,
       up: (options) => runUpOrDown('up', options),
       down: (options) => runUpOrDown('down', options),
       invite: (options) => import('./shell/machines-mode.js').then(({ runInvite }) => runInvite(options)),
@@ -86,4 +86,4 @@ async function main(): Promise<number> {
 }
 
 // Not left to the event loop: an input that is still open would keep it alive.
-process.exit(await codeOfOutput(await main()));
+process.exit(await finishOutput(await main()));

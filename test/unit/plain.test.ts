@@ -5,10 +5,10 @@ import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { TextDecodingError } from '../../protocol/text.js';
 import { EXIT, exitCodeOf } from '../../tui/plain/exit-code.js';
-import { linesOf } from '../../tui/plain/lines.js';
-import { Output } from '../../tui/plain/output.js';
-import { renderJson, renderProof, renderText } from '../../tui/plain/render.js';
-import { type LineMode, runLines } from '../../tui/plain/run-lines.js';
+import { splitLines } from '../../tui/plain/lines.js';
+import { OutputWriter } from '../../tui/plain/output.js';
+import { renderJson, renderMetadata, renderText } from '../../tui/plain/render.js';
+import { type LineModeOptions, runLines } from '../../tui/plain/run-lines.js';
 import { failed, succeeded } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { type Asked, bodyOf, contextOf, FakeCluster, statusBut, untilGivenUp } from './terminal-fakes.js';
@@ -31,21 +31,21 @@ interface Run {
 /** Runs lines on a cluster; `interrupts` gets the way to press Ctrl-C. */
 async function run(
   cluster: FakeCluster | ConcordError,
-  lines: LineMode['lines'],
-  more: Partial<LineMode> = {},
+  lines: LineModeOptions['lines'],
+  more: Partial<LineModeOptions> = {},
 ): Promise<Run> {
   const out = new Sink();
   const notes = new Sink();
   const code = await runLines({
     lines,
-    out: new Output(out),
-    notes: new Output(notes),
+    out: new OutputWriter(out),
+    notes: new OutputWriter(notes),
     json: false,
     raw: false,
     stopOnError: false,
     interactive: false,
-    proof: false,
-    terminal: false,
+    showsMetadata: false,
+    isTty: false,
     context: contextOf(cluster),
     onInterrupt: () => () => {},
     ...more,
@@ -67,7 +67,7 @@ function queueCluster(): FakeCluster {
 describe('splitting a stream into lines', () => {
   const lines = async (chunks: readonly (string | Buffer)[], max = 100) => {
     const all: unknown[] = [];
-    for await (const line of linesOf(Readable.from(chunks.map((chunk) => Buffer.from(chunk))), max)) all.push(line);
+    for await (const line of splitLines(Readable.from(chunks.map((chunk) => Buffer.from(chunk))), max)) all.push(line);
     return all;
   };
 
@@ -96,7 +96,7 @@ describe('splitting a stream into lines', () => {
   it('rejects with the error of the input stream', async () => {
     const input = new PassThrough();
     const reading = (async () => {
-      for await (const _ of linesOf(input, 10)) input.destroy(new Error('EIO'));
+      for await (const _ of splitLines(input, 10)) input.destroy(new Error('EIO'));
     })();
     input.write('a\n');
     const error = await reading.catch((caught: Error) => caught);
@@ -180,8 +180,8 @@ describe('text rendering of a reply', () => {
 
   it('prints the response metadata: node, Raft group, term, index and latency', () => {
     const reply = succeeded('size', { result: 1, node: 'n2', group: 's0', term: 7, index: 1041, ms: 2.06 }, null);
-    expect(renderProof(reply)).to.equal('n2  s0  term 7  index 1041  2.1 ms');
-    expect(renderProof(succeeded('help', { result: {} }, null))).to.equal('');
+    expect(renderMetadata(reply)).to.equal('n2  s0  term 7  index 1041  2.1 ms');
+    expect(renderMetadata(succeeded('help', { result: {} }, null))).to.equal('');
   });
 });
 
@@ -264,7 +264,7 @@ describe('line mode', () => {
     const { out } = await run(
       cluster,
       ['enqueue "\\u001b[2J\\nb" --json', 'enqueue hex:00ff --json', 'dequeue --raw', 'dequeue --raw'],
-      { terminal: true },
+      { isTty: true },
     );
     expect(out.split('\n').slice(2)).to.deep.equal(['\\u001b[2J', 'b', 'hex:00ff', '']);
   });
@@ -282,8 +282,8 @@ describe('line mode', () => {
         (argument as number[])[2] === 0 ? [[1, 'ready', body, 0, 0, 0, '', 4]] : [],
       'queue.consume': [[1, body, 1, 0]],
     });
-    const isWhole = async (line: string, terminal: boolean) =>
-      (await run(cluster, [line], { terminal })).out.includes('THE END');
+    const isWhole = async (line: string, isTty: boolean) =>
+      (await run(cluster, [line], { isTty })).out.includes('THE END');
     expect([await isWhole('peek jobs', true), await isWhole('peek jobs', false)]).to.deep.equal([false, true]);
     expect([
       await isWhole('consume jobs --auto-ack', true),
@@ -350,7 +350,7 @@ describe('line mode', () => {
   it('exits on an interrupt while waiting for input', async () => {
     let press = () => {};
     const never = new PassThrough();
-    const running = run(queueCluster(), linesOf(never, 100), {
+    const running = run(queueCluster(), splitLines(never, 100), {
       onInterrupt: (listener) => {
         press = listener;
         return () => {};
@@ -372,7 +372,7 @@ describe('line mode', () => {
     });
     const { out, notes, code } = await run(cluster, ['dequeue --wait 1h', 'size'], {
       interactive: true,
-      proof: true,
+      showsMetadata: true,
       onInterrupt: (listener) => {
         press = listener;
         return () => {};
@@ -385,22 +385,22 @@ describe('line mode', () => {
 
   it('exits without an error if the output pipe is closed', async () => {
     const { out, cluster } = await runInto('EPIPE');
-    expect(out.unwritten).to.equal(null);
+    expect(out.failedWrite).to.equal(null);
     expect(cluster.asked).to.have.length(1);
   });
 
   it('runs no more commands after a write error, and keeps the unwritten output', async () => {
     const { out, cluster } = await runInto('ENOSPC');
-    expect(out.unwritten).to.deep.include({ text: '0\n' });
+    expect(out.failedWrite).to.deep.include({ text: '0\n' });
     expect(cluster.asked).to.have.length(1);
   });
 
   /** Runs three commands whose replies end in an error of that code. */
-  async function runInto(code: string): Promise<{ out: Output; cluster: FakeCluster }> {
+  async function runInto(code: string): Promise<{ out: OutputWriter; cluster: FakeCluster }> {
     const failing = new Writable({
       write: (_chunk, _encoding, done) => done(Object.assign(new Error(code), { code })),
     });
-    const out = new Output(failing);
+    const out = new OutputWriter(failing);
     const cluster = queueCluster();
     expect(await run(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, notes: '' });
     return { out, cluster };
@@ -408,7 +408,7 @@ describe('line mode', () => {
 
   it('reports an error if the input cannot be read', async () => {
     const broken = new PassThrough();
-    const running = run(queueCluster(), linesOf(broken, 100));
+    const running = run(queueCluster(), splitLines(broken, 100));
     broken.destroy(new Error('EIO'));
     expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'cannot read the input: EIO\n' });
   });

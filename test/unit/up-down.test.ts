@@ -3,7 +3,7 @@ import { Writable } from 'node:stream';
 import { expect } from 'chai';
 import type { LocalNode } from '../../tui/cluster/types.js';
 import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/options.js';
-import { Output } from '../../tui/plain/output.js';
+import { OutputWriter } from '../../tui/plain/output.js';
 import type { ReplyError } from '../../tui/session/reply.js';
 import { down, refuseFailed, settled, up } from '../../tui/shell/up-down.js';
 import { FakeKeeper } from './terminal-fakes.js';
@@ -20,7 +20,7 @@ async function answer(word: typeof up, options: Partial<GlobalOptions>): Promise
       done();
     },
   });
-  const code = await word({ ...NOWHERE, ...options }, new Output(out));
+  const code = await word({ ...NOWHERE, ...options }, new OutputWriter(out));
   return [JSON.parse(text).error, code];
 }
 

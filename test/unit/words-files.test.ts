@@ -242,7 +242,7 @@ describe('CLI file commands', () => {
 
   it('writes raw bytes with `cat` to an output stream, and otherwise returns the text in the reply', async () => {
     const out: Uint8Array[] = [];
-    const output = { closed: false, raw: async (bytes: Uint8Array) => void out.push(bytes) };
+    const output = { closed: false, write: async (bytes: Uint8Array) => void out.push(bytes) };
     const piped = terminal(hello, { input: () => null, output });
     const silent = await piped.run('cat docs/a');
     expect(silent.result).to.equal(null);

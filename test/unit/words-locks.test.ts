@@ -3,7 +3,7 @@ import { PassThrough, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { exitCodeOf } from '../../tui/plain/exit-code.js';
-import { Output } from '../../tui/plain/output.js';
+import { OutputWriter } from '../../tui/plain/output.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import { runLines } from '../../tui/plain/run-lines.js';
 import { newsText } from '../../tui/session/own-locks.js';
@@ -365,7 +365,7 @@ describe('lock loss notification in the CLI', () => {
     let out = '';
     let notes = '';
     const sink = (take: (text: string) => void) =>
-      new Output(
+      new OutputWriter(
         new Writable({
           write(chunk, _encoding, done) {
             take(String(chunk));
@@ -385,8 +385,8 @@ describe('lock loss notification in the CLI', () => {
       raw: false,
       stopOnError: false,
       interactive: true,
-      proof: false,
-      terminal: false,
+      showsMetadata: false,
+      isTty: false,
       context,
       onInterrupt: () => () => {},
     });

@@ -48,7 +48,7 @@ function parseSetOption(
   if ((previous?.size ?? 0) >= BATCH_LIMITS.variables_max)
     throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
   const valueText = text.slice(separator + 1);
-  for (const note of getValueWarnings({ form: 'bare', text: valueText })) void standardError().line(note);
+  for (const note of getValueWarnings({ form: 'bare', text: valueText })) void standardError().writeLine(note);
   return new Map(previous).set(name, parseValue(valueText));
 }
 

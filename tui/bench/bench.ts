@@ -2,7 +2,7 @@
 import type { Cluster } from '../../protocol/client/types.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
-import type { Output } from '../plain/output.js';
+import type { OutputWriter } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
 import { failed, succeeded } from '../session/execute.js';
 import { loggedIn } from '../session/login.js';
@@ -22,8 +22,8 @@ import { createInterruptedError } from './workload.js';
 
 /** Where results go, and what is said meanwhile. */
 export interface BenchOutput {
-  readonly out: Output;
-  readonly notes: Output;
+  readonly out: OutputWriter;
+  readonly notes: OutputWriter;
 }
 
 /**
@@ -41,9 +41,9 @@ export async function bench(
   const reporter: BenchReporter = {
     onResult(result) {
       results.push(result);
-      if (options.json) void out.line(renderJson(succeeded(command, { result }, null)));
+      if (options.json) void out.writeLine(renderJson(succeeded(command, { result }, null)));
     },
-    onProgress: (text) => void notes.line(text),
+    onProgress: (text) => void notes.writeLine(text),
   };
   let error: unknown = null;
   let profile = false;
@@ -56,10 +56,10 @@ export async function bench(
   } catch (caught) {
     error = caught;
   }
-  if (!options.json) await out.line(formatBenchReport(results, profile));
+  if (!options.json) await out.writeLine(formatBenchReport(results, profile));
   if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
   const reply = failed(command, error, null);
-  await (options.json ? out.line(renderJson(reply)) : notes.line(renderText(reply, null)));
+  await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }
 

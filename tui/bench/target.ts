@@ -7,7 +7,7 @@ import { shardsPerLeaderMax } from '../../protocol/shards.js';
 import type { FaultMode, Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import type { GlobalOptions } from '../options.js';
-import { terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle } from '../plain/line-mode.js';
 import { statusOf } from '../session/first-start.js';
 import { isLocalNode } from './proc.js';
 
@@ -33,7 +33,7 @@ export interface BenchTarget {
 /** Makes a cluster, whose nodes take these faults, or connects to that of --connect. @throws ConcordError */
 export async function openBenchTarget(options: GlobalOptions, faults: FaultMode): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
-  const handle = terminalOf({ ...options, temp, follow: true }, faults);
+  const handle = createClusterHandle({ ...options, temp, follow: true }, faults);
   try {
     const cluster = await handle.context.cluster();
     const supervisor = await handle.context.keeper();

@@ -10,86 +10,86 @@ import type { Context } from '../session/call.js';
 import { Terminal } from '../session/terminal.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 import { EXIT } from './exit-code.js';
-import { linesOf } from './lines.js';
+import { splitLines } from './lines.js';
 import { runLines } from './run-lines.js';
 import { standardError, standardOutput } from './standard-streams.js';
 
 /** Runs the lines of standard input. Resolves with the exit code. */
-export function runInput(options: GlobalOptions): Promise<number> {
-  const terminal = terminalOf(options);
+export function runStdin(options: GlobalOptions): Promise<number> {
+  const handle = createClusterHandle(options);
   // The nodes start before the first line has arrived.
-  terminal.open();
-  const input = linesOf(process.stdin, LINE_BYTES_MAX);
-  return runOn(terminal, input, options, { interactive: process.stdin.isTTY === true, input: null });
+  handle.open();
+  const input = splitLines(process.stdin, LINE_BYTES_MAX);
+  return runAndDisconnect(handle, input, options, { interactive: process.stdin.isTTY === true, input: null });
 }
 
 /** Runs these lines. The cluster is opened only if one of them needs it. */
-export function runGiven(lines: readonly string[], options: GlobalOptions): Promise<number> {
-  return runOn(terminalOf(options), lines, options, { interactive: false, input: process.stdin });
+export function runCommandLines(lines: readonly string[], options: GlobalOptions): Promise<number> {
+  return runAndDisconnect(createClusterHandle(options), lines, options, { interactive: false, input: process.stdin });
 }
 
 /** The terminal that the options ask for. If they ask for no faults its nodes take `faults`. */
-export function terminalOf(options: GlobalOptions, faults?: FaultMode): Terminal {
+export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): Terminal {
   const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
-  const taken = faultModeOf(options) ?? faults;
+  const faultMode = faultModeOf(options) ?? defaultFaults;
   return new Terminal({
     ...{ connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout_ms: timeout },
-    ...(taken === undefined ? {} : { faults: taken }),
+    ...(faultMode === undefined ? {} : { faults: faultMode }),
     ...(explicitTimeout === undefined ? {} : { allowed_ms: explicitTimeout }),
   });
 }
 
-async function runOn(
-  terminal: Terminal,
+async function runAndDisconnect(
+  handle: Terminal,
   lines: Iterable<string> | AsyncIterable<string>,
   options: GlobalOptions,
   { interactive, input }: { readonly interactive: boolean; readonly input: Readable | null },
 ): Promise<number> {
-  const notes = standardError();
+  const stderr = standardError();
   const code = await runLines({
     lines,
     out: standardOutput(),
-    notes,
+    notes: stderr,
     json: options.json,
     raw: options.raw,
     stopOnError: options.stopOnError,
     interactive,
-    proof: process.stderr.isTTY === true,
-    terminal: process.stdout.isTTY === true,
-    context: { ...terminal.context, ...streamsOf(options, input) },
+    showsMetadata: process.stderr.isTTY === true,
+    isTty: process.stdout.isTTY === true,
+    context: { ...handle.context, ...createStreams(options, input) },
     onInterrupt,
   });
-  const stopped = interactive ? terminal.stops : [];
+  const stopped = interactive ? handle.stops : [];
   try {
-    await terminal.leave();
-    if (stopped.length > 0) await notes.line(`stopped ${formatNames(stopped)}`);
+    await handle.leave();
+    if (stopped.length > 0) await stderr.writeLine(`stopped ${formatNames(stopped)}`);
   } catch (error) {
-    await notes.line(`cleanup on exit failed: ${(error as Error).message}`);
+    await stderr.writeLine(`cleanup on exit failed: ${(error as Error).message}`);
     return Math.max(code, EXIT.failed);
   }
   return code;
 }
 
 /** Where words read and write bytes. Bytes are not written among JSON objects, nor to a terminal, which might take them for commands. */
-function streamsOf({ json }: GlobalOptions, input: Readable | null): Pick<Context, 'streams'> {
-  let left = input;
+function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<Context, 'streams'> {
+  let remaining = input;
   const take = () => {
-    const taken = left;
-    left = null;
-    return taken;
+    const stream = remaining;
+    remaining = null;
+    return stream;
   };
-  const isForBytes = !json && process.stdout.isTTY !== true;
-  return { streams: { input: take, output: isForBytes ? standardOutput() : null } };
+  const allowsBinary = !json && process.stdout.isTTY !== true;
+  return { streams: { input: take, output: allowsBinary ? standardOutput() : null } };
 }
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
+const TERMINATION_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 
 /** Calls `listener` each time that a signal asks this process to end. Returns a function that stops this. */
 export function onInterrupt(listener: () => void): () => void {
-  const isProof = outlivesTerminal();
-  const interrupted = debounceSignal(listener);
-  const hear = (signal: NodeJS.Signals) => {
-    if (signal !== 'SIGHUP' || !isProof) interrupted();
+  const ignoresHangup = outlivesTerminal();
+  const notify = debounceSignal(listener);
+  const onSignal = (signal: NodeJS.Signals) => {
+    if (signal !== 'SIGHUP' || !ignoresHangup) notify();
   };
-  return onSignals(SIGNALS, hear);
+  return onSignals(TERMINATION_SIGNALS, onSignal);
 }

@@ -7,8 +7,8 @@ import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../pro
  * only the beginning is passed on, a little more than that long, so that whoever reads it sees that it is too long: it is neither
  * kept in memory nor dropped unseen.
  */
-export function linesOf(input: Readable, bytes_max: number): Readable {
-  return pipeline(input, new Lines(bytes_max), () => {
+export function splitLines(input: Readable, bytes_max: number): Readable {
+  return pipeline(input, new LineSplitter(bytes_max), () => {
     // Whoever reads the lines sees the error there.
   });
 }
@@ -16,75 +16,75 @@ export function linesOf(input: Readable, bytes_max: number): Readable {
 /** Passed on beyond the bound: a character cut in half must not make the rest fit. */
 const SLACK_BYTES = 8;
 const LINE_FEED = 10;
-const RETURN = 13;
+const CARRIAGE_RETURN = 13;
 
-class Lines extends Transform {
+class LineSplitter extends Transform {
   readonly #toUtf8 = new Utf8Transcoder();
-  readonly #room_max: number;
+  readonly #length_max: number;
   /** Of the line that has not ended yet. */
   #parts: Buffer[] = [];
   #length = 0;
-  #number = 1;
+  #lineNumber = 1;
   /** The last byte was a CR: an LF behind it ends no line. */
-  #hasTurned = false;
+  #isAfterCr = false;
 
   constructor(bytes_max: number) {
     super({ readableObjectMode: true });
-    this.#room_max = bytes_max + SLACK_BYTES;
+    this.#length_max = bytes_max + SLACK_BYTES;
   }
 
   override _transform(chunk: Buffer, _encoding: string, done: () => void): void {
-    this.#take(this.#toUtf8.write(chunk));
+    this.#split(this.#toUtf8.write(chunk));
     done();
   }
 
   override _flush(done: () => void): void {
-    this.#take(this.#toUtf8.end());
-    if (this.#length > 0) this.#end();
+    this.#split(this.#toUtf8.end());
+    if (this.#length > 0) this.#emitLine();
     done();
   }
 
-  #take(bytes: Buffer): void {
-    let [start, feed, turn] = [0, bytes.indexOf(LINE_FEED), bytes.indexOf(RETURN)];
-    while (feed !== -1 || turn !== -1) {
-      const isFeed = turn === -1 || (feed !== -1 && feed < turn);
-      const at = isFeed ? feed : turn;
+  #split(bytes: Buffer): void {
+    let [start, lfIndex, crIndex] = [0, bytes.indexOf(LINE_FEED), bytes.indexOf(CARRIAGE_RETURN)];
+    while (lfIndex !== -1 || crIndex !== -1) {
+      const isLf = crIndex === -1 || (lfIndex !== -1 && lfIndex < crIndex);
+      const at = isLf ? lfIndex : crIndex;
       // The line has ended with its CR: whoever types waits for the answer, whatever follows.
-      const isRest = isFeed && this.#hasTurned && at === start;
-      if (!isRest) {
-        this.#add(bytes.subarray(start, at));
-        this.#end();
+      const isCrlfTail = isLf && this.#isAfterCr && at === start;
+      if (!isCrlfTail) {
+        this.#append(bytes.subarray(start, at));
+        this.#emitLine();
       }
-      this.#hasTurned = !isFeed;
+      this.#isAfterCr = !isLf;
       start = at + 1;
-      if (isFeed) feed = bytes.indexOf(LINE_FEED, start);
-      else turn = bytes.indexOf(RETURN, start);
+      if (isLf) lfIndex = bytes.indexOf(LINE_FEED, start);
+      else crIndex = bytes.indexOf(CARRIAGE_RETURN, start);
     }
-    if (start < bytes.length) this.#hasTurned = false;
-    this.#add(bytes.subarray(start));
+    if (start < bytes.length) this.#isAfterCr = false;
+    this.#append(bytes.subarray(start));
   }
 
-  #add(bytes: Buffer): void {
-    const part = bytes.subarray(0, this.#room_max - this.#length);
+  #append(bytes: Buffer): void {
+    const part = bytes.subarray(0, this.#length_max - this.#length);
     if (part.length === 0) return;
     this.#parts.push(part);
     this.#length += part.length;
   }
 
-  #end(): void {
+  #emitLine(): void {
     const line = Buffer.concat(this.#parts);
     // Cut off, it may end in half a character.
-    const isCut = line.length === this.#room_max;
-    this.push(isCut ? line.toString() : textOrError(line, this.#number));
+    const isTruncated = line.length === this.#length_max;
+    this.push(isTruncated ? line.toString() : decodeLine(line, this.#lineNumber));
     this.#parts = [];
     this.#length = 0;
-    this.#number++;
+    this.#lineNumber++;
   }
 }
 
-function textOrError(line: Buffer, number: number): string | TextDecodingError {
+function decodeLine(line: Buffer, lineNumber: number): string | TextDecodingError {
   try {
-    return decodeUtf8Strictly(line, number);
+    return decodeUtf8Strictly(line, lineNumber);
   } catch (error) {
     if (error instanceof TextDecodingError) return error;
     throw error;

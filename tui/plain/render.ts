@@ -21,12 +21,12 @@ export function jsonFields({ command, ok, result, error, node, group, term, inde
  * The reply to the word `word` (null when the line has no word) as text for people: one line or a table, '' for nothing. Cells of more than `most`
  * letters are cut.
  */
-export function renderText(reply: Reply, word: CommandName | null, most?: number): string {
+export function renderText(reply: Reply, command: CommandName | null, cell_max?: number): string {
   const { error, result } = reply;
   if (error !== null)
     return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
   if (reply.found === false) return '(empty)';
-  return word === null ? formatValue(result) : rendererOf(word)(result, most);
+  return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
 }
 
 /** Values for a script: bytes as they are; text without quotes, and any other value as JSON, each on a line of its own. */
@@ -40,11 +40,11 @@ export function renderRaw(values: readonly unknown[]): Buffer {
 
 /** Values for a terminal: control characters, which it would obey, are escaped. */
 export function renderRawText(values: readonly unknown[]): string {
-  return values.map((value) => (typeof value === 'string' ? lines(value) : formatValue(value))).join('\n');
+  return values.map((value) => (typeof value === 'string' ? escapeMultiline(value) : formatValue(value))).join('\n');
 }
 
 /** The proof of a reply: which node answered, for which group, where in its log, and how fast. '' when nothing of that is known. */
-export function renderProof({ node, group, term, index, ms }: Reply): string {
+export function renderMetadata({ node, group, term, index, ms }: Reply): string {
   const parts = [
     node,
     group,
@@ -55,30 +55,36 @@ export function renderProof({ node, group, term, index, ms }: Reply): string {
   return parts.filter((part) => part !== null).join('  ');
 }
 
-type Renderer = (result: unknown, most?: number) => string;
+type Renderer = (result: unknown, cell_max?: number) => string;
 
 const value: Renderer = (result) => formatValue(result);
-const one: Renderer = (result, most) => (Array.isArray(result) ? many(result, most) : record(result as TableRow, most));
-const many: Renderer = (result, most) => rowsText(result as readonly TableRow[], most);
+const renderRecord: Renderer = (result, cell_max) =>
+  Array.isArray(result) ? renderRows(result, cell_max) : record(result as TableRow, cell_max);
+const renderRows: Renderer = (result, cell_max) => rowsText(result as readonly TableRow[], cell_max);
 /** Stored text for people: line ends and tabs stay, all other control characters are escaped. */
-const lines = (text: string) =>
+const escapeMultiline = (text: string) =>
   text
     .replace(/\n$/, '')
     .split(/(\r?\n|\t)/)
     .map((part, i) => (i % 2 === 0 ? escapeHidden(part) : part))
     .join('');
 /** The text in a result. null, whose content the command has written itself, is nothing. */
-const text: Renderer = (result, most) =>
+const text: Renderer = (result, cell_max) =>
   result === null
     ? ''
     : typeof (result as { readonly text?: unknown }).text === 'string'
-      ? lines((result as { readonly text: string }).text)
-      : one(result, most);
+      ? escapeMultiline((result as { readonly text: string }).text)
+      : renderRecord(result, cell_max);
 
 /** Renderers by `shown` in the row of a word. */
-const SHOWN: Readonly<Record<Extract<Shown, string>, Renderer>> = { value, record: one, rows: many, text };
+const RENDERERS: Readonly<Record<Extract<Shown, string>, Renderer>> = {
+  value,
+  record: renderRecord,
+  rows: renderRows,
+  text,
+};
 
-function rendererOf(word: CommandName): Renderer {
-  const { shown } = getCommandDefinition(word);
-  return typeof shown === 'string' ? SHOWN[shown] : shown.text;
+function getRenderer(command: CommandName): Renderer {
+  const { shown } = getCommandDefinition(command);
+  return typeof shown === 'string' ? RENDERERS[shown] : shown.text;
 }

@@ -13,17 +13,17 @@ import { isOnlyCopy, valuesOf } from '../session/sentences.js';
 import { traceLines } from '../session/trace-lines.js';
 import { CELL_LENGTH_MAX } from '../words/table.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
-import type { Output } from './output.js';
-import { renderJson, renderProof, renderRaw, renderRawText, renderText } from './render.js';
+import type { OutputWriter } from './output.js';
+import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
 
 /** How lines are run and answered. */
-export interface LineMode {
+export interface LineModeOptions {
   /** The lines, one command each. */
   readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
   /** Replies, and nothing else. */
-  readonly out: Output;
+  readonly out: OutputWriter;
   /** What is said to people: prompts, who answered. */
-  readonly notes: Output;
+  readonly notes: OutputWriter;
   readonly json: boolean;
   /** `--raw` for all words that take it. */
   readonly raw: boolean;
@@ -32,9 +32,9 @@ export interface LineMode {
   /** Somebody sits there: prompt for lines, and let an interrupt end only the command that runs. */
   readonly interactive: boolean;
   /** Say who answered, where, and how fast. */
-  readonly proof: boolean;
+  readonly showsMetadata: boolean;
   /** Replies go to a terminal: what it would obey is made safe, and what people only look at is cut. */
-  readonly terminal: boolean;
+  readonly isTty: boolean;
   readonly context: Context;
   /** Calls back when the program is told to stop (Ctrl-C). Returns the way to stop listening. */
   onInterrupt(listener: () => void): () => void;
@@ -43,58 +43,61 @@ export interface LineMode {
 const PROMPT = 'concord> ';
 
 /** Runs all lines. Resolves with the exit code; never rejects. */
-export async function runLines(mode: LineMode): Promise<number> {
+export async function runLines(options: LineModeOptions): Promise<number> {
   let code: number = EXIT.ok;
   let running: AbortController | null = null;
-  let leave = () => {};
-  const stopListening = mode.onInterrupt(() => {
+  let stopReading = () => {};
+  const stopListening = options.onInterrupt(() => {
     running?.abort();
-    if (mode.interactive && running !== null) return;
+    if (options.interactive && running !== null) return;
     code = EXIT.interrupted;
-    leave();
+    stopReading();
   });
-  const stopNews = mode.context.locks.onNews((news) => {
+  const stopLockEvents = options.context.locks.onNews((event) => {
     // Somebody sits behind a prompt: the news get a line of their own, and the prompt comes again.
-    const waits = mode.interactive && running === null;
-    void mode.notes.raw(`${waits ? '\n' : ''}! ${escapeHidden(newsText(news))}\n${waits ? PROMPT : ''}`);
+    const isAtPrompt = options.interactive && running === null;
+    void options.notes.write(
+      `${isAtPrompt ? '\n' : ''}! ${escapeHidden(newsText(event))}\n${isAtPrompt ? PROMPT : ''}`,
+    );
   });
   const context: Context = {
-    ...mode.context,
-    progress: (text) => void mode.notes.line(escapeHidden(text)),
-    ...(mode.proof ? { meter: meterOn(mode.notes) } : {}),
+    ...options.context,
+    progress: (text) => void options.notes.writeLine(escapeHidden(text)),
+    ...(options.showsMetadata ? { meter: createProgressLine(options.notes) } : {}),
   };
-  const lines = iterate(mode.lines);
-  let replies = mode.out;
+  const lines = toAsyncIterator(options.lines);
+  let replyOutput = options.out;
   try {
     for (;;) {
-      if (mode.interactive) await mode.notes.raw(PROMPT);
+      if (options.interactive) await options.notes.write(PROMPT);
       // One promise for each line: what a long-lived one is raced with would stay with it.
-      const left = new Promise<typeof LEFT>((resolve) => {
-        leave = () => resolve(LEFT);
+      const stopped = new Promise<typeof STOPPED>((resolve) => {
+        stopReading = () => resolve(STOPPED);
       });
       if (code === EXIT.interrupted) break;
-      const next = await Promise.race([lines.next(), left]);
-      if (next === LEFT || next.done === true) break;
+      const next = await Promise.race([lines.next(), stopped]);
+      if (next === STOPPED || next.done === true) break;
       if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
       running = new AbortController();
-      const command = parsed(next.value, mode);
+      const command = parseLine(next.value, options);
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
       // Any later text would corrupt the stream too.
-      if (ownsOutput && !mode.terminal) replies = mode.notes;
-      const [given, within] = ownsOutput ? withOwnOutput(command, mode, context) : [command, context];
-      const reply = 'word' in given ? await run(given, within, running.signal) : given;
+      if (ownsOutput && !options.isTty) replyOutput = options.notes;
+      const [toRun, runContext] = ownsOutput ? withOwnOutput(command, options, context) : [command, context];
+      const reply = 'word' in toRun ? await run(toRun, runContext, running.signal) : toRun;
       running = null;
       code = Math.max(code, exitCodeOf(reply));
-      await answer(reply, 'word' in command ? command : null, { ...mode, out: replies });
+      await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
       if ('word' in command && command.word === 'exit') break;
-      if (mode.out.closed || code === EXIT.interrupted || (mode.stopOnError && exitCodeOf(reply) !== EXIT.ok)) break;
+      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && exitCodeOf(reply) !== EXIT.ok))
+        break;
     }
   } catch (error) {
-    await mode.notes.line(`cannot read the input: ${(error as Error).message}`);
+    await options.notes.writeLine(`cannot read the input: ${(error as Error).message}`);
     code = Math.max(code, EXIT.failed);
   } finally {
     stopListening();
-    stopNews();
+    stopLockEvents();
     // Not awaited: an input that is being waited for ends only with its next line.
     void lines.return?.()?.catch(() => {});
   }
@@ -104,44 +107,44 @@ export async function runLines(mode: LineMode): Promise<number> {
 /** Gives standard output to a command, even with --json. The command gets none if that is a terminal or has text. */
 function withOwnOutput(
   command: ParsedCommand,
-  { out, terminal }: LineMode,
+  { out, isTty }: LineModeOptions,
   context: Context,
 ): [ParsedCommand, Context] {
   const { json: _, ...flags } = command.flags;
-  const streams = { input: () => null, output: terminal || out.isUsed ? null : out };
+  const streams = { input: () => null, output: isTty || out.hasWritten ? null : out };
   return [{ ...command, flags } as ParsedCommand, { ...context, streams }];
 }
 
 /** One line of a terminal that is written again and again. */
-function meterOn(notes: Output): (text: string) => void {
+function createProgressLine(notes: OutputWriter): (text: string) => void {
   let width = 0;
   return (text) => {
     // Whatever the terminal understands, blanks take away what was longer.
-    if (text !== '') void notes.raw(`\r${text.padEnd(width)}`);
-    else if (width > 0) void notes.raw(`\r${' '.repeat(width)}\r`);
+    if (text !== '') void notes.write(`\r${text.padEnd(width)}`);
+    else if (width > 0) void notes.write(`\r${' '.repeat(width)}\r`);
     width = text.length;
   };
 }
 
-const LEFT = Symbol('left');
+const STOPPED = Symbol('left');
 
-function iterate(lines: LineMode['lines']): AsyncIterator<string | TextDecodingError> {
+function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string | TextDecodingError> {
   if (Symbol.asyncIterator in lines) return lines[Symbol.asyncIterator]();
-  const all = lines[Symbol.iterator]();
-  return { next: async () => all.next() };
+  const iterator = lines[Symbol.iterator]();
+  return { next: async () => iterator.next() };
 }
 
 /** The command in a line, or the reply that says what is wrong with it. */
-function parsed(line: string | TextDecodingError, mode: LineMode): ParsedCommand | Reply {
+function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
   if (typeof line !== 'string') {
-    const { message, line: number, column } = line;
-    return failed('', new ConcordError('USAGE', message, { details: { line: number, column } }), null);
+    const { message, line: lineNumber, column } = line;
+    return failed('', new ConcordError('USAGE', message, { details: { line: lineNumber, column } }), null);
   }
   try {
     const command = parseCommand(line);
-    const raw = command.flags.raw || (mode.raw && getCommandDefinition(command.word).rawValues !== undefined);
+    const raw = command.flags.raw || (options.raw && getCommandDefinition(command.word).rawValues !== undefined);
     if (!raw) return command;
-    if (mode.json || command.flags.json)
+    if (options.json || command.flags.json)
       throw new ConcordError(
         'USAGE',
         '--raw and --json cannot be combined: use --raw for the value alone, or --json for the full response',
@@ -153,24 +156,24 @@ function parsed(line: string | TextDecodingError, mode: LineMode): ParsedCommand
 }
 
 /** Gives what was asked for to whoever reads, and what else there is to say to people: an error is no answer. */
-async function answer(reply: Reply, command: ParsedCommand | null, mode: LineMode): Promise<void> {
-  const isJson = mode.json || command?.flags.json === true;
-  if (isJson) await mode.out.line(renderJson(reply));
-  else if (reply.error !== null) await mode.notes.line(renderText(reply, null));
-  else if (command !== null) await print(reply, command, mode);
+async function printReply(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
+  const isJson = options.json || command?.flags.json === true;
+  if (isJson) await options.out.writeLine(renderJson(reply));
+  else if (reply.error !== null) await options.notes.writeLine(renderText(reply, null));
+  else if (command !== null) await printResult(reply, command, options);
   if (reply.trace !== undefined && !isJson) {
     // A script that wants the value alone gets nothing else.
-    const where = command?.flags.raw === true ? mode.notes : mode.out;
-    for (const line of traceLines(reply.trace)) await where.line(escapeHidden(line));
+    const traceOutput = command?.flags.raw === true ? options.notes : options.out;
+    for (const line of traceLines(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
   }
-  for (const note of reply.notes ?? []) await mode.notes.line(escapeHidden(note));
-  if (mode.proof && !isJson) await mode.notes.line(renderProof(reply));
+  for (const note of reply.notes ?? []) await options.notes.writeLine(escapeHidden(note));
+  if (options.showsMetadata && !isJson) await options.notes.writeLine(renderMetadata(reply));
 }
 
-function print(reply: Reply, command: ParsedCommand, { out, terminal }: LineMode): Promise<void> {
+function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {
   const values = valuesOf(command, reply);
   if (values !== null)
-    return terminal ? out.line(renderRawText(values)) : out.raw(renderRaw(values), () => renderRawText(values));
-  const most = terminal && !isOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;
-  return out.line(renderText(reply, command.word, most));
+    return isTty ? out.writeLine(renderRawText(values)) : out.write(renderRaw(values), () => renderRawText(values));
+  const cell_max = isTty && !isOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;
+  return out.writeLine(renderText(reply, command.word, cell_max));
 }

@@ -55,7 +55,7 @@ export interface Streams {
   input(): Readable | null;
   /** Standard output; null where only replies may be written to it. */
   readonly output: {
-    raw(bytes: Uint8Array): Promise<void>;
+    write(bytes: Uint8Array): Promise<void>;
     /** True when nobody reads the output any more. */
     readonly closed: boolean;
   } | null;

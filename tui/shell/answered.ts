@@ -1,7 +1,7 @@
 /** Runs a command of the shell that is no word of the terminal, and prints its answer or its error. */
 import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
-import type { Output } from '../plain/output.js';
+import type { OutputWriter } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
 import { standardError } from '../plain/standard-streams.js';
 import { failed, succeeded } from '../session/execute.js';
@@ -10,7 +10,7 @@ import { failed, succeeded } from '../session/execute.js';
 export async function answered<T>(
   command: string,
   { json }: Pick<GlobalOptions, 'json'>,
-  out: Output,
+  out: OutputWriter,
   run: () => Promise<T>,
   text: (result: T) => string,
   codeOf: (result: T) => number = () => EXIT.ok,
@@ -21,7 +21,7 @@ export async function answered<T>(
   } catch (error) {
     return reportFailure(command, error, { json }, out);
   }
-  await out.line(json ? renderJson(succeeded(command, { result }, null)) : text(result));
+  await out.writeLine(json ? renderJson(succeeded(command, { result }, null)) : text(result));
   return codeOf(result);
 }
 
@@ -30,10 +30,10 @@ export async function reportFailure(
   command: string,
   error: unknown,
   { json }: Pick<GlobalOptions, 'json'>,
-  out: Output,
+  out: OutputWriter,
 ): Promise<number> {
   const reply = failed(command, error, null);
-  await (json ? out.line(renderJson(reply)) : standardError().line(renderText(reply, null)));
+  await (json ? out.writeLine(renderJson(reply)) : standardError().writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }
 

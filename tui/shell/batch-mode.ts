@@ -47,7 +47,7 @@ export async function runFiles(
       return await act();
     } catch (error) {
       const reply = failed(`run ${file}`, error, Math.round(performance.now() - started));
-      await (options.json ? out.line(formatSummaryJson(reply, null)) : notes.line(errorText(error, file)));
+      await (options.json ? out.writeLine(formatSummaryJson(reply, null)) : notes.writeLine(errorText(error, file)));
       return exitCodeOf(reply);
     }
   };
@@ -74,10 +74,10 @@ async function tellChecked(batch: Batch, options: GlobalOptions): Promise<number
   const steps = countSteps(batch);
   const reply = { ...createSyntheticReply(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
   const who = clients === 1 ? '' : ` in ${clients} clients`;
-  await out.line(
+  await out.writeLine(
     options.json ? formatSummaryJson(reply, null) : `${batch.file}: ${formatCountOf(steps, 'step')}${who}, no errors`,
   );
-  for (const note of batch.notes ?? []) await notes.line(note);
+  for (const note of batch.notes ?? []) await notes.writeLine(note);
   return EXIT.ok;
 }
 
@@ -87,8 +87,8 @@ async function run(batch: Batch, options: GlobalOptions): Promise<number> {
   const style = styleOf(process.stdout, options.ascii);
   const { interrupt, hurry: forceStop, stopListening } = interruptions();
   const sessions = sessionsOf(batch, target, options);
-  if (!options.json) await out.line(formatBatchHeader(batch, describeTarget(target)));
-  for (const note of batch.notes ?? []) await notes.line(note);
+  if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
+  for (const note of batch.notes ?? []) await notes.writeLine(note);
   let code: number;
   try {
     await opened(sessions, target, interrupt);
@@ -96,8 +96,8 @@ async function run(batch: Batch, options: GlobalOptions): Promise<number> {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
       report: (ended) => {
-        void out.line(options.json ? formatStepJson(ended, batch) : formatStep(ended, batch, style));
-        for (const note of formatStepNotes(ended, batch)) void notes.line(note);
+        void out.writeLine(options.json ? formatStepJson(ended, batch) : formatStep(ended, batch, style));
+        for (const note of formatStepNotes(ended, batch)) void notes.writeLine(note);
         // Where nobody reads any more, nobody would see the rest.
         return !out.closed && !(options.stopOnError && ended.outcome === 'missed');
       },
@@ -105,7 +105,7 @@ async function run(batch: Batch, options: GlobalOptions): Promise<number> {
       interrupt,
       forceStop,
     });
-    await out.line(
+    await out.writeLine(
       options.json
         ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), rounded(totals))
         : formatBatchSummary(batch, totals, style),
@@ -114,7 +114,7 @@ async function run(batch: Batch, options: GlobalOptions): Promise<number> {
   } finally {
     await sessions
       .close()
-      .catch((error: unknown) => notes.line(`cleanup after the batch failed: ${(error as Error).message}`));
+      .catch((error: unknown) => notes.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
   return code;

@@ -2,7 +2,7 @@
 import { runDashboard } from '../dashboard/dashboard.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
-import { onInterrupt, terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
 import { clock, hasUnicode } from '../terminal/environment.js';
 import { complained } from './answered.js';
@@ -10,12 +10,12 @@ import { complained } from './answered.js';
 /** Shows the dashboard until it is left. Resolves with the exit code. */
 export async function runOnDashboard(options: GlobalOptions): Promise<number> {
   if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
-    await standardError().line(
+    await standardError().writeLine(
       'error: the dashboard requires an interactive terminal; for plain text, use `concord status` and `concord metrics`',
     );
     return EXIT.usage;
   }
-  const terminal = terminalOf(options);
+  const terminal = createClusterHandle(options);
   try {
     const keeper = await terminal.context.keeper();
     const cluster = await terminal.context.cluster();

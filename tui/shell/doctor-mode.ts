@@ -24,7 +24,7 @@ import { escapeHidden } from '../grammar/write.js';
 import type { GlobalOptions } from '../options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../own-node.js';
 import { EXIT } from '../plain/exit-code.js';
-import { terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { Call } from '../session/call.js';
 import { cliHint } from '../session/execute.js';
@@ -109,7 +109,7 @@ const NOT_ASKED: Asked = {
 };
 
 async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = null): Promise<Asked> {
-  const terminal = terminalOf(options);
+  const terminal = createClusterHandle(options);
   try {
     const call = new Call(
       { node: null, line: 'doctor', flags: {} },

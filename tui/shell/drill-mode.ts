@@ -43,7 +43,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   const [out, notes] = [standardOutput(), standardError()];
   const tell = async (error: unknown, file: string): Promise<number> => {
     const reply = failed(`drill ${file}`, error, null);
-    await (options.json ? out.line(renderJson(reply)) : notes.line(errorText(error, file)));
+    await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(errorText(error, file)));
     return exitCodeOf(reply);
   };
   // All files first: nothing is broken when one of them has a mistake.
@@ -70,8 +70,8 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
       const { result, recording } = played;
       results.push(result);
       const file = await kept(recording, join(options.recordings, `${fileNameOf(batch.name)}.recording`));
-      if (file instanceof Error) await notes.line(`cannot save the recording of the drill: ${file.message}`);
-      await out.line(
+      if (file instanceof Error) await notes.writeLine(`cannot save the recording of the drill: ${file.message}`);
+      await out.writeLine(
         redactSecrets(
           options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
         ),
@@ -86,7 +86,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   if (options.junit !== null) code = Math.max(code, await written(options.junit, formatJunit(results), tell));
   if (!options.json && batches.length > 1) {
     const passed = results.filter((one) => !('error' in one) && hasPassed(one)).length;
-    await out.line(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
+    await out.writeLine(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
   }
   return interrupt.aborted ? EXIT.interrupted : code;
 }
@@ -104,7 +104,7 @@ async function play(
   const narrow = { ...style, columns: style.columns - TIME_WIDTH - 1 };
   const sessions = sessionsOf(batch, target, options);
   const witness = new DrillRecorder();
-  if (!options.json) await out.line(formatBatchHeader(batch, describeTarget(target)));
+  if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   try {
     await opened(sessions, target, interrupt);
     if (interrupt.aborted) return null;
@@ -119,7 +119,9 @@ async function play(
         if (ended.step.kind === 'sleep' && ended.outcome === 'held') return;
         witness.recordStep(ended.reply.command, ended.outcome === 'missed');
         if (options.json) return;
-        void out.line(`${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${formatStep(ended, batch, narrow)}`);
+        void out.writeLine(
+          `${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${formatStep(ended, batch, narrow)}`,
+        );
       },
     });
     return result && { result, recording: witness.finish(batch.name, listFailures(result)) };
@@ -127,7 +129,9 @@ async function play(
     witness.close();
     await sessions
       .close()
-      .catch((error: unknown) => standardError().line(`cleanup after the drill failed: ${(error as Error).message}`));
+      .catch((error: unknown) =>
+        standardError().writeLine(`cleanup after the drill failed: ${(error as Error).message}`),
+      );
   }
 }
 

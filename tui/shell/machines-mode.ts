@@ -6,14 +6,14 @@ import { ConcordError } from '../../protocol/errors.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { GlobalOptions } from '../options.js';
-import { terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { rootsOf } from '../session/roots.js';
 import { answered } from './answered.js';
 
 /** Prints an invitation, good for an hour. */
 export async function runInvite(options: GlobalOptions): Promise<number> {
-  const terminal = terminalOf(options);
+  const terminal = createClusterHandle(options);
   const run = async () => {
     const { common } = terminal.context;
     if (common == null)

@@ -81,7 +81,7 @@ export async function runProgram(
   words: readonly string[],
   version: () => string,
   actions: Actions,
-  complain: (text: string) => void = (text) => void standardError().raw(text),
+  complain: (text: string) => void = (text) => void standardError().write(text),
 ): Promise<number> {
   const { program, exitCode } = createProgram(version, actions, complain);
   await program.parseAsync([...words], { from: 'user' });
@@ -113,7 +113,7 @@ export function createProgram(
     .configureHelp({ subcommandTerm: (command) => command.name() })
     .exitOverride()
     .configureOutput({
-      writeOut: (text) => void standardOutput().raw(text),
+      writeOut: (text) => void standardOutput().write(text),
       writeErr: (text) => complain(redactSecrets(text)),
     })
     .argument('[command...]', 'the command to run, with its arguments')
@@ -251,6 +251,6 @@ async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promi
 }
 
 async function print(text: string): Promise<number> {
-  await standardOutput().line(text);
+  await standardOutput().writeLine(text);
   return 0;
 }

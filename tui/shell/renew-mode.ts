@@ -22,7 +22,7 @@ import {
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { compareNames, formatList } from '../names.js';
 import type { GlobalOptions } from '../options.js';
-import { terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { rootsOf, unreadyUsers } from '../session/roots.js';
 import { answered } from './answered.js';
@@ -44,7 +44,7 @@ export interface Renewed {
 export async function runRenew(
   options: GlobalOptions & { readonly yes: boolean; readonly force?: boolean },
 ): Promise<number> {
-  const terminal = terminalOf(options);
+  const terminal = createClusterHandle(options);
   const { login } = options;
   const run = async () => {
     const { common } = terminal.context;

@@ -20,7 +20,7 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
     return complained(error);
   }
   if (!process.stdin.isTTY || !process.stdout.isTTY || !hasScreen(process.env)) {
-    await standardError().line('error: replay requires an interactive terminal that can display the TUI');
+    await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');
     return EXIT.usage;
   }
   return showRecording(recording, options.ascii);

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { resolveConfigFile, resolveDataDirectory } from '../cluster/locate.js';
 import type { GlobalOptions } from '../options.js';
-import { terminalOf } from '../plain/line-mode.js';
+import { createClusterHandle } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
 import { openHistory } from '../session/history-file.js';
 import { screenContext } from '../session/screen-context.js';
@@ -16,7 +16,7 @@ const SILENCE_MS = 700;
 
 /** Shows the screen until it is left. Resolves with the exit code. */
 export async function runOnScreen(options: GlobalOptions): Promise<number> {
-  const terminal = terminalOf(options);
+  const terminal = createClusterHandle(options);
   terminal.open();
   let title: string;
   let silence: NodeJS.Timeout | undefined;
@@ -27,7 +27,7 @@ export async function runOnScreen(options: GlobalOptions): Promise<number> {
     // Local nodes can be watched as they start; others have to be there.
     if (keeper === null) {
       const text = `no response from ${options.connect.join(', ')} yet; press Ctrl-C to cancel`;
-      silence = setTimeout(() => void standardError().line(text), SILENCE_MS);
+      silence = setTimeout(() => void standardError().writeLine(text), SILENCE_MS);
       await terminal.context.cluster();
     }
     title = keeper?.cluster ?? (options.cluster || options.connect.join(', '));

@@ -4,12 +4,12 @@ import { attachOrStartSupervisor, stopLocalCluster } from '../cluster/attach.js'
 import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { formatList } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
-import type { Output } from '../plain/output.js';
+import type { OutputWriter } from '../plain/output.js';
 import { table } from '../words/table.js';
 import { answered } from './answered.js';
 
 /** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
-export function up(options: GlobalOptions, out: Output): Promise<number> {
+export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
     refuseOthers('up', options);
@@ -52,7 +52,7 @@ export function refuseFailed(nodes: readonly LocalNode[]): void {
 }
 
 /** Stops the local cluster, whoever uses it. */
-export function down(options: GlobalOptions, out: Output): Promise<number> {
+export function down(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const text = ({ stopped }: { stopped: boolean }) =>
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
   const stop = async () => {

@@ -5,8 +5,8 @@ import { discountClockDrift } from '../../protocol/clock.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
-import { onInterrupt, terminalOf } from '../plain/line-mode.js';
-import type { Output } from '../plain/output.js';
+import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';
+import type { OutputWriter } from '../plain/output.js';
 import { standardError } from '../plain/standard-streams.js';
 import { newsText } from '../session/own-locks.js';
 import { storedName } from '../session/stored-names.js';
@@ -30,7 +30,7 @@ export async function runWithLock(
   const stopIgnoring = outliveSignals();
   try {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
-    terminal = terminalOf(options);
+    terminal = createClusterHandle(options);
     const held = await acquired(name, terminal, options);
     return held === null ? EXIT.interrupted : await guarded(held, program, options, { notes, tell });
   } catch (error) {
@@ -77,7 +77,7 @@ async function acquired(
 }
 
 interface Telling {
-  readonly notes: Output;
+  readonly notes: OutputWriter;
   /** Tells an error; its exit code. */
   tell(error: unknown): Promise<number>;
 }
@@ -89,7 +89,7 @@ async function guarded(
   { notes, tell }: Telling,
 ): Promise<number> {
   const stopNews = cluster.onLockNews((news) => {
-    if (news.lock === lock.name && news.kind === 'asked') void notes.line(newsText(news));
+    if (news.lock === lock.name && news.kind === 'asked') void notes.writeLine(newsText(news));
   });
   const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
   const safeFor_ms = () => {
@@ -104,7 +104,7 @@ async function guarded(
     onSignal: onOwnSignals,
   });
   stopNews();
-  if (failure !== null) await notes.line(failure);
+  if (failure !== null) await notes.writeLine(failure);
   const lost = await releasedOrLost(lock, timeout, tell);
   if (lost === null) return code;
   await tell(lost);

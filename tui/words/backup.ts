@@ -153,7 +153,7 @@ function outputTarget({ output }: Call): Target {
     file: '-',
     async write(pieces) {
       for await (const piece of pieces) {
-        await output.raw(piece);
+        await output.write(piece);
         if (output.closed)
           throw new ArchiveError(
             'the backup is incomplete: standard output was closed before its end',

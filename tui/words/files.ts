@@ -376,7 +376,7 @@ async function printed(path: string, version: number | undefined, call: Call): P
     const stream = files.get(path, { ...options, ...versionIn(version) });
     if (output === null) return withContent(stream);
     for await (const bytes of stream) {
-      await output.raw(bytes);
+      await output.write(bytes);
       if (output.closed) break;
     }
     return null;
