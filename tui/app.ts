@@ -8,9 +8,9 @@ import { formatNames } from './names.js';
 import { CommandRunner, type ScreenStore } from './runner.js';
 import type { ScreenContext } from './session/context.js';
 import { reduceScreen } from './session/reducer.js';
-import { shownFrom } from './session/shown.js';
-import { emptyScreen } from './session/state.js';
-import { Store } from './session/store.js';
+import { memoizeDisplayedState } from './session/shown.js';
+import { initialScreenState } from './session/state.js';
+import { ReducerStore } from './session/store.js';
 import { clock, hasColour, hasUnicode } from './terminal/environment.js';
 import { FrameOut } from './terminal/frame-out.js';
 import { codeOfSignal, type EndSignal, TerminalSession } from './terminal/session.js';
@@ -32,13 +32,18 @@ const SHUTDOWN_TIMEOUT_MS = 10_000;
  */
 export async function runScreen(context: ScreenContext): Promise<number> {
   const theme = lookOf({ ascii: context.options.ascii || !hasUnicode(process.env), colour: hasColour(process.env) });
-  const { recording, over = false } = context;
-  const initialState = over
-    ? recording.stateAt(recording.to)
-    : emptyScreen(context.title, context.options.readonly, clock.now());
-  const store: ScreenStore = new Store(initialState, reduceScreen, clock, over ? undefined : recording.hear);
-  if (over) store.dispatch({ kind: 'stand', at: recording.opens ?? recording.to });
-  const getDisplayed = shownFrom(store.get, recording, over);
+  const { recording, isReplay = false } = context;
+  const initialState = isReplay
+    ? recording.stateAt(recording.endTime)
+    : initialScreenState(context.title, context.options.readonly, clock.now());
+  const store: ScreenStore = new ReducerStore(
+    initialState,
+    reduceScreen,
+    clock,
+    isReplay ? undefined : recording.onAction,
+  );
+  if (isReplay) store.dispatch({ kind: 'stand', at: recording.opensAt ?? recording.endTime });
+  const getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
   const out = new FrameOut(process.stdout, clock);
   const exit = createDeferred<number>();
   const onReply = (id: number) => {
@@ -69,7 +74,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
       ended: (signal: EndSignal) => exit.resolve(codeOfSignal(signal)),
       repaint: () => out.repaint(),
       // What a recording says is for the screen that shows it.
-      farewell: () => outputLines(over ? [] : store.get().output, out.columns, theme, clock.now()),
+      farewell: () => outputLines(isReplay ? [] : store.get().output, out.columns, theme, clock.now()),
     },
     clock,
   );
@@ -80,7 +85,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   tty.open();
   out.on('resize', onResize);
   const cleanups = [watchContext(context, store)];
-  if (!over) cleanups.push(startTicker(store, context), pollRaftLog(context, store, clock, getDisplayed));
+  if (!isReplay) cleanups.push(startTicker(store, context), pollRaftLog(context, store, clock, getDisplayed));
   const source = { get: getDisplayed, subscribe: store.subscribe };
   const unmount = mountScreen({ source, out, look: theme, grammar: context.grammar }, exit.reject);
   try {
@@ -92,8 +97,8 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     out.close();
     tty.close();
     unmount();
-    const stoppedNodes = context.stops();
-    const closing = context.leave().then(() => {
+    const stoppedNodes = context.nodesStoppedOnExit();
+    const closing = context.close().then(() => {
       if (stoppedNodes.length > 0) process.stdout.write(`stopped ${formatNames(stoppedNodes)}\n`);
     });
     await withTimeout(closing, SHUTDOWN_TIMEOUT_MS, () => {});

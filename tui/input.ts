@@ -4,12 +4,12 @@ import { LINE_LENGTH_MAX } from './editor/line.js';
 import { formatValue } from './grammar/write.js';
 import { findKeyAction, type KeyAction, type KeyScope, PANEL_KEYS, type ScreenKeyAction } from './keys.js';
 import type { CommandRunner, ScreenStore } from './runner.js';
-import { keysOf } from './session/cache-keys.js';
+import { selectCacheKeys } from './session/cache-keys.js';
 import type { ScreenContext } from './session/context.js';
-import { filesOf } from './session/files.js';
-import { receiptsIn } from './session/receipts.js';
-import { type Step, stepped } from './session/shown.js';
-import type { OpenQuestion, PanelName, ScreenState } from './session/state.js';
+import { selectFiles } from './session/files.js';
+import { findUnsettledReceipts } from './session/receipts.js';
+import { type RewindStep, timeAfterStep } from './session/shown.js';
+import type { PanelName, PendingConfirmation, ScreenState } from './session/state.js';
 import { formatSize } from './spelling.js';
 import type { KeyEvent } from './terminal/key-event.js';
 
@@ -153,9 +153,9 @@ export class InputHandler {
     const names = {
       ...context.names(),
       activeQueues: Object.keys(this.#state.queues).sort(),
-      recentKeys: keysOf(this.#state).map(({ key }) => key),
-      recentFiles: filesOf(this.#state).map(({ path }) => path),
-      pendingReceipts: receiptsIn(this.#state.output),
+      recentKeys: selectCacheKeys(this.#state).map(({ key }) => key),
+      recentFiles: selectFiles(this.#state).map(({ path }) => path),
+      pendingReceipts: findUnsettledReceipts(this.#state.output),
     };
     this.#edit({ do: 'complete', completion: context.grammar.complete(text, cursor, names), refresh });
   }
@@ -196,18 +196,18 @@ export class InputHandler {
 
   /** Shows a moment, or with null goes on; in a recording to its end. */
   #rewindTo(at: number | null): void {
-    const { over, recording } = this.#deps.context;
-    const time = at ?? (over ? recording.to : null);
-    recording.opens = time;
+    const { isReplay, recording } = this.#deps.context;
+    const time = at ?? (isReplay ? recording.endTime : null);
+    recording.opensAt = time;
     this.#deps.store.dispatch({ kind: 'stand', at: time });
   }
 
   /** Up, left, home and what stands left on the keyboard go back. Whoever comes to the present stays in it. */
-  #stepHistory(step: Step, name: string): void {
+  #stepHistory(step: RewindStep, name: string): void {
     const { past, now } = this.#state;
     if (past === null) return;
     const direction = BACKWARD_KEYS.test(name) ? -1 : 1;
-    const at = stepped(this.#state, this.#deps.context.recording, past.at, step, direction);
+    const at = timeAfterStep(this.#state, this.#deps.context.recording, past.at, step, direction);
     this.#rewindTo(direction === 1 && at >= now ? null : at);
   }
 
@@ -240,7 +240,7 @@ export class InputHandler {
 
   #confirmPaste(lines: readonly string[]): void {
     const text = `Run ${lines.length} pasted lines?`;
-    const question: OpenQuestion = { purpose: 'paste', text, line: '', lines };
+    const question: PendingConfirmation = { purpose: 'paste', text, line: '', lines };
     this.#deps.store.dispatch({ kind: 'question', question });
   }
 

@@ -2,7 +2,7 @@
 import type { Timer } from '../protocol/env.js';
 import type { ScreenStore } from './runner.js';
 import type { ScreenContext } from './session/context.js';
-import { focusGroup } from './session/selectors.js';
+import { focusedGroup } from './session/selectors.js';
 import type { ScreenState } from './session/state.js';
 import type { ScreenClock } from './session/store.js';
 
@@ -64,6 +64,6 @@ function rewindTimeOf({ past }: ScreenState): number | null {
 
 /** The index of the last entry that any node has of the group in focus. */
 function highestLastIndex(state: ScreenState): number {
-  const group = focusGroup(state);
+  const group = focusedGroup(state);
   return Math.max(0, ...Object.values(state.nodes).map(({ groups }) => groups[group]?.last ?? 0));
 }

@@ -4,13 +4,13 @@ import { isAddress } from '../protocol/address.js';
 import { ConcordError } from '../protocol/errors.js';
 import type { FaultMode } from './cluster/types.js';
 import { parseWaitTime } from './grammar/value.js';
-import type { Login } from './session/login.js';
+import type { LoginSource } from './session/login.js';
 
 /** The options as commander returns them. */
 export interface GlobalOptions {
   readonly connect: readonly string[];
   /** How it is shown there who asks. */
-  readonly login: Login;
+  readonly login: LoginSource;
   /** Present if `connect` and `login` come from the settings of this machine's node. */
   readonly isOwnNode?: true;
   /** A file with a secret; null for what else says one. */
@@ -127,7 +127,7 @@ async function resolveConnection(
   { secretFile }: Pick<GlobalOptions, 'secretFile'>,
 ): Promise<Pick<GlobalOptions, 'connect' | 'login'>> {
   const [name = ''] = connect;
-  const loginFor = (file: string | null): Login => (file === null ? { by: 'variable' } : { by: 'secret', file });
+  const loginFor = (file: string | null): LoginSource => (file === null ? { by: 'variable' } : { by: 'secret', file });
   if (!CLUSTER_NAME_PATTERN.test(name)) return { connect, login: loginFor(secretFile) };
   const { clustersFilePath, findNamedCluster, withKnownMembers } = await import('./named-clusters.js');
   const named = findNamedCluster(name, clustersFilePath());

@@ -14,7 +14,7 @@ import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../protocol/settings.j
 import { decodeTextFile } from '../protocol/text.js';
 import type { CertificatePaths } from '../protocol/tls/certificate-files.js';
 import { tryOr } from './control-flow.js';
-import type { Login } from './session/login.js';
+import type { LoginSource } from './session/login.js';
 
 type EnvVariables = Readonly<Record<string, string | undefined>>;
 
@@ -88,7 +88,7 @@ export function readOwnNode(file: string, variables: EnvVariables = process.env)
 /** The addresses and the login for the node's cluster. Returns null if this user cannot log in as the node. */
 export function connectionForNode(
   node: OwnNode,
-): { readonly connect: readonly string[]; readonly login: Login } | null {
+): { readonly connect: readonly string[]; readonly login: LoginSource } | null {
   const connect = clusterAddresses(node);
   if (connect.length === 0) return null;
   // Without a certificate, the settings file alone does not replace the local cluster.

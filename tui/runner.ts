@@ -2,11 +2,11 @@
 import { ConcordError } from '../protocol/errors.js';
 import { isBlankLine } from './grammar/index.js';
 import type { ScreenContext } from './session/context.js';
-import { leavingQuestion } from './session/leaving.js';
+import { quitConfirmationText } from './session/leaving.js';
 import type { ScreenAction } from './session/reducer.js';
 import type { Reply } from './session/reply.js';
 import { SCREEN_LIMITS, type ScreenState } from './session/state.js';
-import type { Store } from './session/store.js';
+import type { ReducerStore } from './session/store.js';
 
 interface QueuedLine {
   readonly id: number;
@@ -16,7 +16,7 @@ interface QueuedLine {
 }
 
 /** The store of the screen. */
-export type ScreenStore = Store<ScreenState, ScreenAction>;
+export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
 
 /** Runs the lines of one screen. */
 export class CommandRunner {
@@ -92,7 +92,7 @@ export class CommandRunner {
 
   /** Leaves, and asks before that where it stops the nodes under other programs. `line` is the one that leaves, if it is one. */
   requestQuit(line: QueuedLine | null = null): void {
-    const text = leavingQuestion(this.#store.get(), this.#context.stops());
+    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit());
     if (text === null) {
       this.#quit();
       return;
@@ -107,11 +107,11 @@ export class CommandRunner {
     if (this.#running || this.#store.get().question) return;
     const queued = this.#queue.shift();
     if (!queued) return;
-    if (this.#context.leaves(queued.line)) {
+    if (this.#context.isQuitCommand(queued.line)) {
       this.requestQuit(queued);
       return;
     }
-    const question = queued.confirmed ? null : this.#context.confirm(queued.line);
+    const question = queued.confirmed ? null : this.#context.confirmationFor(queued.line);
     if (question) {
       this.#unconfirmed = queued;
       this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });

@@ -6,10 +6,10 @@ import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { Supervisor } from '../../tui/cluster/types.js';
-import type { Context } from '../../tui/session/call.js';
-import { execute } from '../../tui/session/execute.js';
+import type { CommandContext } from '../../tui/session/call.js';
+import { executeLine } from '../../tui/session/execute.js';
 import { OwnLocks } from '../../tui/session/own-locks.js';
-import { View } from '../../tui/session/view.js';
+import { TargetSelection } from '../../tui/session/view.js';
 import { eachWithCluster, type LocalCluster, reached } from './local-cluster.js';
 import { until } from './until.js';
 
@@ -19,15 +19,15 @@ const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 class Typist implements AsyncDisposable {
   readonly keeper: Supervisor;
   readonly cluster: Cluster;
-  readonly #context: Context;
+  readonly #context: CommandContext;
 
   private constructor(keeper: Supervisor, cluster: Cluster) {
     this.keeper = keeper;
     this.cluster = cluster;
     this.#context = {
       cluster: async () => cluster,
-      keeper: async () => keeper,
-      view: new View(),
+      supervisor: async () => keeper,
+      view: new TargetSelection(),
       locks: new OwnLocks(),
       options: { timeout_ms: 20_000, readonly: false },
     };
@@ -42,7 +42,7 @@ class Typist implements AsyncDisposable {
 
   /** Types a line that has to succeed. */
   async type(line: string): Promise<unknown> {
-    const { error, result } = await execute(line, this.#context, new AbortController().signal);
+    const { error, result } = await executeLine(line, this.#context, new AbortController().signal);
     expect(error, line).to.equal(null);
     return result;
   }

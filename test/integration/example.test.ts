@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { recordingIn } from '../../tui/session/recording-file.js';
+import { decodeRecording } from '../../tui/session/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
 import { columnsOf } from '../unit/page.js';
@@ -93,10 +93,10 @@ describe('client library examples', function () {
     // It was felt: else nothing was shown.
     expect(killed.outages[0].ms).to.be.above(100);
     expect(readFileSync(verdicts, 'utf8')).to.include('<testsuite name="rolling-restart"');
-    const recording = recordingIn(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');
-    const told = recording.stateAt(recording.to).feed.map((event) => event.text);
+    const recording = decodeRecording(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');
+    const told = recording.stateAt(recording.endTime).feed.map((event) => event.text);
     expect(told.join('\n')).to.match(/drill started\n(?:.*\n)*.*drill step: kill n\d/);
-    expect(recording.opens).to.be.within(recording.from, recording.to);
+    expect(recording.opensAt).to.be.within(recording.startTime, recording.endTime);
     expect(jobs.length).to.be.above(10);
     for (const [i, job] of jobs.entries()) {
       expect(await first.told('GET', `job/${job}`)).to.deep.include({

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster, Fault, NodeState } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { execute } from '../../tui/session/execute.js';
-import { Terminal } from '../../tui/session/terminal.js';
+import { executeLine } from '../../tui/session/execute.js';
+import { ClusterHandle } from '../../tui/session/terminal.js';
 import { type TestCluster, useClusters, useOneCluster } from './cluster.js';
 import { Traffic } from './traffic.js';
 import { until } from './until.js';
@@ -67,16 +67,16 @@ describe('fault injection', function () {
 
   it('is enabled in a temporary cluster, where the fault commands reach their nodes', async () => {
     const own = { connect: [], cluster: '', clientId: '', temp: true } as const;
-    const terminal = new Terminal({ ...own, follow: true, readonly: false, timeout_ms: 30_000 });
+    const terminal = new ClusterHandle({ ...own, follow: true, readonly: false, timeout_ms: 30_000 });
     const run = async (line: string) => {
-      const { ok, error, result } = await execute(line, terminal.context, new AbortController().signal);
+      const { ok, error, result } = await executeLine(line, terminal.context, new AbortController().signal);
       expect(ok, `${line}: ${error?.message}`).to.equal(true);
       return (result as { faults: readonly { node: string; fault: string }[] }).faults;
     };
     try {
-      await execute('enqueue 1', terminal.context, new AbortController().signal);
+      await executeLine('enqueue 1', terminal.context, new AbortController().signal);
       // A terminal that dialled a node before it listened was led there by another one: the first cut parts it from both.
-      const first = () => execute('partition n1 | n2', terminal.context, new AbortController().signal);
+      const first = () => executeLine('partition n1 | n2', terminal.context, new AbortController().signal);
       await until('n1 and n2 are partitioned', async () => (await first()).ok);
       const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
       for (const line of lines) await run(line);
@@ -85,7 +85,7 @@ describe('fault injection', function () {
       expect([...new Set(gist)].sort()).to.deep.equal(expected);
       expect(await run('heal')).to.deep.equal([]);
     } finally {
-      await terminal.leave();
+      await terminal.close();
     }
   });
 

@@ -15,7 +15,7 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { applyRenewalStep, findNewestCertificate } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { rootsOf } from '../../tui/session/roots.js';
+import { fetchTrustRoots } from '../../tui/session/roots.js';
 import { keepSecret, renew } from '../../tui/shell/renew-mode.js';
 import { TestCluster } from './cluster.js';
 import { refusal } from './local-cluster.js';
@@ -36,7 +36,7 @@ describe('concord certs renew', () => {
   const giveSecret = async (user: string, may: string) => {
     const rights = parsePermissions(may.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
-    const secret = generateSecret(user, { tls_name: NAME, authorityId: (await rootsOf(root)).next });
+    const secret = generateSecret(user, { tls_name: NAME, authorityId: (await fetchTrustRoots(root)).next });
     await root.command('user.set', [user, packPermissions(rights), 1, null, 0]);
     await addSecret(root, secret);
     writeFileSync(join(folder, user), `${secret.text}\n`, { flag: 'a' });

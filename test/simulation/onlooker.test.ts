@@ -32,8 +32,8 @@ describe('TUI recording of a simulated cluster', () => {
     await played((cluster) => void eyes.push(new Onlooker(cluster)));
     const recording = eyes[0]?.recording('three nodes', 'two nodes lead s0');
     if (recording === undefined) throw new Error('no recording was made');
-    expect(recording.opens, 'the recording opens at the invariant violation').to.equal(recording.to);
-    const last = recording.stateAt(recording.to);
+    expect(recording.opensAt, 'the recording opens at the invariant violation').to.equal(recording.endTime);
+    const last = recording.stateAt(recording.endTime);
     expect(last.feed.at(-1)?.text).to.equal('two nodes lead s0');
     const killed = last.feed.find(({ text }) => text.endsWith(' is killed'));
     const id = killed?.text.split(' ')[0] ?? '';
@@ -42,12 +42,12 @@ describe('TUI recording of a simulated cluster', () => {
       return absenceOf(state, state.nodes[id] as NonNullable<(typeof state.nodes)[string]>);
     };
     expect(absenceAt((killed?.at ?? 0) - 100)).to.equal(null);
-    expect(absenceAt(recording.to)).to.equal('killed');
+    expect(absenceAt(recording.endTime)).to.equal('killed');
     expect(last.feed.map(({ text }) => text).join('\n')).to.match(new RegExp(`${id} was killed.* took over`));
     expect(last.log.at(-1)).to.include.keys('index', 'term', 'command', 'on');
 
-    const asks = [...recording.told()].find(
-      ({ at, told }) => at > (killed?.at ?? 0) && told.kind === 'message' && told.text.includes('vote request'),
+    const asks = [...recording.actions()].find(
+      ({ at, action }) => at > (killed?.at ?? 0) && action.kind === 'message' && action.text.includes('vote request'),
     );
     const [message] = recording.stateAt(asks?.at ?? 0).messages;
     expect(message?.from).to.not.equal(id);
@@ -55,6 +55,8 @@ describe('TUI recording of a simulated cluster', () => {
     expect(message?.due === null || (message?.due ?? 0) > (asks?.at ?? 0), 'the message is in flight or lost').to.equal(
       true,
     );
-    expect(recording.beside(recording.beside(asks?.at ?? 0, 1), -1), 'back again').to.equal(asks?.at);
+    expect(recording.adjacentUpdateTime(recording.adjacentUpdateTime(asks?.at ?? 0, 1), -1), 'back again').to.equal(
+      asks?.at,
+    );
   });
 });

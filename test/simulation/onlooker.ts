@@ -9,10 +9,10 @@ import type { Message } from '../../protocol/messages.js';
 import type { NodeStateDelta } from '../../protocol/node-state.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
-import { type Recording, recordingOf } from '../../tui/session/recording.js';
-import type { Told } from '../../tui/session/reducer.js';
-import { event } from '../../tui/session/state.js';
-import type { Timed } from '../../tui/session/told-line.js';
+import { buildRecording, type Recording } from '../../tui/session/recording.js';
+import type { RecordedAction } from '../../tui/session/reducer.js';
+import { createEvent } from '../../tui/session/state.js';
+import type { TimedAction } from '../../tui/session/told-line.js';
 import type { SimulatedCluster } from './cluster.js';
 import { Broken, explore } from './scenario.js';
 import type { WorkName } from './swarm.js';
@@ -42,7 +42,7 @@ export async function recordedSeed(seed: number, work?: WorkName): Promise<Recor
 /** One who looks on. */
 export class Onlooker {
   readonly #cluster: SimulatedCluster;
-  readonly #told: Timed[] = [];
+  readonly #told: TimedAction[] = [];
   /** What each node that runs tells, as it would tell a client. */
   readonly #feeds = new Map<string, { readonly node: Node; readonly feed: StatusFeed }>();
   #processes = '';
@@ -59,22 +59,22 @@ export class Onlooker {
 
   /** What was seen. `broken`: the promise that the seed has broken, where the recording opens; null when it kept all. */
   recording(title: string, broken: string | null = null): Recording {
-    if (broken !== null) this.#tell({ kind: 'event', event: event('down', broken) });
-    const recording = recordingOf(title, this.#told);
-    recording.opens = broken === null ? recording.from : recording.to;
+    if (broken !== null) this.#tell({ kind: 'event', event: createEvent('down', broken) });
+    const recording = buildRecording(title, this.#told);
+    recording.opensAt = broken === null ? recording.startTime : recording.endTime;
     return recording;
   }
 
-  #tell(told: Told): void {
+  #tell(action: RecordedAction): void {
     const { time, date } = this.#cluster;
-    this.#told.push({ at: time.now(), wall: date, told });
+    this.#told.push({ at: time.now(), wall: date, action });
   }
 
   #look(): void {
     const { time, trace } = this.#cluster;
     for (const note of trace.slice(this.#notes)) {
       const text = note.slice(note.indexOf(' ') + 1);
-      if (!DETAIL.test(text)) this.#tell({ kind: 'event', event: event('process', text) });
+      if (!DETAIL.test(text)) this.#tell({ kind: 'event', event: createEvent('process', text) });
     }
     this.#notes = trace.length;
     if (time.now() < this.#lookedAt + LOOK_MS) return;

@@ -170,14 +170,14 @@ const context: ScreenContext = {
   heldLocks: () => [],
   onNotice: () => () => {},
   session: () => session,
-  confirm(line) {
+  confirmationFor(line) {
     if (!line.startsWith('kill')) return null;
     return { text: `${line}: the node stops immediately without writing`, line };
   },
-  stops: () => [],
-  leaves: (line) => ['exit', 'quit', '-1'].includes(line.trim()),
+  nodesStoppedOnExit: () => [],
+  isQuitCommand: (line) => ['exit', 'quit', '-1'].includes(line.trim()),
   execute,
-  async leave() {
+  async close() {
     record('left');
   },
 };

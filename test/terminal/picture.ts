@@ -11,9 +11,9 @@ import type { OutputAction } from '../../tui/session/output.js';
 import { Recording } from '../../tui/session/recording.js';
 import { reduceScreen } from '../../tui/session/reducer.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { shownFrom } from '../../tui/session/shown.js';
-import { emptyScreen, type OpenQuestion } from '../../tui/session/state.js';
-import { Store } from '../../tui/session/store.js';
+import { memoizeDisplayedState } from '../../tui/session/shown.js';
+import { initialScreenState, type PendingConfirmation } from '../../tui/session/state.js';
+import { ReducerStore } from '../../tui/session/store.js';
 import { widthOf } from '../../tui/terminal/cells.js';
 import type { CursorPlace, FrameSink } from '../../tui/terminal/frame-out.js';
 import { lookOf } from '../../tui/view/look.js';
@@ -67,12 +67,12 @@ export class Picture {
 
   constructor(options: PictureOptions) {
     const { columns, rows, ascii = false, colour = true, readonly = false, title = 'demo' } = options;
-    const empty = emptyScreen(title, readonly, this.clock.now());
-    this.store = new Store(empty, reduceScreen, this.clock, this.recording.hear);
+    const empty = initialScreenState(title, readonly, this.clock.now());
+    this.store = new ReducerStore(empty, reduceScreen, this.clock, this.recording.onAction);
     this.store.dispatch({ kind: 'resize', columns, rows });
     this.#out = new Capture(columns, rows);
     const look = lookOf({ ascii, colour });
-    const source = { get: shownFrom(this.store.get, this.recording), subscribe: this.store.subscribe };
+    const source = { get: memoizeDisplayedState(this.store.get, this.recording), subscribe: this.store.subscribe };
     this.#unmount = mountScreen({ source, out: this.#out, look, grammar }, (error) => {
       this.#failure = error;
     });
@@ -110,7 +110,7 @@ export class Picture {
     return this;
   }
 
-  ask(question: OpenQuestion): this {
+  ask(question: PendingConfirmation): this {
     this.store.dispatch({ kind: 'question', question });
     return this;
   }

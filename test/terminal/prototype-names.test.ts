@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { getReplyField } from '../../tui/batch/fields.js';
 import { buildFrame } from '../../tui/dashboard/dashboard.js';
 import { LogView } from '../../tui/dashboard/log-view.js';
-import { queuesOf } from '../../tui/session/queues.js';
+import { selectQueues } from '../../tui/session/queues.js';
 import type { Recording } from '../../tui/session/recording.js';
-import { fileOf, recordingIn } from '../../tui/session/recording-file.js';
+import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
 import { lookOf } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';
 import { metricTable } from '../../tui/words/metric-table.js';
@@ -40,7 +40,7 @@ async function record(): Promise<Recording> {
     await cluster.result(Promise.resolve(message?.reject()));
   }
   await cluster.pass(1500);
-  return recordingIn(fileOf(onlooker.recording('names')), 'names.recording');
+  return decodeRecording(encodeRecording(onlooker.recording('names')), 'names.recording');
 }
 
 describe('resources named like Object.prototype members', () => {
@@ -51,9 +51,9 @@ describe('resources named like Object.prototype members', () => {
   });
 
   it('keeps their queue samples and events in a saved and reloaded recording', () => {
-    const state = recording.stateAt(recording.to);
+    const state = recording.stateAt(recording.endTime);
     expect(Object.keys(state.queues)).to.have.members(NAMES);
-    expect(queuesOf(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
+    expect(selectQueues(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
       NAMES.map((name) => [name, 1, 1]),
     );
     const feed = state.feed.map(({ text }) => text).join('\n');
@@ -63,7 +63,7 @@ describe('resources named like Object.prototype members', () => {
   it('shows them in the TUI', async () => {
     const screen = new Picture({ columns: 200, rows: 60 });
     try {
-      for (const { told } of recording.told()) if (told.kind !== 'message') screen.store.dispatch(told);
+      for (const { action } of recording.actions()) if (action.kind !== 'message') screen.store.dispatch(action);
       const text = await screen.text();
       for (const name of NAMES) {
         expect(text, 'queue').to.match(new RegExp(`${name} +1 `));
@@ -77,7 +77,7 @@ describe('resources named like Object.prototype members', () => {
 
   it('shows a healthy dashboard row for each such node', () => {
     const figures = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new LogView() };
-    const { title, nodes } = buildFrame(recording.stateAt(recording.to), LOOK, figures);
+    const { title, nodes } = buildFrame(recording.stateAt(recording.endTime), LOOK, figures);
     expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
   });

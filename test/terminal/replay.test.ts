@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { recordingOf } from '../../tui/session/recording.js';
-import { fileOf } from '../../tui/session/recording-file.js';
-import { event } from '../../tui/session/state.js';
-import type { Timed } from '../../tui/session/told-line.js';
+import { buildRecording } from '../../tui/session/recording.js';
+import { encodeRecording } from '../../tui/session/recording-file.js';
+import { createEvent } from '../../tui/session/state.js';
+import type { TimedAction } from '../../tui/session/told-line.js';
 import { watched } from '../unit/watched-screen.js';
 import { expectGolden } from './picture.js';
 import { PseudoTerminal } from './pseudo-terminal.js';
@@ -22,7 +22,7 @@ const EVIL = `a${ESC}[31mred${ESC}]0;title\u0007\u202eabc\u0000`;
 function failedDrill(): Buffer {
   const screen = watched().processes(['n1'], ['n2'], ['n3']);
   const happens = (kind: 'process' | 'warn', text: string) =>
-    screen.store.dispatch({ kind: 'event', event: event(kind, text) });
+    screen.store.dispatch({ kind: 'event', event: createEvent(kind, text) });
   for (let second = 0; second < 12; second++) screen.pass(1000);
   happens('process', 'drill started');
   screen.pass(2000).processes(['n1', 'killed'], ['n2'], ['n3']).tell(down('n1', EVIL));
@@ -38,16 +38,16 @@ function failedDrill(): Buffer {
   screen.store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: reply('read note', EVIL) } });
   for (let second = 0; second < 5; second++) screen.pass(1000);
   happens('warn', 'drill step: size');
-  const told = [...screen.recording.told()];
-  const killed = told.find((each) => each.told.kind === 'processes' && each.at > 13_000) as Timed;
-  const failure = event('down', 'message 78 was acknowledged but never delivered');
-  const lost: Timed = { at: killed.at - 150, wall: killed.wall - 150, told: { kind: 'event', event: failure } };
-  const recording = recordingOf(
+  const told = [...screen.recording.actions()];
+  const killed = told.find((each) => each.action.kind === 'processes' && each.at > 13_000) as TimedAction;
+  const failure = createEvent('down', 'message 78 was acknowledged but never delivered');
+  const lost: TimedAction = { at: killed.at - 150, wall: killed.wall - 150, action: { kind: 'event', event: failure } };
+  const recording = buildRecording(
     'leader-killed',
     [...told, lost].sort((a, b) => a.at - b.at),
   );
-  recording.opens = lost.at;
-  return fileOf(recording);
+  recording.opensAt = lost.at;
+  return encodeRecording(recording);
 }
 
 describe('replaying a recording in the TUI', () => {

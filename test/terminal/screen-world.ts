@@ -4,7 +4,7 @@ import { CODES, type ErrorCode } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
 import { type CompletionCandidate, parseCommand } from '../../tui/grammar/index.js';
-import type { Grammar } from '../../tui/session/context.js';
+import type { PromptGrammar } from '../../tui/session/context.js';
 import { cliHint } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
@@ -136,7 +136,7 @@ const SIGNATURES: Readonly<Record<string, string>> = {
 };
 
 /** A language of six words. */
-export const grammar: Grammar = {
+export const grammar: PromptGrammar = {
   complete(line, cursor, names) {
     const typed = line.slice(0, cursor);
     const from = typed.lastIndexOf(' ') + 1;

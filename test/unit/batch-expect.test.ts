@@ -13,7 +13,7 @@ import {
   TemplateSyntaxError,
 } from '../../tui/batch/template.js';
 import { parseCommand } from '../../tui/grammar/index.js';
-import { failed, succeeded } from '../../tui/session/execute.js';
+import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 
 /** A command with its variables filled in. */
@@ -23,10 +23,10 @@ function filled(text: string, values: Record<string, unknown>): string {
 
 /** A reply with this result. */
 function reply(result: unknown, more: Partial<Reply> = {}): Reply {
-  return { ...succeeded('x', { result }, 1), ...more };
+  return { ...successReply('x', { result }, 1), ...more };
 }
 
-const failure = failed('size', new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }), 2);
+const failure = errorReply('size', new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }), 2);
 
 describe('variable substitution in batch files', () => {
   it('round-trips any value as a single argument in every command syntax', () => {
@@ -174,13 +174,13 @@ describe('step expectations in batch files', () => {
       'of one of several errors',
       { error: ['TIMEOUT', 'NO_LEADER'] },
       failure,
-      failed('x', new ConcordError('USAGE'), 1),
+      errorReply('x', new ConcordError('USAGE'), 1),
     ],
     [
       'of an error with its details',
       { error: 'NO_LEADER', field: 'error.details.group', equals: 's0' },
       failure,
-      failed('x', new ConcordError('NO_LEADER'), 1),
+      errorReply('x', new ConcordError('NO_LEADER'), 1),
     ],
     ['of a field, which also requires success', { field: 'ms', below: 100 }, row, failure],
     [

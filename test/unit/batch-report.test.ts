@@ -11,7 +11,7 @@ import {
   formatStepNotes,
   type ReportStyle,
 } from '../../tui/batch/report-text.js';
-import { failed } from '../../tui/session/execute.js';
+import { errorReply } from '../../tui/session/execute.js';
 import { type Played, play, queueCluster } from './batch-world.js';
 
 const PLAIN: ReportStyle = { colour: false, glyphs: false, columns: 80 };
@@ -164,7 +164,7 @@ describe('the JSON report of a batch run', () => {
 
   it('ends with the totals, or with the error that prevented the run', async () => {
     const { totals } = await play('version: 1\nsteps: [size]\n');
-    const reply = { ...failed('run b.yaml', new Error(''), 1), ok: true, error: null };
+    const reply = { ...errorReply('run b.yaml', new Error(''), 1), ok: true, error: null };
     const end = JSON.parse(formatSummaryJson(reply, totals));
     expect(Object.keys(end)).to.deep.equal([...KEYS, 'end']);
     expect(end).to.deep.include({ command: 'run b.yaml', ok: true, error: null, step: null, end: true });
@@ -180,7 +180,7 @@ describe('the JSON report of a batch run', () => {
       code: 0,
     });
     expect(JSON.parse(formatSummaryJson(reply, { ...totals, code: 1 }))).to.include({ ok: false });
-    const refused = JSON.parse(formatSummaryJson(failed('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
+    const refused = JSON.parse(formatSummaryJson(errorReply('run b.yaml', new ConcordError('BAD_CONFIG'), 1), null));
     expect(refused).to.deep.include({ ok: false, result: null, end: true });
   });
 });

@@ -7,7 +7,7 @@ import type { Batch } from '../../tui/batch/batch.js';
 import type { BatchTotals, StepResult } from '../../tui/batch/ended.js';
 import { parseBatch } from '../../tui/batch/read.js';
 import { runBatch } from '../../tui/batch/run-batch.js';
-import type { Context } from '../../tui/session/call.js';
+import type { CommandContext } from '../../tui/session/call.js';
 import { type Answers, type Asked, bodyOf, contextOf, FakeCluster, FakeKeeper, statusBut } from './terminal-fakes.js';
 
 /** What a played batch came to. */
@@ -45,7 +45,7 @@ export async function play(text: string, options: PlayOptions = {}): Promise<Pla
   const time = new JumpingClock();
   options.clock?.((ms) => time.pass(ms));
   const shared = contextOf(options.cluster ?? queueCluster(), new FakeKeeper());
-  const contexts = new Map<string, Context>();
+  const contexts = new Map<string, CommandContext>();
   const ended: StepResult[] = [];
   const totals = await runBatch(batch, {
     context: (client) => {

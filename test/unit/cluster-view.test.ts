@@ -1,10 +1,10 @@
 /** What the screen makes of the news of a cluster: who leads, who is there, and what is stale. */
 import { expect } from 'chai';
 import type { Observation } from '../../protocol/client/types.js';
-import { groupOf } from '../../tui/session/groups.js';
-import { queuesOf } from '../../tui/session/queues.js';
-import { safetyOf } from '../../tui/session/safety.js';
-import { isLive, SILENT_MS } from '../../tui/session/selectors.js';
+import { selectGroup } from '../../tui/session/groups.js';
+import { selectQueues } from '../../tui/session/queues.js';
+import { selectSafety } from '../../tui/session/safety.js';
+import { isLive, UNRESPONSIVE_AFTER_MS } from '../../tui/session/selectors.js';
 import { lookOf } from '../../tui/view/look.js';
 import { nodeWords } from '../../tui/view/node-words.js';
 import { QUEUES } from '../../tui/view/queue-panel.js';
@@ -13,7 +13,7 @@ import { Watched, watched } from './watched-screen.js';
 
 describe('cluster state in the TUI', () => {
   it("reports a Raft group's leader, its term and when it was elected", () => {
-    const summary = groupOf(watched().state, 's0');
+    const summary = selectGroup(watched().state, 's0');
     expect(summary).to.include({ leader: 'n1', term: 7, voters: 3, alive: 3, majority: 2 });
     expect(watched().clock.now() - (summary?.since ?? 0)).to.equal(252_000);
   });
@@ -93,7 +93,7 @@ describe('cluster state in the TUI', () => {
   it('shows a restarted node as connecting until it sends a new status', () => {
     const screen = watched().processes(['n1'], ['n2'], ['n3', 'killed']).tell(down('n3', 'ECONNRESET')).pass(5000);
     expect(screen.processes(['n1'], ['n2'], ['n3']).condition('n3')).to.equal('connecting');
-    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(SILENT_MS);
+    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS);
     expect(screen.tell(up('n3')).condition('n3'), 'the last status is stale').to.equal('connecting');
     expect(screen.tell(status('n3', { s0: group() })).condition('n3')).to.equal('follower');
   });
@@ -104,9 +104,9 @@ describe('cluster state in the TUI', () => {
   });
 
   it('marks a node as silent if the others advance without it, but not in an idle cluster', () => {
-    const screen = watched().pass(SILENT_MS * 5);
+    const screen = watched().pass(UNRESPONSIVE_AFTER_MS * 5);
     expect(screen.condition('n3')).to.equal('follower');
-    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(SILENT_MS - 100);
+    screen.tell(status('n1', { s0: leading('n1', { commit: 1100 }) })).pass(UNRESPONSIVE_AFTER_MS - 100);
     expect(screen.condition('n3')).to.equal('follower');
     screen.pass(100);
     expect([screen.condition('n3'), isLive(screen.state, screen.node('n3'))]).to.deep.equal(['silent', false]);
@@ -116,7 +116,7 @@ describe('cluster state in the TUI', () => {
     const screen = watched().tell(status('n1', { s0: leading('n1', { commit: 9000 }) }));
     for (let commit = 1043; commit < 1053; commit++) {
       screen
-        .pass(SILENT_MS / 2)
+        .pass(UNRESPONSIVE_AFTER_MS / 2)
         .tell({ kind: 'status', node: 'n3', whole: false, state: { groups: { s0: group({ commit }) } } });
     }
     expect(screen.condition('n3')).to.equal('follower');
@@ -131,7 +131,7 @@ describe('cluster state in the TUI', () => {
 
   it('counts a voter as alive if the TUI cannot reach it but the other nodes can', () => {
     const screen = watched().tell(down('n3', 'ETIMEDOUT'));
-    expect(safetyOf(screen.state)).to.include({ level: 'safe', alive: 3 });
+    expect(selectSafety(screen.state)).to.include({ level: 'safe', alive: 3 });
     const members = ['n1', 'n2', 'n3'].map((id) => ({
       id,
       address: addressOf(id),
@@ -139,7 +139,7 @@ describe('cluster state in the TUI', () => {
       leaving: false,
     }));
     for (const id of ['n1', 'n2']) screen.tell({ kind: 'status', node: id, whole: false, state: { members } });
-    expect(safetyOf(screen.state)).to.include({ level: 'edge', alive: 2 });
+    expect(selectSafety(screen.state)).to.include({ level: 'edge', alive: 2 });
   });
 
   it('stops counting a voter that still has no leader two seconds after another node leads', () => {
@@ -149,7 +149,7 @@ describe('cluster state in the TUI', () => {
         .tell(status('n3', { s0: group({ leader: '' }) }));
     for (const since_ms of [100, 60_000]) {
       const screen = strayed(since_ms);
-      const standing = (ms: number) => safetyOf(screen.pass(ms).state).level;
+      const standing = (ms: number) => selectSafety(screen.pass(ms).state).level;
       expect(standing(1000), 'the voter may not know the leader yet, or the leader may be down').to.equal('safe');
       expect(standing(1000)).to.equal('edge');
     }
@@ -157,7 +157,7 @@ describe('cluster state in the TUI', () => {
 
   it("reports no leader if the leader's process is known to be killed", () => {
     const screen = watched().processes(['n1', 'killed'], ['n2'], ['n3']);
-    expect(groupOf(screen.state, 's0')?.leader).to.equal('');
+    expect(selectGroup(screen.state, 's0')?.leader).to.equal('');
   });
 
   it('shows which leader a node follows, and shows that leader as unreachable only if it is down', () => {
@@ -190,7 +190,7 @@ describe('cluster state in the TUI', () => {
   it("keeps the last reported queue counts while the queue's shard has no leader", () => {
     const jobs = { name: 'jobs', ready: 7, delayed: 0, taken: 0, dead: 0, came: 9, left: 2, workers: 0, clients: [] };
     const screen = watched().tell({ kind: 'status', node: 'n1', whole: false, state: { queues: [jobs] } });
-    const ready = () => queuesOf(screen.state).map((queue) => queue.ready);
+    const ready = () => selectQueues(screen.state).map((queue) => queue.ready);
     expect(ready()).to.deep.equal([7]);
     screen.pass(1000).processes(['n1', 'killed'], ['n2'], ['n3']);
     expect(ready(), 'no message can be delivered without a leader').to.deep.equal([7]);

@@ -8,7 +8,7 @@ import { lockDirectory } from '../../protocol/folder-lock.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { type DoctorFinding, diagnoseCluster, diagnoseMachine, type MachineFacts } from '../../tui/doctor/findings.js';
 import { inspectDisk, inspectOwnMachine } from '../../tui/doctor/machine.js';
-import type { Survey } from '../../tui/session/survey.js';
+import type { ClusterStatus } from '../../tui/session/survey.js';
 import { groupState, nodeState } from './terminal-fakes.js';
 
 const GIB = 2 ** 30;
@@ -164,7 +164,7 @@ describe('concord doctor', () => {
         ...more,
       });
     /** The members in these `states`; null: it does not answer. */
-    const found = (...states: (Partial<NodeState> | null)[]): Survey => ({
+    const found = (...states: (Partial<NodeState> | null)[]): ClusterStatus => ({
       cluster: 'test',
       groups: ['c'],
       members: members.map((id, i) => {

@@ -7,7 +7,7 @@ import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { parseCommand } from '../../tui/grammar/index.js';
-import { execute } from '../../tui/session/execute.js';
+import { executeLine } from '../../tui/session/execute.js';
 import {
   type Asked,
   bodyOf,
@@ -350,7 +350,7 @@ describe('CLI commands for local nodes', () => {
     const keeper = new FakeKeeper();
     keeper.control = () => new Promise(() => {});
     const giveUp = new AbortController();
-    const pending = execute('stop n1', contextOf(new FakeCluster(), keeper), giveUp.signal);
+    const pending = executeLine('stop n1', contextOf(new FakeCluster(), keeper), giveUp.signal);
     giveUp.abort();
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: false });
     expect((await reply(contextOf(new FakeCluster(), keeper), 'stop n1 --timeout 5ms')).error).to.include({
@@ -425,7 +425,7 @@ describe('CLI error replies', () => {
 
   it('returns an indefinite CANCELLED error promptly if a waiting command is aborted', async () => {
     const giveUp = new AbortController();
-    const pending = execute(
+    const pending = executeLine(
       'dequeue --wait 1h',
       contextOf(new FakeCluster({ 'queue.dequeue': untilGivenUp })),
       giveUp.signal,
@@ -437,7 +437,7 @@ describe('CLI error replies', () => {
   it('returns a definite CANCELLED error if the command is aborted before the cluster is connected', async () => {
     const context = { ...contextOf(new FakeCluster()), cluster: () => new Promise<never>(() => {}) };
     const giveUp = new AbortController();
-    const pending = execute('enqueue 5', context, giveUp.signal);
+    const pending = executeLine('enqueue 5', context, giveUp.signal);
     giveUp.abort();
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: true });
   });

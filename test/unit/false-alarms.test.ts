@@ -5,7 +5,7 @@ import type { GroupState, LinkFailure, NodeState } from '../../protocol/node-sta
 import { diagnoseCluster } from '../../tui/doctor/findings.js';
 import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
 import { readOwnNode } from '../../tui/own-node.js';
-import type { Survey } from '../../tui/session/survey.js';
+import type { ClusterStatus } from '../../tui/session/survey.js';
 import { type Asked, contextOf, FakeCluster, groupState, nodeState, reply, result } from './terminal-fakes.js';
 
 const IDS = ['n1', 'n2', 'n3'];
@@ -78,7 +78,7 @@ describe('health command', () => {
 });
 
 describe('advice from `concord doctor`', () => {
-  function surveyWithout(silent: readonly string[], cause: LinkFailure['cause']): Survey {
+  function surveyWithout(silent: readonly string[], cause: LinkFailure['cause']): ClusterStatus {
     const unreachable = { cause, address: 'host:1', message: 'details' };
     const members = IDS.map((id) => ({
       ...{ id, address: '', leaving: false, connected: !silent.includes(id) },
@@ -93,7 +93,7 @@ describe('advice from `concord doctor`', () => {
       }),
     };
   }
-  const textOf = (found: Survey) => JSON.stringify(diagnoseCluster(found, new Map()));
+  const textOf = (found: ClusterStatus) => JSON.stringify(diagnoseCluster(found, new Map()));
   const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
 
   for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
@@ -115,7 +115,7 @@ describe('advice from `concord doctor`', () => {
   it('reports unknown availability, and advises no removal, if a Raft group could not be checked', () => {
     const found = surveyWithout(['n3'], 'refused');
     const members = found.members.map((member) =>
-      member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isVouchedFor: true as const } : member,
+      member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isUpViaPeers: true as const } : member,
     );
     expect(textOf({ ...found, groups: ['c', 's9'], members }))
       .to.contain('s9: availability is unknown')

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { isPrefixCommand } from '../../tui/grammar/ahead.js';
 import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
 import { listCommands } from '../../tui/grammar/words.js';
-import { execute } from '../../tui/session/execute.js';
+import { executeLine } from '../../tui/session/execute.js';
 import { linesIn } from '../../tui/shell/program.js';
 import { play, queueCluster } from './batch-world.js';
 import { failureOf } from './failure.js';
@@ -12,7 +12,8 @@ import { type Asked, contextOf, type FakeCluster } from './terminal-fakes.js';
 const fences = ({ asked }: FakeCluster) => asked.map(({ name, options }: Asked) => [name, options?.fence]);
 
 /** Runs a line and returns its reply. */
-const reply = (cluster: FakeCluster, line: string) => execute(line, contextOf(cluster), new AbortController().signal);
+const reply = (cluster: FakeCluster, line: string) =>
+  executeLine(line, contextOf(cluster), new AbortController().signal);
 
 describe('--fence flag', () => {
   it('parses "lock:token" in every flag syntax', () => {

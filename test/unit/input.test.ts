@@ -6,8 +6,8 @@ import type { ScreenContext } from '../../tui/session/context.js';
 import { Recording } from '../../tui/session/recording.js';
 import { reduceScreen } from '../../tui/session/reducer.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { emptyScreen, SCREEN_LIMITS, type ScreenState } from '../../tui/session/state.js';
-import { Store } from '../../tui/session/store.js';
+import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../tui/session/state.js';
+import { ReducerStore } from '../../tui/session/store.js';
 import { KeyReader } from '../../tui/terminal/keys.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { failure, grammar, leading, reply, status, up } from '../terminal/screen-world.js';
@@ -35,7 +35,12 @@ class Typist {
   readonly #finish: (() => void)[] = [];
   readonly recording = new Recording();
   readonly clock = new FakeClock();
-  readonly store: ScreenStore = new Store(emptyScreen('demo', false, 0), reduceScreen, this.clock, this.recording.hear);
+  readonly store: ScreenStore = new ReducerStore(
+    initialScreenState('demo', false, 0),
+    reduceScreen,
+    this.clock,
+    this.recording.onAction,
+  );
   readonly #input: InputHandler;
 
   constructor(history: readonly string[] = []) {
@@ -51,11 +56,11 @@ class Typist {
       heldLocks: () => [],
       onNotice: () => () => {},
       session: () => ({ id: 12, state: 'open' }),
-      confirm: (line) => questionAbout(line),
-      leaves: (line) => line === 'exit',
+      confirmationFor: (line) => questionAbout(line),
+      isQuitCommand: (line) => line === 'exit',
       execute: (line, signal) => this.#execute(line, signal),
-      stops: () => this.stops,
-      leave: async () => {},
+      nodesStoppedOnExit: () => this.stops,
+      close: async () => {},
     };
     const quit = () => {
       this.left += 1;
@@ -210,7 +215,7 @@ describe('rewind with F9', () => {
     }
     expect(moments).to.deep.equal([11_000, 10_900, 7000, 5000, 7000, 6800, 6900, 2000, 5000]);
     expect(typist.line).to.equal('half a line');
-    expect(typist.recording.opens, 'a saved recording opens at the current position').to.equal(5000);
+    expect(typist.recording.opensAt, 'a saved recording opens at the current position').to.equal(5000);
   });
 
   it('returns to the live view on F9, Esc, End or moving past the latest frame', async () => {

@@ -98,21 +98,21 @@ describe('integrity problems reported by `health`', () => {
     );
 
   it('suggests `skip` only if every replica is stopped because of a log entry', () => {
-    expect(problemsOf({ stopped }, { stopped })[0]?.what).to.contain('`skip s3 9`');
-    expect(problemsOf({ stopped }, {})[0]?.what).to.equal(
+    expect(problemsOf({ stopped }, { stopped })[0]?.description).to.contain('`skip s3 9`');
+    expect(problemsOf({ stopped }, {})[0]?.description).to.equal(
       's3 is stopped on n1: entry 9 (queue.ack) threw "a bug"; a rebuild is pending',
     );
-    expect(problemsOf({ stopped: { ...stopped, cause: 'rows' } })[0]?.what).not.to.contain('skip');
+    expect(problemsOf({ stopped: { ...stopped, cause: 'rows' } })[0]?.description).not.to.contain('skip');
   });
 
   it('suggests starting a replica that is down, instead of `skip`', () => {
     const voters = ['n1', 'n2', 'n3'];
-    expect(problemsOf({ stopped, voters }, { stopped, voters })[0]?.what).to.match(/"a bug"; start n3 first$/);
+    expect(problemsOf({ stopped, voters }, { stopped, voters })[0]?.description).to.match(/"a bug"; start n3 first$/);
   });
 
   it("suggests a leadership transfer only if the leader's state differs from the majority", () => {
     const differs = { index: 9, nodes: ['n1'], majority: ['n2', 'n3'], tables: ['messages'] };
-    expect(problemsOf({ role: 'leader' }, { differs })[0]?.what).to.contain('`transfer n2 --group s3`');
-    expect(problemsOf({}, { differs, role: 'leader' })[0]?.what).not.to.contain('transfer');
+    expect(problemsOf({ role: 'leader' }, { differs })[0]?.description).to.contain('`transfer n2 --group s3`');
+    expect(problemsOf({}, { differs, role: 'leader' })[0]?.description).not.to.contain('transfer');
   });
 });

@@ -1,7 +1,7 @@
 /** Values that are taken out on the screen: long ones can be read to their end, since they are nowhere else any more. */
 import { expect } from 'chai';
 import { formatValue } from '../../tui/grammar/index.js';
-import { succeeded } from '../../tui/session/execute.js';
+import { successReply } from '../../tui/session/execute.js';
 import { widthOf } from '../../tui/terminal/cells.js';
 import { consoleRows, scrollToText } from '../../tui/view/console-rows.js';
 import { layoutOf } from '../../tui/view/layout.js';
@@ -51,7 +51,7 @@ describe('long text output in the TUI', () => {
     const line = 'help';
     const screen = watched();
     screen.store.dispatch({ kind: 'output', change: { do: 'queued', id: 900, line } });
-    const reply = succeeded(line, { result }, null);
+    const reply = successReply(line, { result }, null);
     screen.store.dispatch({ kind: 'output', change: { do: 'replied', id: 900, reply } });
     screen.store.dispatch({ kind: 'scroll', to: scrollToText(screen.state, 900, look) });
     const { output, below } = consoleRows(screen.state, layoutOf(screen.state), '', look);

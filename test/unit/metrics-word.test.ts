@@ -4,7 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, type MetricRow } from '../../protocol/metrics.js';
 import { complete, NO_NAMES, parseCommand } from '../../tui/grammar/index.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
-import { execute } from '../../tui/session/execute.js';
+import { executeLine } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { widthOf } from '../../tui/terminal/cells.js';
 import { lookOf } from '../../tui/view/look.js';
@@ -47,7 +47,7 @@ function clusterBut(...down: string[]): FakeCluster {
 }
 
 const run = (cluster: FakeCluster, line: string, keeper: FakeKeeper | null = null): Promise<Reply> =>
-  execute(line, contextOf(cluster, keeper), new AbortController().signal);
+  executeLine(line, contextOf(cluster, keeper), new AbortController().signal);
 
 describe('`metrics` command', () => {
   it('fetches all pages from a node whose metrics exceed one response', async () => {

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatValue } from '../../tui/grammar/index.js';
-import { failed, succeeded } from '../../tui/session/execute.js';
+import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { lookOf } from '../../tui/view/look.js';
 import { outputRows, replyRows } from '../../tui/view/output-rows.js';
@@ -64,7 +64,7 @@ describe('TUI output of a reply', () => {
   it('shows a cancelled command as an error only if it may have taken effect', () => {
     const rows = (command: string, definite: boolean) => {
       const error = new ConcordError('CANCELLED', undefined, { definite });
-      const given = { ...failed(command, error, null), ...understood(command) };
+      const given = { ...errorReply(command, error, null), ...understood(command) };
       return replyRows(given, 60, look).map((row) => rowText(row, look));
     };
     expect(rows('size', true)).to.deep.equal(['    cancelled']);
@@ -124,7 +124,7 @@ describe('TUI output of a reply', () => {
   });
 
   it('shows notes after the result', () => {
-    const reply = succeeded('enqueue 3.10', { result: { queue: 'default', id: 1 }, notes: ['one', 'two'] }, 2);
+    const reply = successReply('enqueue 3.10', { result: { queue: 'default', id: 1 }, notes: ['one', 'two'] }, 2);
     const rows = replyRows(reply, 60, look).map((row) => rowText(row, look));
     expect(rows.slice(1)).to.deep.equal(['    one', '    two']);
   });

@@ -9,7 +9,7 @@ import { splitLines } from '../../tui/plain/lines.js';
 import { OutputWriter } from '../../tui/plain/output.js';
 import { renderJson, renderMetadata, renderText } from '../../tui/plain/render.js';
 import { type LineModeOptions, runLines } from '../../tui/plain/run-lines.js';
-import { failed, succeeded } from '../../tui/session/execute.js';
+import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { type Asked, bodyOf, contextOf, FakeCluster, statusBut, untilGivenUp } from './terminal-fakes.js';
 
@@ -105,14 +105,14 @@ describe('splitting a stream into lines', () => {
 });
 
 describe('JSON rendering of a reply', () => {
-  const reply = succeeded('dequeue', { result: { a: [Buffer.from([0, 255])] }, node: 'n1' }, 2);
+  const reply = successReply('dequeue', { result: { a: [Buffer.from([0, 255])] }, node: 'n1' }, 2);
 
   it('prints all keys in a fixed order on one line, with bytes as {"$bytes"}', () => {
     expect(renderJson(reply)).to.equal(
       '{"command":"dequeue","ok":true,"result":{"a":[{"$bytes":"AP8="}]},"error":null,"node":"n1","group":null,"term":null,"index":null,"ms":2}',
     );
     expect(renderJson({ ...reply, result: null, found: false })).to.match(/"ms":2,"found":false}$/);
-    expect(Object.keys(JSON.parse(renderJson(failed('x', new ConcordError('USAGE'), null))).error)).to.deep.equal([
+    expect(Object.keys(JSON.parse(renderJson(errorReply('x', new ConcordError('USAGE'), null))).error)).to.deep.equal([
       'code',
       'message',
       'definite',
@@ -128,7 +128,7 @@ describe('JSON rendering of a reply', () => {
 
 describe('text rendering of a reply', () => {
   const text = (word: Parameters<typeof renderText>[1], result: unknown) =>
-    renderText(succeeded('', { result }, null), word);
+    renderText(successReply('', { result }, null), word);
 
   it('prints a value in the syntax that a user would type', () => {
     expect(text('dequeue', 5)).to.equal('5');
@@ -136,7 +136,7 @@ describe('text rendering of a reply', () => {
     expect(text('dequeue', 'two\nlines')).to.equal('"two\\nlines"');
     expect(text('dequeue', Buffer.from('hi'))).to.equal('hex:6869');
     expect(text('dequeue', [{ id: 1 }])).to.equal('[{"id":1}]');
-    expect(renderText(succeeded('', { result: null, found: false }, null), 'dequeue')).to.equal('(empty)');
+    expect(renderText(successReply('', { result: null, found: false }, null), 'dequeue')).to.equal('(empty)');
   });
 
   it('prints a record on one line, rows as an aligned table, and nothing for exit', () => {
@@ -160,15 +160,15 @@ describe('text rendering of a reply', () => {
   });
 
   it('prints an error and its hint on one line', () => {
-    const reply = failed('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
+    const reply = errorReply('x', new ConcordError('NO_LEADER', 'c has no leader.'), null);
     expect(renderText(reply, null)).to.match(/^error NO_LEADER: c has no leader\. Retry shortly/);
-    const asked = failed('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
+    const asked = errorReply('sise', new ConcordError('UNKNOWN_WORD', 'did you mean size?'), null);
     expect(renderText(asked, null)).to.match(/^error UNKNOWN_WORD: did you mean size\? Run/);
   });
 
   it('never prints terminal control characters from a value', () => {
     const evil = '\u001b[2J\u202e';
-    const reply = failed('x', new ConcordError('INVALID', evil), null);
+    const reply = errorReply('x', new ConcordError('INVALID', evil), null);
     for (const shown of [
       text('dequeue', evil),
       text('dequeue', { a: evil }),
@@ -179,18 +179,18 @@ describe('text rendering of a reply', () => {
   });
 
   it('prints the response metadata: node, Raft group, term, index and latency', () => {
-    const reply = succeeded('size', { result: 1, node: 'n2', group: 's0', term: 7, index: 1041, ms: 2.06 }, null);
+    const reply = successReply('size', { result: 1, node: 'n2', group: 's0', term: 7, index: 1041, ms: 2.06 }, null);
     expect(renderMetadata(reply)).to.equal('n2  s0  term 7  index 1041  2.1 ms');
-    expect(renderMetadata(succeeded('help', { result: {} }, null))).to.equal('');
+    expect(renderMetadata(successReply('help', { result: {} }, null))).to.equal('');
   });
 });
 
 describe('exit code', () => {
   const codeOf = (code: ErrorCode, definite?: boolean) =>
-    exitCodeOf(failed('', new ConcordError(code, undefined, definite === undefined ? {} : { definite }), null));
+    exitCodeOf(errorReply('', new ConcordError(code, undefined, definite === undefined ? {} : { definite }), null));
 
   it('distinguishes failure, usage error, unreachable cluster and unknown outcome', () => {
-    expect(exitCodeOf(succeeded('size', { result: 0 }, null))).to.equal(0);
+    expect(exitCodeOf(successReply('size', { result: 0 }, null))).to.equal(0);
     expect((['NO_LEADER', 'DEADLINE', 'INVALID'] as const).map((code) => codeOf(code))).to.deep.equal([1, 1, 1]);
     expect((['USAGE', 'UNKNOWN_WORD', 'CONFIRM', 'BAD_CONFIG'] as const).map((code) => codeOf(code))).to.deep.equal([
       2, 2, 2, 2,
@@ -202,7 +202,7 @@ describe('exit code', () => {
 
   it('is 1 if the cluster is unhealthy', () => {
     expect(
-      exitCodeOf(succeeded('health', { result: { healthy: false, problems: ['x'] }, unwell: true }, null)),
+      exitCodeOf(successReply('health', { result: { healthy: false, problems: ['x'] }, unwell: true }, null)),
     ).to.equal(1);
   });
 });

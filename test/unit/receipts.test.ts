@@ -1,7 +1,7 @@
 /** What Tab offers where a receipt is asked for. */
 import { expect } from 'chai';
 import { complete } from '../../tui/grammar/complete.js';
-import { receiptsIn } from '../../tui/session/receipts.js';
+import { findUnsettledReceipts } from '../../tui/session/receipts.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { reply } from '../terminal/screen-world.js';
 
@@ -14,13 +14,13 @@ const [first, second, third] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map
 describe('Tab completion of message receipts', () => {
   it('lists the receipts of consumed messages that are not yet acked or nacked, newest first', () => {
     const taken = output(['consume jobs --n 2', [first, second]], ['consume jobs', [third]]);
-    expect(receiptsIn(taken)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
+    expect(findUnsettledReceipts(taken)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
     const ended = output(['ack s7.jobs.1.1', [first]], ['extend s7.jobs.2.1', {}], ['nack s7.jobs.3.1', {}]);
-    expect(receiptsIn([...taken, ...ended])).to.deep.equal(['s7.jobs.2.1']);
+    expect(findUnsettledReceipts([...taken, ...ended])).to.deep.equal(['s7.jobs.2.1']);
   });
 
   it('omits messages consumed with --auto-ack', () => {
-    expect(receiptsIn(output(['consume jobs --auto-ack', [{ receipt: null }]]))).to.deep.equal([]);
+    expect(findUnsettledReceipts(output(['consume jobs --auto-ack', [{ receipt: null }]]))).to.deep.equal([]);
   });
 
   it('offers receipts for ack, nack, extend and reject', () => {

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import type { GroupState } from '../../protocol/node-state.js';
-import { type Recording, recordingOf } from '../../tui/session/recording.js';
-import { fileOf, recordingIn } from '../../tui/session/recording-file.js';
-import { shownOf, stepped } from '../../tui/session/shown.js';
-import { type ScreenState, toldOf } from '../../tui/session/state.js';
+import { buildRecording, type Recording } from '../../tui/session/recording.js';
+import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
+import { displayedState, timeAfterStep } from '../../tui/session/shown.js';
+import { pickRecordedState, type ScreenState } from '../../tui/session/state.js';
 import { down, group, leading, reply, status } from '../terminal/screen-world.js';
 import { type Watched, watched } from './watched-screen.js';
 
@@ -40,35 +40,36 @@ function story(): { screen: Watched; shown: Map<number, ScreenState> } {
 }
 
 function expectSame(recording: Recording, shown: ReadonlyMap<number, ScreenState>): void {
-  for (const [at, state] of shown) expect(toldOf(recording.stateAt(at)), `at ${at}`).to.deep.equal(toldOf(state));
+  for (const [at, state] of shown)
+    expect(pickRecordedState(recording.stateAt(at)), `at ${at}`).to.deep.equal(pickRecordedState(state));
 }
 
 describe('TUI recording', () => {
   it('reproduces the screen state at every moment, also after compression', async () => {
     const { screen, shown } = story();
     expectSame(screen.recording, shown);
-    while (screen.recording.chapters.slice(0, -1).some(({ packed }) => packed === null)) await sleep(1);
+    while (screen.recording.chapters.slice(0, -1).some(({ compressed }) => compressed === null)) await sleep(1);
     expect(screen.recording.chapters).to.have.length.above(2);
     expectSame(screen.recording, shown);
   });
 
   it('reproduces the screen state after saving to a file, reloading and saving again', () => {
     const { screen, shown } = story();
-    screen.recording.opens = 9000;
-    const copy = recordingIn(fileOf(screen.recording), 'a.recording');
+    screen.recording.opensAt = 9000;
+    const copy = decodeRecording(encodeRecording(screen.recording), 'a.recording');
     expectSame(copy, shown);
-    expect(copy.opens).to.equal(9000);
-    const told = [...screen.recording.told()];
-    expect([...recordingIn(fileOf(copy), 'b.recording').told()]).to.deep.equal(told);
-    expectSame(recordingOf('demo', told), new Map([...shown].slice(1)));
+    expect(copy.opensAt).to.equal(9000);
+    const told = [...screen.recording.actions()];
+    expect([...decodeRecording(encodeRecording(copy), 'b.recording').actions()]).to.deep.equal(told);
+    expectSame(buildRecording('demo', told), new Map([...shown].slice(1)));
   });
 
   it('reports whether a file is truncated, corrupt, of a newer format or not a recording', () => {
-    const bytes = fileOf(story().screen.recording);
+    const bytes = encodeRecording(story().screen.recording);
     const text = gunzipSync(bytes).toString();
     const why = (file: Buffer) => {
       try {
-        recordingIn(file, 'x');
+        decodeRecording(file, 'x');
         return 'nothing';
       } catch (error) {
         return (error as Error).message;
@@ -97,30 +98,32 @@ describe('TUI recording', () => {
 
   it('ignores events of an unknown kind', () => {
     const { recording } = story().screen;
-    const text = gunzipSync(fileOf(recording)).toString();
+    const text = gunzipSync(encodeRecording(recording)).toString();
     const more = text.replace(/^\[(\d+),(\d+),.*$/m, '[$1,$2,{"kind":"weather","rain":true}]\n$&');
     expect(more).to.include('weather');
-    const copy = recordingIn(gzipSync(more), 'x');
-    expect(toldOf(copy.stateAt(copy.to))).to.deep.equal(toldOf(recording.stateAt(copy.to)));
+    const copy = decodeRecording(gzipSync(more), 'x');
+    expect(pickRecordedState(copy.stateAt(copy.endTime))).to.deep.equal(
+      pickRecordedState(recording.stateAt(copy.endTime)),
+    );
   });
 
   it('does not report a new fault if the file has the fault wording of release 0.2.0', () => {
     const faults = [{ fault: 'slow', peer: 'n1', way: null, ms: 200, percent: null }] as const;
     const screen = watched().tell({ kind: 'status', node: 'n2', whole: false, state: { faults } });
     for (let second = 0; second < 8; second++) screen.pass(1000);
-    const text = gunzipSync(fileOf(screen.recording)).toString();
+    const text = gunzipSync(encodeRecording(screen.recording)).toString();
     const released = text.replaceAll('"faults":"n2 adds 200 ms delay to n1"', '"faults":"n2 slow by 200 ms to n1"');
     expect(released).not.to.equal(text);
-    const copy = recordingIn(gzipSync(released), 'x');
-    expect(copy.stateAt(copy.to).feed).to.deep.equal(screen.state.feed);
+    const copy = decodeRecording(gzipSync(released), 'x');
+    expect(copy.stateAt(copy.endTime).feed).to.deep.equal(screen.state.feed);
   });
 
   it('keeps only about the last ten minutes', () => {
     const screen = watched();
     for (let second = 0; second < 700; second++) screen.pass(1000);
-    const { from, to } = screen.recording;
-    expect(to - from).to.be.within(600_000, 620_000);
-    expect(recordingOf('demo', screen.recording.told()).from).to.equal(from);
+    const { startTime, endTime } = screen.recording;
+    expect(endTime - startTime).to.be.within(600_000, 620_000);
+    expect(buildRecording('demo', screen.recording.actions()).startTime).to.equal(startTime);
   });
 
   it('stores ten minutes of a busy cluster in less than 20 MB', async () => {
@@ -152,7 +155,7 @@ describe('TUI recording', () => {
       if (push % 10 === 0) screen.store.dispatch({ kind: 'tick' });
     }
     const over = screen.recording.chapters.slice(0, -1);
-    while (over.some(({ packed }) => packed === null)) await sleep(1);
+    while (over.some(({ compressed }) => compressed === null)) await sleep(1);
     const seconds = over.length * 5;
     const bytes = over.reduce((sum, chapter) => sum + chapter.bytes, 0);
     expect((600 / seconds) * bytes).to.be.below(20 << 20);
@@ -162,13 +165,15 @@ describe('TUI recording', () => {
     const { screen } = story();
     const { recording, state } = screen;
     const killed = state.feed.find(({ text }) => text.startsWith('n1 was killed'))?.at ?? 0;
-    expect(stepped(state, recording, state.now, 'event', -1)).to.equal(killed);
-    expect(stepped(state, recording, killed, 'event', 1), 'no later one').to.equal(killed);
-    expect(stepped(state, recording, killed, 100, 1)).to.equal(killed + 100);
-    expect(stepped(state, recording, killed, 'news', 1), 'n2 reported that it is the leader').to.equal(killed + 340);
-    expect(stepped(state, recording, killed, 'end', -1)).to.equal(recording.from);
-    expect(stepped(state, recording, recording.from, 10_000, -1)).to.equal(recording.from);
-    expect(stepped(state, recording, killed, 'end', 1)).to.equal(state.now);
+    expect(timeAfterStep(state, recording, state.now, 'event', -1)).to.equal(killed);
+    expect(timeAfterStep(state, recording, killed, 'event', 1), 'no later one').to.equal(killed);
+    expect(timeAfterStep(state, recording, killed, 100, 1)).to.equal(killed + 100);
+    expect(timeAfterStep(state, recording, killed, 'news', 1), 'n2 reported that it is the leader').to.equal(
+      killed + 340,
+    );
+    expect(timeAfterStep(state, recording, killed, 'end', -1)).to.equal(recording.startTime);
+    expect(timeAfterStep(state, recording, recording.startTime, 10_000, -1)).to.equal(recording.startTime);
+    expect(timeAfterStep(state, recording, killed, 'end', 1)).to.equal(state.now);
   });
 
   it('shows the Raft log as the nodes had it at that moment, even if the entries are fetched later', () => {
@@ -186,7 +191,7 @@ describe('TUI recording', () => {
     const shownAt = (at: number) => {
       screen.store.dispatch({ kind: 'stand', at });
       screen.store.dispatch({ kind: 'earlier', rows });
-      return shownOf(screen.state, screen.recording).log.map(({ index, on }) => [index, on]);
+      return displayedState(screen.state, screen.recording).log.map(({ index, on }) => [index, on]);
     };
     const all = ['n1', 'n2', 'n3'];
     expect(shownAt(1500)).to.deep.equal([[1042, all]]);
@@ -204,7 +209,7 @@ describe('TUI recording', () => {
     const { screen } = story();
     screen.store.dispatch({ kind: 'stand', at: 2000 });
     screen.store.dispatch({ kind: 'output', change: { do: 'note', text: 'typed since', tone: 'plain' } });
-    const shown = shownOf(screen.state, screen.recording);
+    const shown = displayedState(screen.state, screen.recording);
     expect(shown.output.map((entry) => (entry.form === 'note' ? entry.text : entry.form))).to.deep.equal([
       'typed since',
     ]);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
-import { Call } from '../../tui/session/call.js';
+import { CommandCall } from '../../tui/session/call.js';
 import { awaitRemoval } from '../../tui/words/removal.js';
 import { type Asked, contextOf, FakeCluster, FakeKeeper, groupState, nodeState, reply } from './terminal-fakes.js';
 
@@ -110,7 +110,7 @@ describe('remove command: after the request is sent', () => {
   const timing = { poll_ms: 0, survey_ms: 0, blocked_ms: 0, stalled_ms: 20 };
   function wait(scene: Scene, signal = new AbortController().signal): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
-    const call = new Call(command, contextOf(clusterOf(scene)), signal, () => ({}));
+    const call = new CommandCall(command, contextOf(clusterOf(scene)), signal, () => ({}));
     return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
   }
 

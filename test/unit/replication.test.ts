@@ -8,9 +8,9 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/node-state.js';
 import { parseConfig } from '../../tui/cluster/config.js';
 import { parseCommand } from '../../tui/grammar/index.js';
-import type { Survey } from '../../tui/session/survey.js';
-import { toleranceOf } from '../../tui/session/tolerance.js';
-import { verdictOf } from '../../tui/session/verdict.js';
+import type { ClusterStatus } from '../../tui/session/survey.js';
+import { computeTolerance } from '../../tui/session/tolerance.js';
+import { summarizeHealth } from '../../tui/session/verdict.js';
 import { toleranceLines } from '../../tui/words/tolerance-text.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { addressOf, group, leading, status } from '../terminal/screen-world.js';
@@ -111,7 +111,7 @@ describe('failure tolerance reported by `status`', () => {
     readonly down?: string;
   }
 
-  function surveyOf({ shard, c = FIVE.join(' '), replicas = 3, zones = '-----', down = '' }: Scene): Survey {
+  function surveyOf({ shard, c = FIVE.join(' '), replicas = 3, zones = '-----', down = '' }: Scene): ClusterStatus {
     const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
     const groups = { c: group({ voters: c.split(' ') }), s0: group({ voters: shard.split(' ') }) };
     const state = { replicas, members, groups } as unknown as NodeState;
@@ -130,7 +130,7 @@ describe('failure tolerance reported by `status`', () => {
 
   function lines(scene: Scene): string[] {
     const nodes = FIVE.map((id, i) => ({ id, zone: scene.zones?.[i]?.replace('-', '') || null }));
-    return toleranceLines(toleranceOf(surveyOf(scene)), nodes);
+    return toleranceLines(computeTolerance(surveyOf(scene)), nodes);
   }
 
   it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {
@@ -149,7 +149,7 @@ describe('failure tolerance reported by `status`', () => {
       'survives 2 node failures (5 nodes, replication factor 5)',
     );
     const zoneFailures = (shard: string, c: string) =>
-      toleranceOf(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
+      computeTolerance(surveyOf({ shard, c, zones: 'aaabc' })).zone_failures;
     const even = 'n1 n4 n5';
     expect([
       zoneFailures(even, even),
@@ -159,7 +159,7 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('reports the remaining tolerance separately while nodes are down', () => {
-    const left = (down: string) => toleranceOf(surveyOf({ shard: FIVE.join(' '), replicas: 5, down }));
+    const left = (down: string) => computeTolerance(surveyOf({ shard: FIVE.join(' '), replicas: 5, down }));
     expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => left(down).node_failures_left)).to.deep.equal([2, 1, 0, null]);
     expect(left('n1 n2').node_failures).to.equal(2);
   });
@@ -188,8 +188,8 @@ describe('failure tolerance reported by `status`', () => {
     });
     const verdict = (running: number) => {
       const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);
-      const { word, texts } = verdictOf(new Watched().tell(...states).processes(...processes).state);
-      return word + texts[0];
+      const { label, texts } = summarizeHealth(new Watched().tell(...states).processes(...processes).state);
+      return label + texts[0];
     };
     expect([5, 4, 3, 2].map(verdict)).to.deep.equal([
       'AVAILABLE, any 2 nodes can fail',

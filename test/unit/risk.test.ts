@@ -1,6 +1,6 @@
 /** What a further failure would stop is told in one short phrase, with two groups as with many. */
 import { expect } from 'chai';
-import { nameGroups, riskOf } from '../../tui/session/risk.js';
+import { describeGroups, describeRisk } from '../../tui/session/risk.js';
 
 const shards = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 
@@ -12,18 +12,20 @@ function fragile(critical: readonly string[], ...ids: string[]): { id: string; c
 describe('summary of the risk from one more node failure', () => {
   it('omits node names if every remaining node is critical', () => {
     const both = fragile(['n1', 'n2'], 'c', 's0');
-    expect(riskOf(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
+    expect(describeRisk(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
     const all = fragile(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));
-    expect(riskOf(all, ['n1', 'n2'], 33)).to.equal('one more failure stops all 33 groups');
-    expect(riskOf(all.slice(1), ['n1', 'n2'], 33)).to.equal('one more failure stops 32 groups (s0 s1 and 30 more)');
+    expect(describeRisk(all, ['n1', 'n2'], 33)).to.equal('one more failure stops all 33 groups');
+    expect(describeRisk(all.slice(1), ['n1', 'n2'], 33)).to.equal(
+      'one more failure stops 32 groups (s0 s1 and 30 more)',
+    );
   });
 
   it('names the critical nodes and the Raft groups that depend on them if the nodes differ in risk', () => {
     const together = fragile(['n1', 'n2'], 'c', 's0');
-    expect(riskOf(together, ['n1', 'n2', 'n3'], 2)).to.equal('losing any of n1 n2 stops locks (c), queues (s0)');
-    expect(riskOf(together, ['n1', 'n2', 'n3'], 2, true)).to.equal('losing any of n1 n2 stops groups c s0');
+    expect(describeRisk(together, ['n1', 'n2', 'n3'], 2)).to.equal('losing any of n1 n2 stops locks (c), queues (s0)');
+    expect(describeRisk(together, ['n1', 'n2', 'n3'], 2, true)).to.equal('losing any of n1 n2 stops groups c s0');
     const apart = [...fragile(['n1'], 'c', 's1'), ...fragile(['n2'], 's0')];
-    expect(riskOf(apart, ['n1', 'n2'], 3)).to.equal(
+    expect(describeRisk(apart, ['n1', 'n2'], 3)).to.equal(
       'losing n1 stops locks (c), queues (s1); losing n2 stops queues (s0)',
     );
   });
@@ -34,23 +36,25 @@ describe('summary of the risk from one more node failure', () => {
       ...fragile(['n2', 'n4'], ...shards(3, 4)),
       ...fragile(['n10', 'n4'], 's5'),
     ];
-    expect(riskOf(many, ['n2', 'n4', 'n10'], 33)).to.equal(
+    expect(describeRisk(many, ['n2', 'n4', 'n10'], 33)).to.equal(
       'losing n2 stops 5 groups (s0 s1 and 3 more), n10 stops 4, n4 stops 3',
     );
-    expect(riskOf(many, ['n2', 'n4', 'n10'], 33, true)).to.equal('losing n2 stops 5 groups, n10 stops 4, n4 stops 3');
+    expect(describeRisk(many, ['n2', 'n4', 'n10'], 33, true)).to.equal(
+      'losing n2 stops 5 groups, n10 stops 4, n4 stops 3',
+    );
   });
 
   it('lists at most four nodes and summarizes the rest', () => {
     const many = Array.from({ length: 9 }, (_, nth) =>
       fragile([`n${nth + 1}`], ...shards(...Array(9 - nth).keys())),
     ).flat();
-    expect(riskOf(many, ['n1'], 33, true)).to.equal(
+    expect(describeRisk(many, ['n1'], 33, true)).to.equal(
       'losing n1 stops 9 groups, n2 stops 8, n3 stops 7, n4 stops 6, others stop up to 5',
     );
   });
 
   it('is empty if no Raft group is at risk', () => {
-    expect(riskOf([], ['n1'], 33)).to.equal('');
-    expect(nameGroups(['c'], 33)).to.equal('locks (c)');
+    expect(describeRisk([], ['n1'], 33)).to.equal('');
+    expect(describeGroups(['c'], 33)).to.equal('locks (c)');
   });
 });

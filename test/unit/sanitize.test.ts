@@ -1,7 +1,7 @@
 /** Nothing from outside acts on the terminal, and everything has a known width. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { emptyScreen } from '../../tui/session/state.js';
+import { initialScreenState } from '../../tui/session/state.js';
 import { cellsOf, cutTo, fitTo, widthOf, wrapTo } from '../../tui/terminal/cells.js';
 import { sanitize } from '../../tui/terminal/sanitize.js';
 import { lookOf } from '../../tui/view/look.js';
@@ -124,7 +124,7 @@ describe('text width in terminal cells', () => {
   it('segments only the visible part of a long text', () => {
     const look = lookOf({ ascii: false, colour: false });
     const long = '漢é'.repeat(8000);
-    const { editor } = emptyScreen('demo', false, 0);
+    const { editor } = initialScreenState('demo', false, 0);
     const prompt = (cursor: number) =>
       promptRow({ ...editor, line: { ...editor.line, text: long, cursor } }, 'auto', '', 40, look);
     const rows = [

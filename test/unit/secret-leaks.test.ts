@@ -19,11 +19,11 @@ import { BackupWriter } from '../../protocol/backup.js';
 import { connect } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
-import { failed, succeeded } from '../../tui/session/execute.js';
+import { errorReply, successReply } from '../../tui/session/execute.js';
 import { openHistory } from '../../tui/session/history-file.js';
-import { recordingOf } from '../../tui/session/recording.js';
-import { fileOf, recordingIn } from '../../tui/session/recording-file.js';
-import type { Told } from '../../tui/session/reducer.js';
+import { buildRecording } from '../../tui/session/recording.js';
+import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
+import type { RecordedAction } from '../../tui/session/reducer.js';
 import { destinationOf } from '../../tui/words/local-file.js';
 import { BACKUP_FILE, RECORDING_FILE, savePrivate } from '../../tui/words/private-file.js';
 import { until } from '../integration/until.js';
@@ -34,15 +34,15 @@ const LEAK = KEY.slice(0, 12);
 
 /** The file of a recording with one command and its result. */
 function recorded(line: string, result: unknown): Buffer {
-  const told: Told[] = [
+  const told: RecordedAction[] = [
     { kind: 'output', change: { do: 'queued', id: 1, line } },
-    { kind: 'output', change: { do: 'replied', id: 1, reply: succeeded(line, { result }, 1) } },
+    { kind: 'output', change: { do: 'replied', id: 1, reply: successReply(line, { result }, 1) } },
     { kind: 'tick' },
   ];
-  return fileOf(
-    recordingOf(
+  return encodeRecording(
+    buildRecording(
       'test',
-      told.map((one, i) => ({ told: one, at: i * 4000, wall: i * 4000 })),
+      told.map((one, i) => ({ action: one, at: i * 4000, wall: i * 4000 })),
     ),
   );
 }
@@ -67,8 +67,8 @@ describe('secrets and local files', () => {
   it('keeps secrets in typed lines, results and bytes out of a recording', () => {
     const file = recorded(`write k ${SECRET}`, { secret: SECRET, value: Buffer.from(`\0${SECRET}`) });
     expect(gunzipSync(file).toString()).to.not.contain(LEAK);
-    const replay = recordingIn(file, 'file');
-    expect(replay.stateAt(replay.to).output[0]).to.have.deep.nested.property('reply.result', {
+    const replay = decodeRecording(file, 'file');
+    expect(replay.stateAt(replay.endTime).output[0]).to.have.deep.nested.property('reply.result', {
       secret: 'ann@concord/REDACTED',
       value: Buffer.from('\0ann@concord/REDACTED'),
     });
@@ -77,15 +77,17 @@ describe('secrets and local files', () => {
   it('keeps a secret that is pasted as two lines out of a recording', () => {
     for (let cut = 1; cut < SECRET.length; cut++) {
       const typed = [SECRET.slice(0, cut), SECRET.slice(cut)].map((line, id) => {
-        return { told: { kind: 'output', change: { do: 'queued', id, line } } as const, at: id * 6000, wall: 0 };
+        return { action: { kind: 'output', change: { do: 'queued', id, line } } as const, at: id * 6000, wall: 0 };
       });
-      expect(gunzipSync(fileOf(recordingOf('test', typed))).toString(), `${cut}`).to.not.contain(KEY.slice(12, 22));
+      expect(gunzipSync(encodeRecording(buildRecording('test', typed))).toString(), `${cut}`).to.not.contain(
+        KEY.slice(12, 22),
+      );
     }
   });
 
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
-    expect(JSON.stringify(failed(SECRET, error, null))).to.not.contain(LEAK);
+    expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(LEAK);
     expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(LEAK);
   });
 

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { generateSecret } from '../../protocol/secret.js';
 import { type SecretSource, SecretStore } from '../../protocol/secret-store.js';
 import { parseSecrets } from '../../protocol/secret-text.js';
-import { loggedIn } from '../../tui/session/login.js';
+import { createLoginEnv } from '../../tui/session/login.js';
 
 const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
 const SECRET = generateSecret('ann', CLUSTER).text;
@@ -120,7 +120,7 @@ describe('the secret store', () => {
 
 describe('--secret-file', () => {
   let folder = '';
-  const identityOf = (file: string) => loggedIn({ by: 'secret', file }).env.network.identity;
+  const identityOf = (file: string) => createLoginEnv({ by: 'secret', file }).env.network.identity;
 
   before(() => {
     folder = mkdtempSync(join(tmpdir(), 'concord-secret-'));

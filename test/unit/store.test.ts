@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { ScreenAction } from '../../tui/session/reducer.js';
 import { SCREEN_LIMITS } from '../../tui/session/state.js';
-import { DATA_MS_MIN, Store } from '../../tui/session/store.js';
+import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../tui/session/store.js';
 import { totalRates } from '../../tui/session/work.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { down, leading, reply, status, up } from '../terminal/screen-world.js';
@@ -10,7 +10,7 @@ import { type Watched, watched } from './watched-screen.js';
 
 describe('screen store', () => {
   const counting = (clock: FakeClock) => {
-    const store = new Store(0, (sum: number, change: number) => sum + change, clock);
+    const store = new ReducerStore(0, (sum: number, change: number) => sum + change, clock);
     const seen: number[] = [];
     store.subscribe(() => seen.push(store.get()));
     return { store, seen };
@@ -28,9 +28,9 @@ describe('screen store', () => {
     const { store, seen } = counting(clock);
     for (let nth = 0; nth < 50; nth++) {
       store.dispatch(1, 'soon');
-      clock.advance(DATA_MS_MIN / 10);
+      clock.advance(NOTIFY_INTERVAL_MS_MIN / 10);
     }
-    clock.advance(DATA_MS_MIN);
+    clock.advance(NOTIFY_INTERVAL_MS_MIN);
     expect(seen.at(-1)).to.equal(50);
     expect(seen.length).to.be.at.most(7);
   });

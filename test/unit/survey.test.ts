@@ -1,11 +1,11 @@
 /** When a node that says nothing is called down. */
 import { expect } from 'chai';
-import { patienceWith } from '../../tui/session/survey.js';
+import { statusTimeoutMs } from '../../tui/session/survey.js';
 
 describe('timeout for an unresponsive node in a status query', () => {
   it('uses the full timeout for an unconnected node only shortly after the CLI has started', () => {
-    const connected = patienceWith(true, 60_000);
-    expect(patienceWith(false, 300), 'a one-shot command that has just started').to.equal(connected);
-    expect(patienceWith(false, 60_000), 'a CLI that has been trying to connect for a minute').to.be.below(connected);
+    const connected = statusTimeoutMs(true, 60_000);
+    expect(statusTimeoutMs(false, 300), 'a one-shot command that has just started').to.equal(connected);
+    expect(statusTimeoutMs(false, 60_000), 'a CLI that has been trying to connect for a minute').to.be.below(connected);
   });
 });

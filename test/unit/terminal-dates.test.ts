@@ -6,7 +6,7 @@ import { findDifference } from '../../tui/batch/expectation.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import type { Reply } from '../../tui/session/reply.js';
 import type { OutputEntry } from '../../tui/session/state.js';
-import { plainEntry, readEntry } from '../../tui/session/told-line.js';
+import { decodeEntry, encodeEntry } from '../../tui/session/told-line.js';
 import { isTable } from '../../tui/view/table.js';
 import { valueText } from '../../tui/view/value.js';
 
@@ -29,8 +29,8 @@ describe('a Date value in the CLI and TUI', () => {
 
   it('is restored as a Date when a recording is replayed, unlike an object that merely has the key $date', () => {
     const result = [new Date(ISO), { $date: 'tomorrow' }];
-    const recorded = JSON.stringify(plainEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
-    expect(readEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
+    const recorded = JSON.stringify(encodeEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
+    expect(decodeEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
   });
 
   it('is compared by its time in the expectations of a batch file', () => {

@@ -21,11 +21,11 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type Destination, routeQueue } from '../../protocol/groups.js';
 import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { LocalNode, NodeAction, Supervisor } from '../../tui/cluster/types.js';
-import type { Context } from '../../tui/session/call.js';
-import { execute } from '../../tui/session/execute.js';
+import type { CommandContext } from '../../tui/session/call.js';
+import { executeLine } from '../../tui/session/execute.js';
 import { OwnLocks } from '../../tui/session/own-locks.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { View } from '../../tui/session/view.js';
+import { TargetSelection } from '../../tui/session/view.js';
 import { GrantedLocks } from './granted-locks.js';
 
 /** One thing that was asked of the cluster. */
@@ -241,33 +241,37 @@ export class FakeKeeper implements Supervisor {
 }
 
 /** The surroundings of commands on these. */
-export function contextOf(cluster: Cluster | Error, keeper: Supervisor | null = null, readonly = false): Context {
+export function contextOf(
+  cluster: Cluster | Error,
+  keeper: Supervisor | null = null,
+  readonly = false,
+): CommandContext {
   return {
     cluster: async () => {
       if (cluster instanceof Error) throw cluster;
       return cluster;
     },
-    keeper: async () => keeper,
-    view: new View(),
+    supervisor: async () => keeper,
+    view: new TargetSelection(),
     locks: new OwnLocks(),
     options: { timeout_ms: 5000, readonly },
   };
 }
 
 /** Runs a line and returns its reply. */
-export function reply(context: Context, line: string): Promise<Reply> {
-  return execute(line, context, new AbortController().signal);
+export function reply(context: CommandContext, line: string): Promise<Reply> {
+  return executeLine(line, context, new AbortController().signal);
 }
 
 /** Runs a line that has to succeed and returns its result. */
-export async function result(context: Context, line: string): Promise<unknown> {
+export async function result(context: CommandContext, line: string): Promise<unknown> {
   const { ok, error, result } = await reply(context, line);
   expect(ok, error?.message).to.equal(true);
   return result;
 }
 
 /** Runs a line that has to fail and returns the code of its error. */
-export async function code(context: Context, line: string): Promise<string | undefined> {
+export async function code(context: CommandContext, line: string): Promise<string | undefined> {
   const { ok, error, result } = await reply(context, line);
   expect(ok).to.equal(false);
   expect(result).to.equal(null);

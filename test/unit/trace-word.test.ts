@@ -8,7 +8,7 @@ import { addYesFlag } from '../../tui/grammar/confirm.js';
 import { usageForLine } from '../../tui/grammar/help.js';
 import { parseCommand } from '../../tui/grammar/parse.js';
 import { renderJson } from '../../tui/plain/render.js';
-import { traceLines } from '../../tui/session/trace-lines.js';
+import { formatTrace } from '../../tui/session/trace-lines.js';
 import { otlpOf } from '../../tui/words/otlp.js';
 import { failureOf } from './failure.js';
 import { type Asked, contextOf, FakeCluster, nodeState, reply } from './terminal-fakes.js';
@@ -80,7 +80,7 @@ describe('`trace` command', () => {
   });
 
   it('renders one timeline bar per node', () => {
-    expect(traceLines(TRACED)).to.deep.equal([
+    expect(formatTrace(TRACED)).to.deep.equal([
       '11 ms, 7 of them waiting for the disk of n2',
       'n1 |-=#######################=--| 0.5 received, 1.0 sent to followers, 10 synced, 11 responded',
       'n2 |  ---##################--   | 9.0 synced (quorum reached)',

@@ -1,14 +1,14 @@
 /** The state of the cluster in one sentence: it is true in every second of a failure, and names what mends it. */
 import { expect } from 'chai';
 import type { Fault } from '../../protocol/node-state.js';
-import { verdictOf } from '../../tui/session/verdict.js';
+import { summarizeHealth } from '../../tui/session/verdict.js';
 import { down, group, leading, status, up } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
 /** As it stands on the screen. */
 function told(screen: Watched): string {
-  const { word, texts, command } = verdictOf(screen.state);
-  return `${word}${texts[0]}${command === '' ? '' : `: ${command}`}`;
+  const { label, texts, command } = summarizeHealth(screen.state);
+  return `${label}${texts[0]}${command === '' ? '' : `: ${command}`}`;
 }
 
 const local = () => watched().processes(['n1'], ['n2'], ['n3']);

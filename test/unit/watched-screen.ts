@@ -2,9 +2,9 @@
 import type { Observation } from '../../protocol/client/types.js';
 import { Recording } from '../../tui/session/recording.js';
 import { reduceScreen } from '../../tui/session/reducer.js';
-import { conditionOf, staleFor } from '../../tui/session/selectors.js';
-import { emptyScreen, type NodeView, type ScreenState } from '../../tui/session/state.js';
-import { Store } from '../../tui/session/store.js';
+import { conditionOf, staleDuration } from '../../tui/session/selectors.js';
+import { initialScreenState, type NodeView, type ScreenState } from '../../tui/session/state.js';
+import { ReducerStore } from '../../tui/session/store.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { healthy, local } from '../terminal/screen-world.js';
 
@@ -12,11 +12,11 @@ import { healthy, local } from '../terminal/screen-world.js';
 export class Watched {
   readonly clock = new FakeClock();
   readonly recording = new Recording();
-  readonly store = new Store(
-    emptyScreen('demo', false, this.clock.now()),
+  readonly store = new ReducerStore(
+    initialScreenState('demo', false, this.clock.now()),
     reduceScreen,
     this.clock,
-    this.recording.hear,
+    this.recording.onAction,
   );
 
   tell(...news: Observation[]): this {
@@ -50,7 +50,7 @@ export class Watched {
   }
 
   stale(id: string): number | null {
-    return staleFor(this.state, this.node(id));
+    return staleDuration(this.state, this.node(id));
   }
 
   /** The feed from its event number `from` on. */

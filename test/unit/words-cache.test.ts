@@ -1,7 +1,7 @@
 /** The words of the cache: what they ask of the library. */
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../protocol/client/types.js';
-import { sentenceOf } from '../../tui/session/sentences.js';
+import { summarizeReply } from '../../tui/session/sentences.js';
 import { contextOf, FakeCluster, reply, result } from './terminal-fakes.js';
 
 const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
@@ -50,7 +50,7 @@ describe('CLI cache commands', () => {
       },
     };
     const context = contextOf(Object.assign(new FakeCluster(), { cache: () => cache }));
-    const said = async (line: string) => sentenceOf(await reply(context, line));
+    const said = async (line: string) => summarizeReply(await reply(context, line));
     expect(await said('del seta')).to.equal('key seta does not exist: nothing was deleted');
     expect(await said('del seat')).to.equal('deleted key seat');
     expect(deleted).to.deep.equal(['seat']);

@@ -4,8 +4,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
 import type { Supervisor } from '../../tui/cluster/types.js';
 import { renderText } from '../../tui/plain/render.js';
-import { execute } from '../../tui/session/execute.js';
-import { faultWords } from '../../tui/session/faults.js';
+import { executeLine } from '../../tui/session/execute.js';
+import { describeFaults } from '../../tui/session/faults.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { type Asked, contextOf, FakeCluster, FakeKeeper, nodeState } from './terminal-fakes.js';
 
@@ -35,7 +35,7 @@ describe('CLI fault injection commands', () => {
   });
 
   function run(line: string, keeper: Supervisor | null = null): Promise<Reply> {
-    return execute(line, contextOf(cluster, keeper), new AbortController().signal);
+    return executeLine(line, contextOf(cluster, keeper), new AbortController().signal);
   }
 
   /** The orders that a line came to. */
@@ -130,8 +130,10 @@ describe('CLI fault injection commands', () => {
   it('rejects injecting or healing faults in read-only mode', async () => {
     const readonly = contextOf(cluster, null, true);
     for (const line of ['partition n1 | n2', 'slow n1 1s', 'lose n1 1%', 'fill n1', 'heal'])
-      expect((await execute(line, readonly, new AbortController().signal)).error?.code, line).to.equal('NOT_ALLOWED');
-    expect((await execute('faults', readonly, new AbortController().signal)).ok).to.equal(true);
+      expect((await executeLine(line, readonly, new AbortController().signal)).error?.code, line).to.equal(
+        'NOT_ALLOWED',
+      );
+    expect((await executeLine('faults', readonly, new AbortController().signal)).ok).to.equal(true);
   });
 
   it('prints the active faults as a table, or "no faults"', async () => {
@@ -160,18 +162,18 @@ describe('text description of faults', () => {
     const slow = (peer: string | null, ms: number): Fault => ({ ...NONE, fault: 'slow', peer, ms });
     const lose: Fault = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(
-      faultWords([cut('n2'), cut('n3', 'out'), cut('n4', 'in'), cut('n5'), slow('n2', 200), slow('n3', 200)]),
+      describeFaults([cut('n2'), cut('n3', 'out'), cut('n4', 'in'), cut('n5'), slow('n2', 200), slow('n3', 200)]),
     ).to.deep.equal([
       'partitioned from n2 n5',
       'cannot send to n3',
       'cannot receive from n4',
       'adds 200 ms delay to n2 n3',
     ]);
-    expect(faultWords([lose, FILL, slow(null, 10)])).to.deep.equal([
+    expect(describeFaults([lose, FILL, slow(null, 10)])).to.deep.equal([
       'drops 2.5% of traffic to n3',
       'disk full',
       'fsync takes 10 ms',
     ]);
-    expect(faultWords([])).to.deep.equal([]);
+    expect(describeFaults([])).to.deep.equal([]);
   });
 });

@@ -26,8 +26,8 @@ import type {
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { renderText } from '../../tui/plain/render.js';
-import type { Context, Streams } from '../../tui/session/call.js';
-import { execute } from '../../tui/session/execute.js';
+import type { CommandContext, RawStreams } from '../../tui/session/call.js';
+import { executeLine } from '../../tui/session/execute.js';
 import { Meter } from '../../tui/words/meter.js';
 import { contextOf, FakeCluster } from './terminal-fakes.js';
 
@@ -52,7 +52,7 @@ describe('CLI file commands', () => {
   afterEach(() => rmSync(folder, { recursive: true }));
 
   /** A terminal on a cluster in which each file has `content`; one that throws breaks off there. */
-  function terminal(content: () => Iterable<string>, streams?: Streams, versions: readonly FileVersion[] = []) {
+  function terminal(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
     const puts: { path: string; bytes: string; ifVersion: number | undefined; copies: string | undefined }[] = [];
     const said = new Map<string, Pick<DescribedFile, 'contentType' | 'metadata'>>();
     const files: Partial<Files> = {
@@ -76,11 +76,11 @@ describe('CLI file commands', () => {
       },
     };
     files.versions = async () => versions;
-    const context: Context = {
+    const context: CommandContext = {
       ...contextOf(Object.assign(new FakeCluster(), { files: files as Files })),
       ...(streams && { streams }),
     };
-    return { puts, said, run: (line: string, signal = NEVER) => execute(line, context, signal) };
+    return { puts, said, run: (line: string, signal = NEVER) => executeLine(line, context, signal) };
   }
 
   function* bytesOf(content: () => Iterable<string>): Generator<Buffer> {
@@ -133,7 +133,7 @@ describe('CLI file commands', () => {
   it('suggests `write` if the local file of `put` does not exist and has no extension', async () => {
     const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
     const context = contextOf(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
-    const errorOf = async (line: string) => (await execute(line, context, NEVER)).error;
+    const errorOf = async (line: string) => (await executeLine(line, context, NEVER)).error;
     const error = await errorOf('put city Oslo');
     expect(error?.code).to.equal('LOCAL_FILE');
     expect(error?.message).to.contain('`write city <value>`');

@@ -6,7 +6,7 @@ import { exitCodeOf } from '../../tui/plain/exit-code.js';
 import { OutputWriter } from '../../tui/plain/output.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import { runLines } from '../../tui/plain/run-lines.js';
-import { newsText } from '../../tui/session/own-locks.js';
+import { describeLockEvent } from '../../tui/session/own-locks.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { lookOf } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
@@ -64,9 +64,9 @@ describe('`acquire` command', () => {
     const free = null;
     const find = ({ argument }: Asked) => ((argument as string[])[0] === 'build' ? build : free);
     const cluster = new FakeCluster({ 'lock.find': find });
-    const told = await new Promise<string>((progress) => {
+    const told = await new Promise<string>((onProgress) => {
       cluster.locks.granting = new Promise(() => {});
-      void reply({ ...contextOf(cluster), progress }, 'acquire docs build');
+      void reply({ ...contextOf(cluster), onProgress }, 'acquire docs build');
     });
     expect(told).to.equal('ci-7 holds build, and you are waiter 2 of 2');
   });
@@ -352,10 +352,10 @@ describe('text output of `lock`', () => {
 describe('lock loss notification in the CLI', () => {
   it('has a description for each cause', () => {
     const news = { lock: 'build', token: 118, owner: 1, ms: 0 };
-    expect(newsText({ ...news, kind: 'revoked' })).to.equal('lost the lock build: it was revoked (token 118)');
-    expect(newsText({ ...news, kind: 'held_too_long' })).to.contain('--hold');
-    expect(newsText({ ...news, kind: 'asked', ms: 9800 })).to.contain('within 10s');
-    expect(newsText({ ...news, kind: 'lost' })).to.contain('session');
+    expect(describeLockEvent({ ...news, kind: 'revoked' })).to.equal('lost the lock build: it was revoked (token 118)');
+    expect(describeLockEvent({ ...news, kind: 'held_too_long' })).to.contain('--hold');
+    expect(describeLockEvent({ ...news, kind: 'asked', ms: 9800 })).to.contain('within 10s');
+    expect(describeLockEvent({ ...news, kind: 'lost' })).to.contain('session');
   });
 
   it("appears immediately on stderr, followed by a new prompt, and only for the CLI's own locks", async () => {

@@ -1,9 +1,9 @@
 /** The words about members: who comes, who leaves, where shards lie; and that each error says what to do next. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Context } from '../../tui/session/call.js';
-import { execute } from '../../tui/session/execute.js';
-import { underWay } from '../../tui/session/survey-rows.js';
+import type { CommandContext } from '../../tui/session/call.js';
+import { executeLine } from '../../tui/session/execute.js';
+import { describeActivity } from '../../tui/session/survey-rows.js';
 import {
   type Answers,
   type Asked,
@@ -59,9 +59,9 @@ class Membership extends FakeCluster {
 }
 
 /** What a line said while it ran. */
-async function progressOf(context: Context, line: string): Promise<string[]> {
+async function progressOf(context: CommandContext, line: string): Promise<string[]> {
   const told: string[] = [];
-  await execute(line, { ...context, progress: (text) => told.push(text) }, new AbortController().signal);
+  await executeLine(line, { ...context, onProgress: (text) => told.push(text) }, new AbortController().signal);
   return told;
 }
 
@@ -101,7 +101,7 @@ describe('`remove` command', () => {
     const cluster = new Membership();
     const keeper = new FakeKeeper();
     const context = contextOf(cluster, keeper);
-    context.view.choose({ use: 'n3' });
+    context.view.select({ use: 'n3' });
     expect(await code(context, 'remove n3')).to.equal('CONFIRM');
     expect(await result(context, 'remove n3 --yes')).to.deep.equal({ node: 'n3', state: 'removed', moved: 2 });
     expect(cluster.states.get('n3')).to.equal('removed');
@@ -138,10 +138,10 @@ describe('`remove` command', () => {
     const { error } = await reply(context, 'remove n3 --yes --timeout 5ms');
     expect(error).to.deep.include({ code: 'TIMEOUT', definite: false });
     expect(error?.message).to.contain('n3 is still leaving');
-    const timed = { ...context, options: { ...context.options, allowed_ms: 5 } };
+    const timed = { ...context, options: { ...context.options, explicit_timeout_ms: 5 } };
     expect(await code(timed, 'remove n3 --yes'), 'with the global --timeout option').to.equal('TIMEOUT');
     const giveUp = new AbortController();
-    const pending = execute('remove n3 --yes', context, giveUp.signal);
+    const pending = executeLine('remove n3 --yes', context, giveUp.signal);
     setTimeout(() => giveUp.abort(), 5);
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: false });
     cluster.looks = 0;
@@ -250,6 +250,6 @@ describe('status of a cluster during a membership change', () => {
       voters: ['n1'],
       aim: ['n1', 'n3'],
     });
-    expect(underWay([], leader)).to.equal('n3 catching up (100%)');
+    expect(describeActivity([], leader)).to.equal('n3 catching up (100%)');
   });
 });

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { renderText } from '../../tui/plain/render.js';
-import { sentenceOf } from '../../tui/session/sentences.js';
+import { summarizeReply } from '../../tui/session/sentences.js';
 import { type Asked, code, contextOf, FakeCluster, reply, result } from './terminal-fakes.js';
 
 const SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
@@ -57,15 +57,15 @@ describe('CLI queue commands', () => {
     const told: string[] = [];
     const context = (answers: Record<string, unknown>) => ({
       ...contextOf(new FakeCluster(answers)),
-      progress: (text: string) => void told.push(text),
+      onProgress: (text: string) => void told.push(text),
     });
     await result(context({ 'queue.dequeue': [1, encode(5)] }), 'dequeue --wait 5s');
     await result(context({ 'queue.consume': [[3, encode('a'), 2, 1]] }), 'consume jobs --wait 5s');
     expect(told).to.deep.equal([]);
     const never = () => new Promise(() => {});
     await new Promise<void>((resolve) => {
-      const progress = (text: string) => resolve(void told.push(text));
-      void reply({ ...context({ 'queue.dequeue': never }), progress }, 'dequeue --wait 5s');
+      const onProgress = (text: string) => resolve(void told.push(text));
+      void reply({ ...context({ 'queue.dequeue': never }), onProgress }, 'dequeue --wait 5s');
     });
     expect(told).to.deep.equal(['waiting for a message']);
   });
@@ -241,7 +241,7 @@ describe('CLI queue commands', () => {
       'queue.clear': [0, 0],
       ...CONFIGURED,
     });
-    expect(sentenceOf(await reply(contextOf(cluster), 'queue jobs delete --yes'))).to.contain('and 2 schedules');
+    expect(summarizeReply(await reply(contextOf(cluster), 'queue jobs delete --yes'))).to.contain('and 2 schedules');
     const names = cluster.asked.map(({ name }) => name);
     expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.clear']);
   });
@@ -254,7 +254,7 @@ describe('CLI queue commands', () => {
       'queue.schedules': ({ argument }: Asked) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
       'queue.unschedule': ({ argument }: Asked) => (argument as [string])[0] === 'pulse',
     });
-    const said = async (line: string) => sentenceOf(await reply(contextOf(cluster), line));
+    const said = async (line: string) => summarizeReply(await reply(contextOf(cluster), line));
     expect(await said('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.match(
       /^scheduled nightly in queue jobs with cron 0 3 \* \* \*; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
     );

@@ -1,8 +1,8 @@
 /** One run of a command: tried until its expectation holds, or its time is over. */
 import { parseCommand } from '../grammar/parse.js';
 import type { ParsedCommand } from '../grammar/words.js';
-import type { Context } from '../session/call.js';
-import { failed, run } from '../session/execute.js';
+import type { CommandContext } from '../session/call.js';
+import { errorReply, executeCommand } from '../session/execute.js';
 import type { Reply } from '../session/reply.js';
 import type { RunStep } from './batch.js';
 import { type Expectation, fillExpectation, findDifference, type ReplyDifference } from './expectation.js';
@@ -34,7 +34,7 @@ const RETRY_INTERVAL_MS = 25;
 export async function runWithRetries(
   step: RunStep,
   lookup: VariableLookup,
-  context: Context,
+  context: CommandContext,
   clock: BatchClock,
   signal: AbortSignal,
 ): Promise<AttemptResult> {
@@ -77,21 +77,21 @@ export function formatElapsed(ms: number): string {
 
 async function runOnce(
   line: string,
-  context: Context,
+  context: CommandContext,
   signal: AbortSignal,
 ): Promise<{ reply: Reply; isWrite: boolean }> {
   let command: ParsedCommand;
   try {
     command = parseCommand(line);
   } catch (error) {
-    return { reply: failed(line, error, null), isWrite: false };
+    return { reply: errorReply(line, error, null), isWrite: false };
   }
   const isWrite = command.effect === 'changes' || command.effect === 'destroys';
-  return { reply: await run(command, context, signal), isWrite };
+  return { reply: await executeCommand(command, context, signal), isWrite };
 }
 
 /** The context with no more time for a command than is left. */
-function withTimeoutCap(context: Context, remaining_ms: number): Context {
+function withTimeoutCap(context: CommandContext, remaining_ms: number): CommandContext {
   const timeout_ms = Math.max(1, Math.min(context.options.timeout_ms, Math.floor(remaining_ms)));
   return { ...context, options: { ...context.options, timeout_ms } };
 }

@@ -1,6 +1,6 @@
 /** One client of a batch while it runs. */
-import type { Context } from '../session/call.js';
-import { weigh } from '../session/output.js';
+import type { CommandContext } from '../session/call.js';
+import { estimateBytes } from '../session/output.js';
 import type { Reply } from '../session/reply.js';
 import { type AttemptResult, type BatchClock, runWithRetries } from './attempt.js';
 import type { Barriers } from './barriers.js';
@@ -12,7 +12,7 @@ import { fillText, MissingVariableError, parseTemplate, type VariableLookup } fr
 
 /** What a client runs in. */
 export interface ClientEnvironment {
-  context(client: string): Context;
+  context(client: string): CommandContext;
   /** Cuts a client off; its next command is that of a new one. */
   vanish(client: string): void;
   report(stepResult: StepResult): void;
@@ -203,7 +203,7 @@ class ClientVariables {
       if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
       this.#captured.set(name, value);
     }
-    const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + weigh(value), 0);
+    const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + estimateBytes(value), 0);
     if (step.capture.length === 0 || bytes <= BATCH_LIMITS.captured_bytes_max) return null;
     return `the captured values total ${bytes} bytes; the maximum per client is ${BATCH_LIMITS.captured_bytes_max}`;
   }

@@ -1,6 +1,6 @@
 /** How a step ended, and what a batch came to: what the reports are made of. */
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
-import { succeeded } from '../session/execute.js';
+import { successReply } from '../session/execute.js';
 import type { Reply } from '../session/reply.js';
 import type { LeafStep } from './batch.js';
 import type { Expectation, ReplyDifference } from './expectation.js';
@@ -50,5 +50,5 @@ export function stepExitCode({ outcome, reply, reason }: StepResult): number {
 
 /** The reply of a step that runs no command: what it did, and how it went. */
 export function createSyntheticReply(command: string, ms: number): Reply {
-  return succeeded(command, { result: null, ms }, null);
+  return successReply(command, { result: null, ms }, null);
 }

@@ -1,7 +1,7 @@
 /** Runs a batch: its clients in parallel, each one's steps in order. */
 import { setMaxListeners } from 'node:events';
 import { EXIT } from '../plain/exit-code.js';
-import type { Context } from '../session/call.js';
+import type { CommandContext } from '../session/call.js';
 import type { BatchClock } from './attempt.js';
 import { Barriers } from './barriers.js';
 import { type Batch, countSteps } from './batch.js';
@@ -11,7 +11,7 @@ import { type BatchTotals, type StepResult, stepExitCode } from './ended.js';
 /** What a batch is run with. */
 export interface BatchEnvironment {
   /** The surroundings of a client's commands: its own session. */
-  context(client: string): Context;
+  context(client: string): CommandContext;
   /** Cuts a client off without a word. */
   vanish(client: string): void;
   /** Told of each step as it ends. false ends everything but what stands in `finally`. */

@@ -6,10 +6,10 @@ import type { Env } from '../../protocol/env.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Supervisor } from '../cluster/types.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
-import type { Context } from '../session/call.js';
+import type { CommandContext } from '../session/call.js';
 import { OwnLocks } from '../session/own-locks.js';
-import { Lazy, Terminal } from '../session/terminal.js';
-import { View } from '../session/view.js';
+import { ClusterHandle, Lazy } from '../session/terminal.js';
+import { TargetSelection } from '../session/view.js';
 import type { BatchTarget } from './batch.js';
 import { createKillableEnv } from './mortal-env.js';
 
@@ -38,7 +38,7 @@ export function describeTarget(target: BatchTarget): string {
 
 /** The session of one client. */
 interface BatchSession {
-  readonly context: Context;
+  readonly context: CommandContext;
   readonly cluster: Lazy<Cluster>;
   /** Ends all that it says and hears. */
   cutNetwork(): void;
@@ -46,7 +46,7 @@ interface BatchSession {
 
 /** The sessions of a batch, each opened when first needed. A terminal beside them finds the cluster and holds the keeper. */
 export class BatchSessions {
-  readonly #handle: Terminal;
+  readonly #handle: ClusterHandle;
   readonly #options: GlobalOptions;
   readonly #getTtl: (client: string) => number | null;
   readonly #sessions = new Map<string, BatchSession>();
@@ -58,7 +58,7 @@ export class BatchSessions {
     this.#getTtl = getTtl;
     const { cluster, clientId, login, config, data, follow, readonly, timeout } = options;
     const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
-    this.#handle = new Terminal({
+    this.#handle = new ClusterHandle({
       connect: target.kind === 'connect' ? target.addresses : [],
       temp: target.kind === 'temp',
       ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
@@ -70,19 +70,19 @@ export class BatchSessions {
   /** Opens the cluster; a temporary one is complete then: every node runs and every group has a leader. @throws ConcordError */
   async open(target: BatchTarget, signal: AbortSignal): Promise<void> {
     // One after the other: what goes wrong with the keeper goes wrong with the cluster, too, and has to be heard once.
-    const supervisor = await this.#handle.context.keeper();
+    const supervisor = await this.#handle.context.supervisor();
     const cluster = await this.#handle.context.cluster();
     if (target.kind === 'temp') await waitUntilReady(cluster, supervisor, signal);
   }
 
   /** What a client's commands run in. */
-  context(client: string): Context {
+  context(client: string): CommandContext {
     const existing = this.#sessions.get(client);
     if (existing !== undefined) return existing.context;
-    const killable = createKillableEnv(this.#handle.world.env);
+    const killable = createKillableEnv(this.#handle.loginEnv.env);
     const cluster = new Lazy(() => this.#connect(client, killable.env));
     const shared = this.#handle.context;
-    const context = { ...shared, view: new View(), locks: new OwnLocks(), cluster: () => cluster.get() };
+    const context = { ...shared, view: new TargetSelection(), locks: new OwnLocks(), cluster: () => cluster.get() };
     this.#sessions.set(client, { context, cluster, cutNetwork: killable.kill });
     return context;
   }
@@ -100,7 +100,7 @@ export class BatchSessions {
   /** Ends all sessions, and with them the nodes that nobody else holds. */
   async close(): Promise<void> {
     await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closeSession)]);
-    await this.#handle.leave();
+    await this.#handle.close();
   }
 
   async #connect(client: string, env: Env): Promise<Cluster> {

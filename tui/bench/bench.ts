@@ -4,8 +4,8 @@ import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { OutputWriter } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
-import { failed, succeeded } from '../session/execute.js';
-import { loggedIn } from '../session/login.js';
+import { errorReply, successReply } from '../session/execute.js';
+import { createLoginEnv } from '../session/login.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';
@@ -41,7 +41,7 @@ export async function bench(
   const reporter: BenchReporter = {
     onResult(result) {
       results.push(result);
-      if (options.json) void out.writeLine(renderJson(succeeded(command, { result }, null)));
+      if (options.json) void out.writeLine(renderJson(successReply(command, { result }, null)));
     },
     onProgress: (text) => void notes.writeLine(text),
   };
@@ -51,14 +51,14 @@ export async function bench(
     const settings = resolveBenchOptions(kind, options);
     profile = settings.profile;
     // Before any progress is printed, so that a bad secret gives a single line.
-    if (options.connect.length > 0) loggedIn(options.login);
+    if (options.connect.length > 0) createLoginEnv(options.login);
     await runOnTarget(kind, options, settings, signal, reporter);
   } catch (caught) {
     error = caught;
   }
   if (!options.json) await out.writeLine(formatBenchReport(results, profile));
   if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
-  const reply = failed(command, error, null);
+  const reply = errorReply(command, error, null);
   await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }

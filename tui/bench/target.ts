@@ -8,7 +8,7 @@ import type { FaultMode, Supervisor } from '../cluster/types.js';
 import { pollUntil } from '../control-flow.js';
 import type { GlobalOptions } from '../options.js';
 import { createClusterHandle } from '../plain/line-mode.js';
-import { statusOf } from '../session/first-start.js';
+import { fetchNodeState } from '../session/first-start.js';
 import { isLocalNode } from './proc.js';
 
 /** How long the nodes of a cluster of its own may take to agree, and those of another to answer as far as they run, ms. */
@@ -36,18 +36,18 @@ export async function openBenchTarget(options: GlobalOptions, faults: FaultMode)
   const handle = createClusterHandle({ ...options, temp, follow: true }, faults);
   try {
     const cluster = await handle.context.cluster();
-    const supervisor = await handle.context.keeper();
+    const supervisor = await handle.context.supervisor();
     if (supervisor === null) await waitForConnections(cluster);
     else await waitUntilSettled(cluster, supervisor.nodes.length);
     return {
       cluster,
       supervisor,
       ...(supervisor === null ? await listReachableNodes(cluster) : listSupervisedNodes(supervisor)),
-      secret: handle.world.env.network.identity?.trust?.secrets?.map(({ text }) => text).join(' '),
-      close: () => handle.leave(),
+      secret: handle.loginEnv.env.network.identity?.trust?.secrets?.map(({ text }) => text).join(' '),
+      close: () => handle.close(),
     };
   } catch (error) {
-    await handle.leave();
+    await handle.close();
     throw error;
   }
 }
@@ -62,7 +62,7 @@ function listSupervisedNodes({ nodes }: Pick<Supervisor, 'nodes'>): Pick<BenchTa
 
 async function listReachableNodes(cluster: Cluster): Promise<Pick<BenchTarget, 'reachableAddresses' | 'pids'>> {
   const connected = cluster.members.filter((member) => member.connected);
-  const states = await Promise.all(connected.map(({ id }) => statusOf(cluster, id)));
+  const states = await Promise.all(connected.map(({ id }) => fetchNodeState(cluster, id)));
   const local = states.filter((state) => state !== null && isLocalNode(state)) as NodeState[];
   return {
     reachableAddresses: connected.map(({ address }) => address),
@@ -77,7 +77,7 @@ async function listReachableNodes(cluster: Cluster): Promise<Pick<BenchTarget, '
 export async function waitUntilSettled(cluster: Cluster, count: number): Promise<void> {
   const isSettled = async () => {
     const connected = cluster.members.filter((member) => member.connected);
-    const states = await Promise.all(connected.map(({ id }) => statusOf(cluster, id)));
+    const states = await Promise.all(connected.map(({ id }) => fetchNodeState(cluster, id)));
     const isConverged = [COORDINATION_GROUP, cluster.groupOf()].every((group) => hasConverged(states, group));
     return states.length === count && isConverged && isLeadershipBalanced(states);
   };

@@ -5,10 +5,10 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { MetricRow } from '../../protocol/metrics.js';
 import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { reduceScreen } from '../session/reducer.js';
-import { isLive, nodesInOrder, titleOf } from '../session/selectors.js';
-import { emptyScreen, type ScreenState } from '../session/state.js';
-import { type ScreenClock, Store } from '../session/store.js';
-import { verdictOf } from '../session/verdict.js';
+import { clusterTitle, isLive, sortedNodes } from '../session/selectors.js';
+import { initialScreenState, type ScreenState } from '../session/state.js';
+import { ReducerStore, type ScreenClock } from '../session/store.js';
+import { summarizeHealth } from '../session/verdict.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
 import { lookOf } from '../view/look.js';
 import { nodeWords } from '../view/node-words.js';
@@ -39,7 +39,7 @@ const SAMPLE_INTERVAL_MS = 1000;
 /** Shows it until `q`, Ctrl-C or a signal. The terminal is as it was then. */
 export async function runDashboard(options: DashboardOptions, output: NodeJS.WriteStream): Promise<void> {
   const { clock, cluster } = options;
-  const store = new Store(emptyScreen(options.title, true, clock.now()), reduceScreen, clock);
+  const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
   const commits = new CommitRates();
   const latencies = new MeanLatencies();
   const logs = new LogView();
@@ -50,7 +50,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
   const canvas = new DashboardCanvas(output, options.ascii, (key) => {
     if (key === 'q' || key === 'C-c') exit.abort();
     if (key === 'l') logs.cycleLevel();
-    if (key === 'n') logs.cycleNode(nodesInOrder(store.get()).map(({ id }) => id));
+    if (key === 'n') logs.cycleNode(sortedNodes(store.get()).map(({ id }) => id));
     draw();
   });
   const draw = () => {
@@ -109,7 +109,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
 
 /** What each node counts, null for one that does not answer in time. */
 async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<string, readonly MetricRow[] | null>> {
-  const requests = nodesInOrder(state).map(async (node) => {
+  const requests = sortedNodes(state).map(async (node) => {
     if (!isLive(state, node)) return [node.id, null] as const;
     const query = (pattern: string) =>
       cluster.admin('metrics', { pattern }, { node: node.id, timeout_ms: METRICS_TIMEOUT_MS });
@@ -138,7 +138,7 @@ function countMessages(rows: readonly MetricRow[]): ChartBar[] {
 
 /** Copies of keys in the caches of all nodes, by their state. */
 function countCacheLinesByState(state: ScreenState): ChartBar[] {
-  const caches = nodesInOrder(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
+  const caches = sortedNodes(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
   const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
     caches.reduce((sum, cache) => sum + cache[name], 0);
   return [
@@ -165,7 +165,7 @@ export function buildFrame(
   theme: ReturnType<typeof lookOf>,
   data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: LogView },
 ): DashboardFrame {
-  const nodes = nodesInOrder(state).map((node) => nodeWords(state, node, theme));
+  const nodes = sortedNodes(state).map((node) => nodeWords(state, node, theme));
   const rows = nodes.map((node) => [
     node.id,
     `${node.mark} ${node.word}`,
@@ -176,9 +176,9 @@ export function buildFrame(
     node.faults || node.line,
   ]);
   const table: DashboardTable = { columns: NODE_COLUMNS, rows };
-  const { word, texts } = verdictOf(state);
+  const { label, texts } = summarizeHealth(state);
   return {
-    title: `concord ${titleOf(state)}   ${word}${texts[0]}`,
+    title: `concord ${clusterTitle(state)}   ${label}${texts[0]}`,
     commits: data.commits,
     latencies: data.latencies,
     nodes: table,

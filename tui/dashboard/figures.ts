@@ -1,6 +1,6 @@
 /** What the nodes do, second by second: the lines of the charts. Pure. */
 import type { MetricRow } from '../../protocol/metrics.js';
-import { isLive, nodesInOrder } from '../session/selectors.js';
+import { isLive, sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';
 
 /** Seconds that a chart shows. */
@@ -24,8 +24,7 @@ export class CommitRates {
     const seconds = this.#sampledAt === null ? 0 : (state.now - this.#sampledAt) / 1000;
     this.#sampledAt = state.now;
     const rates = new Map<string, number | null>();
-    for (const node of nodesInOrder(state))
-      rates.set(node.id, isLive(state, node) ? this.#countNewCommits(node) : null);
+    for (const node of sortedNodes(state)) rates.set(node.id, isLive(state, node) ? this.#countNewCommits(node) : null);
     this.#series = appendValues(this.#series, rates, (count) => (seconds > 0 ? count / seconds : 0));
   }
 

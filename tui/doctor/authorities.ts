@@ -2,11 +2,11 @@
 import { findLockedOutUsers, joinNames } from '../../protocol/tls/authorities.js';
 import { formatList } from '../names.js';
 import {
-  type AuthoritySurvey,
+  type AuthorityStatus,
   describeAuthority,
   shortId,
   trustedAuthorities,
-  unreadyUsers,
+  usersNeedingSecret,
 } from '../session/roots.js';
 import { type DoctorFinding, warningFinding } from './findings.js';
 
@@ -16,7 +16,7 @@ export interface AuthorityReport {
   readonly notes: readonly string[];
 }
 
-export function buildAuthorityReport(status: AuthoritySurvey): AuthorityReport {
+export function buildAuthorityReport(status: AuthorityStatus): AuthorityReport {
   const reloadFindings = status.nodes.flatMap(({ id, refusal }) => {
     const remedy =
       'fix the certificate files: the node reloads them every minute, and a restart would fail until they are fixed';
@@ -26,7 +26,7 @@ export function buildAuthorityReport(status: AuthoritySurvey): AuthorityReport {
   return { findings: [...reloadFindings, ...checkLockouts(status), ...findings], notes };
 }
 
-function checkLockouts({ nodes, users }: AuthoritySurvey): DoctorFinding[] {
+function checkLockouts({ nodes, users }: AuthorityStatus): DoctorFinding[] {
   const affected = nodes.map(({ id, served }) => ({ id, names: findLockedOutUsers(served, users) }));
   const names = [...new Set(affected.flatMap(({ names }) => names))];
   if (names.length === 0) return [];
@@ -39,10 +39,10 @@ function checkLockouts({ nodes, users }: AuthoritySurvey): DoctorFinding[] {
   ];
 }
 
-function checkRotation(status: AuthoritySurvey, next: string): AuthorityReport {
+function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
   const name = describeAuthority(status, next);
   const untrusting = status.nodes.filter(({ trusted }) => !trusted.some(({ id }) => id === next)).map(({ id }) => id);
-  const usersWithoutSecret = unreadyUsers(next, status);
+  const usersWithoutSecret = usersNeedingSecret(next, status);
   const isRenewal = status.nodes.some(({ renewal }) => renewal === next);
   const findings: DoctorFinding[] = [];
   if (untrusting.length > 0) {
@@ -64,7 +64,7 @@ function checkRotation(status: AuthoritySurvey, next: string): AuthorityReport {
   return { findings, notes: findings.length === 0 ? [note] : [] };
 }
 
-function checkSteadyState(status: AuthoritySurvey): AuthorityReport {
+function checkSteadyState(status: AuthorityStatus): AuthorityReport {
   const { nodes, users, current } = status;
   if (nodes.some(({ root }) => root !== current)) {
     const issuers = nodes.map(({ id, root }) => `${id} ${describeAuthority(status, root)}`).join(', ');

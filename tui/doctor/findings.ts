@@ -1,7 +1,7 @@
 /** What is wrong with a machine or a cluster, and how to mend it. Pure: facts in, findings out. */
 
-import { mendableOf, RENEW } from '../session/problems.js';
-import type { Survey } from '../session/survey.js';
+import { findProblems, RENEW_ADVICE } from '../session/problems.js';
+import type { ClusterStatus } from '../session/survey.js';
 import { formatLatency, formatSize } from '../spelling.js';
 
 /** `error`: something does not work. `warning`: it works, and should be looked at. */
@@ -141,15 +141,18 @@ function checkCertificateExpiry(
   if (expiresAt === null || expiresAt - now > WEEK_MS || nodes.some(({ isResponding }) => isResponding)) return [];
   const day = new Date(expiresAt).toISOString().slice(0, 10);
   return expiresAt <= now
-    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, RENEW)]
-    : [warningFinding(`the certificate expires on ${day}`, RENEW)];
+    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, RENEW_ADVICE)]
+    : [warningFinding(`the certificate expires on ${day}`, RENEW_ADVICE)];
 }
 
 /** What is wrong with a cluster. `syncs`: by node, how long one sync in a hundred took at least, s. */
-export function diagnoseCluster(status: Survey, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
+export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
   return [
-    ...mendableOf(status).map(({ what, cause, mend, stops }) =>
-      (stops ? errorFinding : warningFinding)(cause === undefined ? what : `${what}: ${cause}`, mend),
+    ...findProblems(status).map(({ description, cause, remedy, isOutage }) =>
+      (isOutage ? errorFinding : warningFinding)(
+        cause === undefined ? description : `${description}: ${cause}`,
+        remedy,
+      ),
     ),
     ...checkVersions(status),
     ...[...p99SyncSeconds]
@@ -163,7 +166,7 @@ export function diagnoseCluster(status: Survey, p99SyncSeconds: ReadonlyMap<stri
   ];
 }
 
-function checkVersions({ members }: Survey): DoctorFinding[] {
+function checkVersions({ members }: ClusterStatus): DoctorFinding[] {
   const versions = new Map<string, string[]>();
   for (const { id, state } of members)
     if (state !== null) versions.set(state.version, [...(versions.get(state.version) ?? []), id]);

@@ -1,7 +1,7 @@
 /** Advice about the node of this machine. Unlike that of a remote node, its process can be inspected. Pure. */
 import type { OwnNode } from '../own-node.js';
-import { RENEW } from '../session/problems.js';
-import type { Survey } from '../session/survey.js';
+import { RENEW_ADVICE } from '../session/problems.js';
+import type { ClusterStatus } from '../session/survey.js';
 import { type DoctorFinding, errorFinding, warningFinding } from './findings.js';
 
 export interface OwnNodeProcess {
@@ -13,7 +13,7 @@ export interface OwnNodeProcess {
 }
 
 /** The survey with the state of the own node's process, which the generic advice about a silent node lacks. */
-export function withOwnProcess(status: Survey, own: OwnNodeProcess): Survey {
+export function withOwnProcess(status: ClusterStatus, own: OwnNodeProcess): ClusterStatus {
   const members = status.members.map((member) =>
     member.id === own.node.id && member.condition === 'down'
       ? { ...member, hasProcess: own.isRunning, advice: own.lacksData ? lostDataAdvice(own) : ownNodeAdvice(own) }
@@ -23,7 +23,7 @@ export function withOwnProcess(status: Survey, own: OwnNodeProcess): Survey {
 }
 
 /** Reports an own node that is missing from the members, for example after its removal. */
-export function checkMembership({ members }: Survey, { node: { id } }: OwnNodeProcess): DoctorFinding[] {
+export function checkMembership({ members }: ClusterStatus, { node: { id } }: OwnNodeProcess): DoctorFinding[] {
   if (members.some((member) => member.id === id)) return [];
   const remedy = "check the node's log: it has not joined yet, or it was removed";
   return [warningFinding(`${id}, the node on this machine, is not a member of the cluster`, remedy)];
@@ -34,7 +34,7 @@ export function unreachableFinding(message: string, own: OwnNodeProcess | null):
   if (/certificate/i.test(message))
     return errorFinding(
       message,
-      `check the nodes' certificate and this machine's clock. If the certificate has expired, ${RENEW}`,
+      `check the nodes' certificate and this machine's clock. If the certificate has expired, ${RENEW_ADVICE}`,
     );
   const remoteAdvice = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
   if (own === null) return errorFinding(message, remoteAdvice);

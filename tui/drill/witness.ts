@@ -1,11 +1,11 @@
 /** Listens beside a drill as a screen would, and makes a recording of that: with the steps of the drill, and what went wrong, where it happened. */
 import type { Supervisor } from '../cluster/types.js';
-import type { Context } from '../session/call.js';
-import { execute } from '../session/execute.js';
-import { type Recording, recordingOf } from '../session/recording.js';
-import type { Told } from '../session/reducer.js';
-import { event } from '../session/state.js';
-import type { Timed } from '../session/told-line.js';
+import type { CommandContext } from '../session/call.js';
+import { executeLine } from '../session/execute.js';
+import { buildRecording, type Recording } from '../session/recording.js';
+import type { RecordedAction } from '../session/reducer.js';
+import { createEvent } from '../session/state.js';
+import type { TimedAction } from '../session/told-line.js';
 import type { DrillFailure } from './report.js';
 
 /** The queue of the load, whose group is of most interest, and how often its log is read, ms. */
@@ -15,15 +15,15 @@ const TICK_MS = 1000;
 
 /** One who listens. */
 export class DrillRecorder {
-  readonly #events: Timed[] = [];
+  readonly #events: TimedAction[] = [];
   readonly #stopped = new AbortController();
   #focusGroup = '';
   /** Since when the timeline runs. */
   #startedAt = 0;
 
   /** Begins to listen. `context`: a session of its own. @throws ConcordError */
-  async start(context: Context): Promise<void> {
-    const [cluster, supervisor] = [await context.cluster(), await context.keeper()];
+  async start(context: CommandContext): Promise<void> {
+    const [cluster, supervisor] = [await context.cluster(), await context.supervisor()];
     this.#focusGroup = cluster.groupOf(QUEUE);
     const unwatch = supervisor === null ? () => {} : this.#watchProcesses(supervisor);
     const unobserve = cluster.observe((news) => this.#record({ kind: 'observation', news }));
@@ -39,31 +39,31 @@ export class DrillRecorder {
   /** The timeline begins. */
   readonly markStepsStart = (): void => {
     this.#startedAt = performance.now();
-    this.#record({ kind: 'event', event: event('process', 'drill started') });
+    this.#record({ kind: 'event', event: createEvent('process', 'drill started') });
   };
 
   /** A step of the drill has ended. */
   recordStep(line: string, isFailed: boolean): void {
-    this.#record({ kind: 'event', event: event(isFailed ? 'warn' : 'process', `drill step: ${line}`) });
+    this.#record({ kind: 'event', event: createEvent(isFailed ? 'warn' : 'process', `drill step: ${line}`) });
   }
 
   /** Ends it. The recording opens where the first failure is, else where the timeline begins. */
   finish(drill: string, failures: readonly DrillFailure[]): Recording {
     this.close();
     const [first] = this.#events;
-    const failureEvents = failures.map(({ at_ms, text }): Timed => {
+    const failureEvents = failures.map(({ at_ms, text }): TimedAction => {
       const at = this.#startedAt + at_ms;
       return {
         at,
         wall: (first?.wall ?? 0) + at - (first?.at ?? 0),
-        told: { kind: 'event', event: event('down', text) },
+        action: { kind: 'event', event: createEvent('down', text) },
       };
     });
-    const recording = recordingOf(
+    const recording = buildRecording(
       drill,
       [...this.#events, ...failureEvents].sort((a, b) => a.at - b.at),
     );
-    recording.opens = failureEvents[0]?.at ?? this.#startedAt;
+    recording.opensAt = failureEvents[0]?.at ?? this.#startedAt;
     recording.focus = this.#focusGroup;
     return recording;
   }
@@ -73,8 +73,8 @@ export class DrillRecorder {
     this.#stopped.abort();
   }
 
-  #record(told: Told): void {
-    if (!this.#stopped.signal.aborted) this.#events.push({ at: performance.now(), wall: Date.now(), told });
+  #record(action: RecordedAction): void {
+    if (!this.#stopped.signal.aborted) this.#events.push({ at: performance.now(), wall: Date.now(), action });
   }
 
   #watchProcesses(supervisor: Supervisor): () => void {
@@ -82,10 +82,10 @@ export class DrillRecorder {
     return supervisor.watch((nodes) => this.#record({ kind: 'processes', nodes }));
   }
 
-  async #pollLog(context: Context): Promise<void> {
+  async #pollLog(context: CommandContext): Promise<void> {
     const { signal } = this.#stopped;
     while (!signal.aborted) {
-      const { ok, result } = await execute(LOG_COMMAND, context, signal);
+      const { ok, result } = await executeLine(LOG_COMMAND, context, signal);
       if (ok && Array.isArray(result)) this.#record({ kind: 'log', rows: result });
       await new Promise((resolve) => setTimeout(resolve, TICK_MS).unref());
     }

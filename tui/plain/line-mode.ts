@@ -6,8 +6,8 @@ import { onSignals } from '../control-flow.js';
 import { LINE_BYTES_MAX } from '../grammar/limits.js';
 import { formatNames } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
-import type { Context } from '../session/call.js';
-import { Terminal } from '../session/terminal.js';
+import type { CommandContext } from '../session/call.js';
+import { ClusterHandle } from '../session/terminal.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 import { EXIT } from './exit-code.js';
 import { splitLines } from './lines.js';
@@ -18,7 +18,7 @@ import { standardError, standardOutput } from './standard-streams.js';
 export function runStdin(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
   // The nodes start before the first line has arrived.
-  handle.open();
+  handle.preconnect();
   const input = splitLines(process.stdin, LINE_BYTES_MAX);
   return runAndDisconnect(handle, input, options, { interactive: process.stdin.isTTY === true, input: null });
 }
@@ -29,18 +29,18 @@ export function runCommandLines(lines: readonly string[], options: GlobalOptions
 }
 
 /** The terminal that the options ask for. If they ask for no faults its nodes take `faults`. */
-export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): Terminal {
+export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): ClusterHandle {
   const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
   const faultMode = faultModeOf(options) ?? defaultFaults;
-  return new Terminal({
+  return new ClusterHandle({
     ...{ connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout_ms: timeout },
     ...(faultMode === undefined ? {} : { faults: faultMode }),
-    ...(explicitTimeout === undefined ? {} : { allowed_ms: explicitTimeout }),
+    ...(explicitTimeout === undefined ? {} : { explicit_timeout_ms: explicitTimeout }),
   });
 }
 
 async function runAndDisconnect(
-  handle: Terminal,
+  handle: ClusterHandle,
   lines: Iterable<string> | AsyncIterable<string>,
   options: GlobalOptions,
   { interactive, input }: { readonly interactive: boolean; readonly input: Readable | null },
@@ -59,9 +59,9 @@ async function runAndDisconnect(
     context: { ...handle.context, ...createStreams(options, input) },
     onInterrupt,
   });
-  const stopped = interactive ? handle.stops : [];
+  const stopped = interactive ? handle.nodesStoppedOnExit : [];
   try {
-    await handle.leave();
+    await handle.close();
     if (stopped.length > 0) await stderr.writeLine(`stopped ${formatNames(stopped)}`);
   } catch (error) {
     await stderr.writeLine(`cleanup on exit failed: ${(error as Error).message}`);
@@ -71,7 +71,7 @@ async function runAndDisconnect(
 }
 
 /** Where words read and write bytes. Bytes are not written among JSON objects, nor to a terminal, which might take them for commands. */
-function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<Context, 'streams'> {
+function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<CommandContext, 'streams'> {
   let remaining = input;
   const take = () => {
     const stream = remaining;

@@ -5,12 +5,12 @@ import { isBlankLine } from '../grammar/lex.js';
 import { parseCommand } from '../grammar/parse.js';
 import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
 import { escapeHidden } from '../grammar/write.js';
-import type { Context } from '../session/call.js';
-import { failed, run } from '../session/execute.js';
-import { newsText } from '../session/own-locks.js';
+import type { CommandContext } from '../session/call.js';
+import { errorReply, executeCommand } from '../session/execute.js';
+import { describeLockEvent } from '../session/own-locks.js';
 import type { Reply } from '../session/reply.js';
-import { isOnlyCopy, valuesOf } from '../session/sentences.js';
-import { traceLines } from '../session/trace-lines.js';
+import { isOnlyCopy, rawValuesOf } from '../session/sentences.js';
+import { formatTrace } from '../session/trace-lines.js';
 import { CELL_LENGTH_MAX } from '../words/table.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output.js';
@@ -35,7 +35,7 @@ export interface LineModeOptions {
   readonly showsMetadata: boolean;
   /** Replies go to a terminal: what it would obey is made safe, and what people only look at is cut. */
   readonly isTty: boolean;
-  readonly context: Context;
+  readonly context: CommandContext;
   /** Calls back when the program is told to stop (Ctrl-C). Returns the way to stop listening. */
   onInterrupt(listener: () => void): () => void;
 }
@@ -53,17 +53,17 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     code = EXIT.interrupted;
     stopReading();
   });
-  const stopLockEvents = options.context.locks.onNews((event) => {
+  const stopLockEvents = options.context.locks.onEvent((event) => {
     // Somebody sits behind a prompt: the news get a line of their own, and the prompt comes again.
     const isAtPrompt = options.interactive && running === null;
     void options.notes.write(
-      `${isAtPrompt ? '\n' : ''}! ${escapeHidden(newsText(event))}\n${isAtPrompt ? PROMPT : ''}`,
+      `${isAtPrompt ? '\n' : ''}! ${escapeHidden(describeLockEvent(event))}\n${isAtPrompt ? PROMPT : ''}`,
     );
   });
-  const context: Context = {
+  const context: CommandContext = {
     ...options.context,
-    progress: (text) => void options.notes.writeLine(escapeHidden(text)),
-    ...(options.showsMetadata ? { meter: createProgressLine(options.notes) } : {}),
+    onProgress: (text) => void options.notes.writeLine(escapeHidden(text)),
+    ...(options.showsMetadata ? { onMeter: createProgressLine(options.notes) } : {}),
   };
   const lines = toAsyncIterator(options.lines);
   let replyOutput = options.out;
@@ -84,7 +84,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       // Any later text would corrupt the stream too.
       if (ownsOutput && !options.isTty) replyOutput = options.notes;
       const [toRun, runContext] = ownsOutput ? withOwnOutput(command, options, context) : [command, context];
-      const reply = 'word' in toRun ? await run(toRun, runContext, running.signal) : toRun;
+      const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
       running = null;
       code = Math.max(code, exitCodeOf(reply));
       await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
@@ -108,8 +108,8 @@ export async function runLines(options: LineModeOptions): Promise<number> {
 function withOwnOutput(
   command: ParsedCommand,
   { out, isTty }: LineModeOptions,
-  context: Context,
-): [ParsedCommand, Context] {
+  context: CommandContext,
+): [ParsedCommand, CommandContext] {
   const { json: _, ...flags } = command.flags;
   const streams = { input: () => null, output: isTty || out.hasWritten ? null : out };
   return [{ ...command, flags } as ParsedCommand, { ...context, streams }];
@@ -138,7 +138,7 @@ function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string 
 function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
   if (typeof line !== 'string') {
     const { message, line: lineNumber, column } = line;
-    return failed('', new ConcordError('USAGE', message, { details: { line: lineNumber, column } }), null);
+    return errorReply('', new ConcordError('USAGE', message, { details: { line: lineNumber, column } }), null);
   }
   try {
     const command = parseCommand(line);
@@ -151,7 +151,7 @@ function parseLine(line: string | TextDecodingError, options: LineModeOptions): 
       );
     return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
   } catch (error) {
-    return failed(line, error, null);
+    return errorReply(line, error, null);
   }
 }
 
@@ -164,14 +164,14 @@ async function printReply(reply: Reply, command: ParsedCommand | null, options: 
   if (reply.trace !== undefined && !isJson) {
     // A script that wants the value alone gets nothing else.
     const traceOutput = command?.flags.raw === true ? options.notes : options.out;
-    for (const line of traceLines(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
+    for (const line of formatTrace(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
   }
   for (const note of reply.notes ?? []) await options.notes.writeLine(escapeHidden(note));
   if (options.showsMetadata && !isJson) await options.notes.writeLine(renderMetadata(reply));
 }
 
 function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {
-  const values = valuesOf(command, reply);
+  const values = rawValuesOf(command, reply);
   if (values !== null)
     return isTty ? out.writeLine(renderRawText(values)) : out.write(renderRaw(values), () => renderRawText(values));
   const cell_max = isTty && !isOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;

@@ -4,10 +4,10 @@ import type { LocalNode } from '../cluster/types.js';
 import type { Completion, CompletionNames } from '../grammar/index.js';
 import type { Recording } from './recording.js';
 import type { Reply } from './reply.js';
-import type { Question } from './state.js';
+import type { Confirmation } from './state.js';
 
 /** The language of the terminal as its prompt sees it. Pure functions. */
-export interface Grammar {
+export interface PromptGrammar {
   /** What can stand at `cursor`, a UTF-16 index into `line`. For an empty line: every word. */
   complete(line: string, cursor: number, names: CompletionNames): Completion;
   /** The signature of the word being typed, such as `dequeue [--wait 0]`; '' when there is none. */
@@ -15,7 +15,7 @@ export interface Grammar {
 }
 
 /** The choices that last from one command to the next. */
-export interface SharedView {
+export interface ReadonlySelection {
   /** The node this terminal talks to, or 'auto'. */
   readonly use: string;
   /** The group that node cards show: 'c', 's0', ... or 'auto' for the group of the default queue. */
@@ -35,16 +35,16 @@ export interface HistoryFile {
 export interface ScreenContext {
   /** Name of the cluster. */
   readonly title: string;
-  readonly grammar: Grammar;
+  readonly grammar: PromptGrammar;
   readonly history: HistoryFile;
-  readonly view: SharedView;
+  readonly view: ReadonlySelection;
   readonly options: { readonly ascii: boolean; readonly readonly: boolean };
   /** What the screen has been told. */
   readonly recording: Recording;
   /** Present when that is all: it was recorded earlier, and time does not go on. */
-  readonly over?: true;
+  readonly isReplay?: true;
   /** News about every node, as it comes. Returns the way to stop. */
-  observe(listener: (news: Observation) => void): () => void;
+  observe(listener: (observation: Observation) => void): () => void;
   /** The processes of local nodes, at once and at every change. Absent when none were started from here. */
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
   /** The names that exist at the moment. */
@@ -56,13 +56,13 @@ export interface ScreenContext {
   /** Calls back with what befalls this terminal without its doing, one line each. Returns the way to stop. */
   onNotice(listener: (text: string) => void): () => void;
   /** Asked before `execute`: null runs the line at once. */
-  confirm(line: string): Question | null;
+  confirmationFor(line: string): Confirmation | null;
   /** True for a line that leaves: `exit`, `quit`, `-1`. */
-  leaves(line: string): boolean;
+  isQuitCommand(line: string): boolean;
   /** Runs one line. Never rejects; an aborted signal gives the command up and still answers. `progress` hears how far it is. */
-  execute(line: string, signal: AbortSignal, progress: (text: string) => void): Promise<Reply>;
+  execute(line: string, signal: AbortSignal, onProgress: (text: string) => void): Promise<Reply>;
   /** The local nodes that stop when this terminal leaves. */
-  stops(): readonly string[];
+  nodesStoppedOnExit(): readonly string[];
   /** Lets go of cluster and nodes. Called once, after the screen was given back. */
-  leave(): Promise<void>;
+  close(): Promise<void>;
 }

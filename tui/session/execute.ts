@@ -7,56 +7,60 @@ import { lex } from '../grammar/lex.js';
 import { parseCommand } from '../grammar/parse.js';
 import type { CommandSpec } from '../grammar/word.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../grammar/words.js';
-import { type Answer, Call, type Context } from './call.js';
+import { CommandCall, type CommandContext, type CommandOutcome } from './call.js';
 import type { Reply } from './reply.js';
-import { valuesOf } from './sentences.js';
+import { rawValuesOf } from './sentences.js';
 import { withStoredNames } from './stored-names.js';
 
 /** Runs one line. Never rejects: errors are in the reply. An aborted signal gives the command up. */
-export async function execute(line: string, context: Context, signal: AbortSignal): Promise<Reply> {
+export async function executeLine(line: string, context: CommandContext, signal: AbortSignal): Promise<Reply> {
   let command: ParsedCommand;
   try {
     command = parseCommand(line);
   } catch (error) {
-    return failed(line, error, null);
+    return errorReply(line, error, null);
   }
-  return run(command, context, signal);
+  return executeCommand(command, context, signal);
 }
 
 /** Runs a command that is parsed already. Never rejects. */
-export async function run(command: ParsedCommand, context: Context, signal: AbortSignal): Promise<Reply> {
+export async function executeCommand(
+  command: ParsedCommand,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<Reply> {
   const started = performance.now();
-  const elapsed = () => (command.effect === 'none' ? null : rounded(performance.now() - started));
-  const call = new Call(command, context, signal, explained);
-  const traced = () => (call.traced === undefined ? {} : { trace: call.traced });
+  const elapsed = () => (command.effect === 'none' ? null : roundToMicroseconds(performance.now() - started));
+  const call = new CommandCall(command, context, signal, helpResult);
+  const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
   try {
-    const refused = refusal(command, context);
-    if (refused !== null) throw refused;
-    const word = getCommandDefinition(command.word);
-    if (!WITHOUT_DATA.has(word.section)) await call.firstStart();
-    const run = async () => word.run(await withStoredNames(command, call), call);
+    const rejection = checkAllowed(command, context);
+    if (rejection !== null) throw rejection;
+    const definition = getCommandDefinition(command.word);
+    if (!SECTIONS_WITHOUT_DATA.has(definition.section)) await call.awaitBootstrap();
+    const invoke = async () => definition.run(await withStoredNames(command, call), call);
     const { ahead } = command;
-    const answer =
+    const outcome =
       ahead === undefined
-        ? await run()
-        : await getCommandDefinition(ahead.word).run({ arguments: { command: run }, flags: ahead.flags }, call);
+        ? await invoke()
+        : await getCommandDefinition(ahead.word).run({ arguments: { command: invoke }, flags: ahead.flags }, call);
     // A script that asks for the value alone can only learn from the exit code that there is none.
-    const lacks = valuesOf(command, answer)?.length === 0;
-    const reply = succeeded(command.line, lacks ? { ...answer, unwell: true } : answer, elapsed());
-    return replyTo(command, { ...reply, ...traced() });
+    const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
+    const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
+    return attachCommand(command, { ...reply, ...traceField() });
   } catch (error) {
-    return replyTo(command, { ...failed(command.line, error, elapsed()), ...traced() });
+    return attachCommand(command, { ...errorReply(command.line, error, elapsed()), ...traceField() });
   }
 }
 
 /** The reply with its command. Notes on the command come before those on the answer. */
-function replyTo(command: ParsedCommand, reply: Reply): Reply {
+function attachCommand(command: ParsedCommand, reply: Reply): Reply {
   const notes = [...command.notes, ...(reply.notes ?? [])];
   return { ...reply, parsed: command, ...(notes.length === 0 ? {} : { notes }) };
 }
 
 /** The reply to a line that failed with `error`, `ms` after its start. */
-export function failed(line: string, error: unknown, ms: number | null): Reply {
+export function errorReply(line: string, error: unknown, ms: number | null): Reply {
   const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
   const { code, message, definite, details } = failure;
   const hint = code === 'NOT_ALLOWED' ? READONLY_HINT : code === 'USAGE' ? usageHint(line) : cliHint(failure);
@@ -65,33 +69,33 @@ export function failed(line: string, error: unknown, ms: number | null): Reply {
     ok: false,
     result: null,
     error: { code, message: redactSecrets(message), definite, hint, details: redactSecretsDeep(details) },
-    node: textOrNull(details, 'node'),
-    group: textOrNull(details, 'group'),
-    term: numberOrNull(details, 'term'),
-    index: numberOrNull(details, 'index'),
+    node: stringDetail(details, 'node'),
+    group: stringDetail(details, 'group'),
+    term: numberDetail(details, 'term'),
+    index: numberDetail(details, 'index'),
     ms,
   };
 }
 
 /** Names the help of the word that was typed, or of all words. */
 function usageHint(line: string): string {
-  const word = resolveCommandName(lex(line).nameToken?.text ?? '');
-  return word === undefined ? 'Run `help` to list the commands.' : `Run \`help ${word}\` for usage.`;
+  const name = resolveCommandName(lex(line).nameToken?.text ?? '');
+  return name === undefined ? 'Run `help` to list the commands.' : `Run \`help ${name}\` for usage.`;
 }
 
 const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
 /** Sections whose words use no stored data: they need not wait until a new cluster has started for the first time. */
-const WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
+const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
 
 /** What `help` answers. */
-function explained(word: string | undefined): object {
+function helpResult(word: string | undefined): object {
   const name = word === undefined ? undefined : resolveCommandName(word);
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
 }
 
 /** Why the command may not run here, or null. */
-function refusal(command: ParsedCommand, context: Context): ConcordError | null {
+function checkAllowed(command: ParsedCommand, context: CommandContext): ConcordError | null {
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
     return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);
@@ -100,8 +104,8 @@ function refusal(command: ParsedCommand, context: Context): ConcordError | null 
 }
 
 /** The reply to a line with this answer, which came `elapsed_ms` after the start. */
-export function succeeded(line: string, answer: Answer, elapsed_ms: number | null): Reply {
-  const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = answer;
+export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: number | null): Reply {
+  const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = outcome;
   const reply: Reply = {
     command: line,
     ok: true,
@@ -111,7 +115,7 @@ export function succeeded(line: string, answer: Answer, elapsed_ms: number | nul
     group: group ?? null,
     term: term ?? null,
     index: index ?? null,
-    ms: ms === undefined ? elapsed_ms : rounded(ms),
+    ms: ms === undefined ? elapsed_ms : roundToMicroseconds(ms),
   };
   return {
     ...reply,
@@ -123,16 +127,16 @@ export function succeeded(line: string, answer: Answer, elapsed_ms: number | nul
 }
 
 /** To the microsecond. */
-function rounded(ms: number): number {
+function roundToMicroseconds(ms: number): number {
   return Math.round(ms * 1000) / 1000;
 }
 
-function textOrNull(details: ErrorDetails, name: string): string | null {
+function stringDetail(details: ErrorDetails, name: string): string | null {
   const value = details[name];
   return typeof value === 'string' ? value : null;
 }
 
-function numberOrNull(details: ErrorDetails, name: string): number | null {
+function numberDetail(details: ErrorDetails, name: string): number | null {
   const value = details[name];
   return typeof value === 'number' ? value : null;
 }

@@ -1,7 +1,7 @@
 /** The files that the leader of `c` tells of: those that were put last, and which nodes have them. Pure. */
 import { ownValue } from '../../protocol/records.js';
 import { compareNames } from '../names.js';
-import { tellerOf } from './locks.js';
+import { findReportingLeader } from './locks.js';
 import { isLive } from './selectors.js';
 import type { ScreenState } from './state.js';
 
@@ -12,21 +12,21 @@ export interface FileRow {
   /** Nodes that have all of it. */
   readonly on: readonly string[];
   /** Nodes that do not have it yet: those that are there, and those that are away. */
-  readonly coming: readonly string[];
-  readonly away: readonly string[];
+  readonly pending: readonly string[];
+  readonly offline: readonly string[];
 }
 
 /** Those that some node lacks first, then the newest. */
-export function filesOf(state: ScreenState): FileRow[] {
-  const isThere = (id: string) => {
+export function selectFiles(state: ScreenState): FileRow[] {
+  const isOnline = (id: string) => {
     const node = ownValue(state.nodes, id);
     return node !== undefined && isLive(state, node);
   };
-  return (tellerOf(state, 'files')?.told.files ?? [])
+  return (findReportingLeader(state, 'files')?.told.files ?? [])
     .map(({ path, size, on, missing }) => {
       const lacking = [...missing].sort(compareNames);
-      const away = lacking.filter((id) => !isThere(id));
-      return { path, size, on: [...on].sort(compareNames), coming: lacking.filter(isThere), away };
+      const offline = lacking.filter((id) => !isOnline(id));
+      return { path, size, on: [...on].sort(compareNames), pending: lacking.filter(isOnline), offline };
     })
-    .sort((a, b) => Number(b.away.length + b.coming.length > 0) - Number(a.away.length + a.coming.length > 0));
+    .sort((a, b) => Number(b.offline.length + b.pending.length > 0) - Number(a.offline.length + a.pending.length > 0));
 }

@@ -3,7 +3,7 @@ import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import type { HistoryFile } from './context.js';
-import { WrappedSecrets } from './wrapped-secrets.js';
+import { WrappedSecretDetector } from './wrapped-secrets.js';
 
 /** Lines that are kept. The file is cut back to so many when it holds twice as many. */
 export const HISTORY_LINES_MAX = 1000;
@@ -12,16 +12,16 @@ const LINE_LENGTH_MAX = 65_536;
 /** The history in `file`; with null, of this session only. A history that cannot be read or written is no reason to fail. */
 export function openHistory(file: string | null): HistoryFile {
   if (file === null) return { load: async () => [], add: () => {} };
-  const wrapped = new WrappedSecrets();
-  let count = 0;
-  let last = Promise.resolve();
+  const wrappedSecrets = new WrappedSecretDetector();
+  let lineCount = 0;
+  let lastAppend = Promise.resolve();
 
   const load = async (): Promise<readonly string[]> => {
     try {
       const lines = (await readFile(file, 'utf8')).split('\n').filter((line) => line !== '');
       const kept = lines.filter((line) => !hasSecret(line));
       // Earlier releases stored secrets: the next line that is added rewrites the file without them.
-      count = kept.length < lines.length ? 2 * HISTORY_LINES_MAX : lines.length;
+      lineCount = kept.length < lines.length ? 2 * HISTORY_LINES_MAX : lines.length;
       return kept.slice(-HISTORY_LINES_MAX);
     } catch {
       return [];
@@ -32,25 +32,25 @@ export function openHistory(file: string | null): HistoryFile {
     try {
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
       await appendPrivate(file, `${line}\n`);
-      if (++count < 2 * HISTORY_LINES_MAX) return;
+      if (++lineCount < 2 * HISTORY_LINES_MAX) return;
       // Another terminal may have added lines meanwhile: what is kept is what the file holds now.
       const kept = await load();
       await rm(`${file}.draft`, { force: true });
       await writeFile(`${file}.draft`, `${kept.join('\n')}\n`, { mode: 0o600, flag: 'wx' });
       await rename(`${file}.draft`, file);
-      count = kept.length;
+      lineCount = kept.length;
     } catch {
-      count = 0;
+      lineCount = 0;
     }
   };
 
   return {
     load,
     add(line) {
-      if (wrapped.add(line) || hasSecret(line)) return;
+      if (wrappedSecrets.add(line) || hasSecret(line)) return;
       if (line === '' || line.includes('\n') || line.length > LINE_LENGTH_MAX) return;
       // One after another, so that the file has them in the order they were typed.
-      last = last.then(() => append(line));
+      lastAppend = lastAppend.then(() => append(line));
     },
   };
 }

@@ -3,54 +3,71 @@ import type { GroupState, ReplicaStop } from '../../protocol/node-state.js';
 import { formatList } from '../names.js';
 
 /** Something that is not as it should be. */
-export interface Problem {
-  readonly what: string;
+export interface HealthProblem {
+  readonly description: string;
   /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
   readonly cause?: string;
   /** What to do about it. */
-  readonly mend: string;
+  readonly remedy: string;
   /** Something stands still because of it. */
-  readonly stops?: true;
+  readonly isOutage?: true;
 }
 
 /** The replicas of one Raft group that have reported their state. */
-export type Replicas = readonly { readonly id: string; readonly state: GroupState }[];
+export type ReportedReplicas = readonly { readonly id: string; readonly state: GroupState }[];
 
-const REPORT = 'report the bug with node.log';
+const REPORT_ADVICE = 'report the bug with node.log';
 
-export function integrityProblems(group: string, replicas: Replicas): Problem[] {
-  return [...stopProblems(group, replicas), ...differenceProblems(group, replicas)];
+export function integrityProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
+  return [...stopProblems(group, replicas), ...divergenceProblems(group, replicas)];
 }
 
 /** True if the group serves nothing, because all its replicas are stopped. */
-export function isStopped(replicas: Replicas): boolean {
+export function isGroupStopped(replicas: ReportedReplicas): boolean {
   return replicas.length > 0 && replicas.every(({ state }) => state.stopped !== undefined);
 }
 
-function stopProblems(group: string, replicas: Replicas): Problem[] {
+function stopProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
   const byReason = new Map<string, { readonly stop: ReplicaStop; readonly nodes: string[] }>();
   for (const { id, state } of replicas) {
     if (state.stopped === undefined) continue;
-    const reason = reasonOf(state.stopped);
+    const reason = describeStopReason(state.stopped);
     byReason.set(reason, { stop: state.stopped, nodes: [...(byReason.get(reason)?.nodes ?? []), id] });
   }
-  return [...byReason].map(([reason, { stop, nodes }]): Problem => {
-    const what = `${group} is stopped on ${formatList(nodes)}: ${reason}`;
-    const hasSource = replicas.some(({ state }) => state.stopped === undefined);
-    if (hasSource)
-      return { what: `${what}; a rebuild is pending`, mend: `wait for the automatic rebuild, and ${REPORT}` };
+  return [...byReason].map(([reason, { stop, nodes }]): HealthProblem => {
+    const description = `${group} is stopped on ${formatList(nodes)}: ${reason}`;
+    const hasHealthyReplica = replicas.some(({ state }) => state.stopped === undefined);
+    if (hasHealthyReplica)
+      return {
+        description: `${description}; a rebuild is pending`,
+        remedy: `wait for the automatic rebuild, and ${REPORT_ADVICE}`,
+      };
     if (stop.cause !== 'entry')
-      return { what, mend: `keep the data directories, ${REPORT}, and run a release that fixes it`, stops: true };
+      return {
+        description,
+        remedy: `keep the data directories, ${REPORT_ADVICE}, and run a release that fixes it`,
+        isOutage: true,
+      };
     // A replica that is down may have applied the entry. Then a rebuild loses nothing, but a forced skip would.
-    const absent = formatList((replicas[0]?.state.voters ?? []).filter((id) => replicas.every((one) => one.id !== id)));
+    const absent = formatList(
+      (replicas[0]?.state.voters ?? []).filter((id) => replicas.every((replica) => replica.id !== id)),
+    );
     if (absent !== '')
-      return { what: `${what}; start ${absent} first`, mend: `start ${absent}, and run \`health\` again`, stops: true };
+      return {
+        description: `${description}; start ${absent} first`,
+        remedy: `start ${absent}, and run \`health\` again`,
+        isOutage: true,
+      };
     const skip = `\`skip ${group} ${stop.index}\``;
-    return { what: `${what}; ${skip} resumes it`, mend: `run ${skip}, and ${REPORT}`, stops: true };
+    return {
+      description: `${description}; ${skip} resumes it`,
+      remedy: `run ${skip}, and ${REPORT_ADVICE}`,
+      isOutage: true,
+    };
   });
 }
 
-export function reasonOf({ cause, index, operation, error }: ReplicaStop): string {
+export function describeStopReason({ cause, index, operation, error }: ReplicaStop): string {
   switch (cause) {
     case 'entry':
       return `entry ${index} (${operation}) threw "${error}"`;
@@ -63,25 +80,25 @@ export function reasonOf({ cause, index, operation, error }: ReplicaStop): strin
   }
 }
 
-function differenceProblems(group: string, replicas: Replicas): Problem[] {
+function divergenceProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
   const [newest] = replicas.flatMap(({ state }) => state.differs ?? []).sort((a, b) => b.index - a.index);
   if (newest === undefined) return [];
   const { index, nodes, majority, tables } = newest;
-  const where = `at entry ${index}, in ${tables.join(', ')}`;
+  const location = `at entry ${index}, in ${tables.join(', ')}`;
   const [target] = majority;
   if (target === undefined) {
-    const what = `the replicas of ${group} on ${formatList(nodes)} differ ${where}, and no majority agrees`;
-    const mend = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${REPORT}`;
-    return [{ what, mend }];
+    const description = `the replicas of ${group} on ${formatList(nodes)} differ ${location}, and no majority agrees`;
+    const remedy = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${REPORT_ADVICE}`;
+    return [{ description, remedy }];
   }
-  const what = `the replica of ${group} on ${formatList(nodes)} differs from ${formatList(majority)} ${where}`;
+  const description = `the replica of ${group} on ${formatList(nodes)} differs from ${formatList(majority)} ${location}`;
   const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
-  if (leader === undefined) return [{ what, mend: `wait for the automatic rebuild, and ${REPORT}` }];
+  if (leader === undefined) return [{ description, remedy: `wait for the automatic rebuild, and ${REPORT_ADVICE}` }];
   const transfer = `\`transfer ${target} --group ${group}\``;
   return [
     {
-      what: `${what}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
-      mend: `run ${transfer}, and ${REPORT}`,
+      description: `${description}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
+      remedy: `run ${transfer}, and ${REPORT_ADVICE}`,
     },
   ];
 }

@@ -4,17 +4,17 @@
  */
 import type { LinkFailure } from '../../protocol/node-state.js';
 import { formatList, formatNames } from '../names.js';
-import type { Problem } from './integrity.js';
-import { absentFor, isUp, type Survey, type Surveyed } from './survey.js';
+import type { HealthProblem } from './integrity.js';
+import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 
-type Cause = LinkFailure['cause'];
+type LinkFailureCause = LinkFailure['cause'];
 
 /** A failure, and the node that reports it. */
-type Report = LinkFailure & { readonly by: string };
+type LinkFailureReport = LinkFailure & { readonly reporter: string };
 
 /** The causes that explain most come first: a node that rejects a connection is running. */
-const CAUSES: readonly Cause[] = [
+const CAUSES_BY_PRIORITY: readonly LinkFailureCause[] = [
   'certificate',
   'rejected',
   'wrong_cluster',
@@ -26,22 +26,22 @@ const CAUSES: readonly Cause[] = [
 ];
 
 /** The problem of a member that neither answers nor works. `hasQuorum`: every Raft group is known to have one. */
-export function absenceProblem(found: Survey, member: Surveyed, hasQuorum: boolean): Problem {
+export function absentMemberProblem(status: ClusterStatus, member: MemberStatus, hasQuorum: boolean): HealthProblem {
   const { id, condition, reason } = member;
-  const reports = reportsOn(found, id);
+  const reports = failureReportsFor(status, id);
   const [first] = reports;
-  const isInDoubt = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
-  const leaves = isLeaving(found, id) ? ', and is being removed' : '';
+  const mayBePartitioned = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
+  const removalNote = isLeaving(status, id) ? ', and is being removed' : '';
   return {
-    what: `${id} is ${condition}${isInDoubt ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${leaves}`,
-    mend: member.advice ?? absenceAdvice(member, first, hasQuorum),
+    description: `${id} is ${condition}${mayBePartitioned ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
+    remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
     ...(first && { cause: describeReports(reports) }),
   };
 }
 
-function absenceAdvice(
-  { id, condition, hasProcess }: Surveyed,
-  report: Report | undefined,
+function absentMemberAdvice(
+  { id, condition, hasProcess }: MemberStatus,
+  report: LinkFailureReport | undefined,
   hasQuorum: boolean,
 ): string {
   if (condition === 'paused') return `run \`resume ${id}\``;
@@ -58,15 +58,15 @@ function absenceAdvice(
 }
 
 /** The links that a member lacks to other members that are up. */
-export function linkProblems(found: Survey, { id, state }: Surveyed): Problem[] {
-  const absent = state === null ? [] : absentFor(id, state);
-  return found.members
+export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {
+  const absent = state === null ? [] : disconnectedPeers(id, state);
+  return status.members
     .filter((other) => isUp(other) && absent.includes(other.id))
     .map((other) => {
-      const report = reportsOn(found, other.id).find(({ by }) => by === id);
+      const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
       return {
-        what: `${id} has no connection to ${other.id}`,
-        mend: linkAdvice(other.id, report),
+        description: `${id} has no connection to ${other.id}`,
+        remedy: linkAdvice(other.id, report),
         ...(report && { cause: describeReports([report]) }),
       };
     });
@@ -89,12 +89,12 @@ function linkAdvice(id: string, report: LinkFailure | undefined): string {
 }
 
 /** The advice for Raft groups that have no quorum or no leader. */
-export function quorumAdvice(found: Survey): string {
-  const absent = found.members.filter((member) => !isUp(member));
-  const safe = 'no acknowledged data is lost';
-  if (absent.length === 0) return `restore the connections between the nodes, and check their disks: ${safe}`;
-  const restore = `restore contact with ${formatList(absent.map(({ id }) => id))}: ${safe}`;
-  const causes = absent.map(({ id }) => reportsOn(found, id)[0]?.cause);
+export function quorumAdvice(status: ClusterStatus): string {
+  const absent = status.members.filter((member) => !isUp(member));
+  const safetyNote = 'no acknowledged data is lost';
+  if (absent.length === 0) return `restore the connections between the nodes, and check their disks: ${safetyNote}`;
+  const restore = `restore contact with ${formatList(absent.map(({ id }) => id))}: ${safetyNote}`;
+  const causes = absent.map(({ id }) => failureReportsFor(status, id)[0]?.cause);
   if (causes.every((cause) => cause === 'certificate')) return restore;
   const areStopped = absent.every(({ hasProcess }, i) => hasProcess === false || causes[i] === 'refused');
   const partition = areStopped
@@ -103,38 +103,38 @@ export function quorumAdvice(found: Survey): string {
   return `${restore}.${partition} Only if their data is permanently lost, rebuild the cluster from the survivors with \`concord-node recover\``;
 }
 
-function reportsOn({ members }: Survey, id: string): Report[] {
+function failureReportsFor({ members }: ClusterStatus, id: string): LinkFailureReport[] {
   return members
-    .flatMap(({ id: by, state }) => {
+    .flatMap(({ id: reporter, state }) => {
       const failure = state?.members.find((member) => member.id === id)?.unreachable;
-      return failure === undefined ? [] : [{ ...failure, by }];
+      return failure === undefined ? [] : [{ ...failure, reporter }];
     })
-    .sort((a, b) => CAUSES.indexOf(a.cause) - CAUSES.indexOf(b.cause));
+    .sort((a, b) => CAUSES_BY_PRIORITY.indexOf(a.cause) - CAUSES_BY_PRIORITY.indexOf(b.cause));
 }
 
 /** One clause for each cause. */
-function describeReports(reports: readonly Report[]): string {
+function describeReports(reports: readonly LinkFailureReport[]): string {
   return reports
     .filter((report, i) => report.cause !== reports[i - 1]?.cause)
     .map(({ cause, address, message }) => {
-      const nodes = formatList(reports.filter((other) => other.cause === cause).map(({ by }) => by));
+      const nodes = formatList(reports.filter((other) => other.cause === cause).map(({ reporter }) => reporter));
       return `${nodes} cannot connect to ${address} (${cause === 'dns' ? 'DNS' : cause.replace('_', ' ')}: ${message})`;
     })
     .join('; ');
 }
 
 /** The Raft groups that no node reported, but that can be on members that work and that this client cannot reach. */
-export function uncheckedGroups(found: Survey): string[] {
-  if (!found.members.some(({ isVouchedFor }) => isVouchedFor)) return [];
-  return groupRows(found, found.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
+export function uncheckedGroups(status: ClusterStatus): string[] {
+  if (!status.members.some(({ isUpViaPeers }) => isUpViaPeers)) return [];
+  return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
 }
 
 /** Unchecked Raft groups are a problem only while a member is down. Otherwise they get a note. */
-export function uncheckedProblems(found: Survey): Problem[] {
-  const groups = uncheckedGroups(found);
-  if (groups.length === 0 || found.members.every(isUp)) return [];
-  const unreachable = formatList(found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id));
-  return [{ what: describeUnchecked(groups), mend: `check again when this client can reach ${unreachable}` }];
+export function uncheckedProblems(status: ClusterStatus): HealthProblem[] {
+  const groups = uncheckedGroups(status);
+  if (groups.length === 0 || status.members.every(isUp)) return [];
+  const unreachable = formatList(status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id));
+  return [{ description: describeUnchecked(groups), remedy: `check again when this client can reach ${unreachable}` }];
 }
 
 function describeUnchecked(groups: readonly string[]): string {
@@ -142,10 +142,10 @@ function describeUnchecked(groups: readonly string[]): string {
 }
 
 /** Notes on members that work although this client cannot reach them. */
-export function reachabilityNotes(found: Survey): string[] {
-  const groups = found.members.every(isUp) ? uncheckedGroups(found) : [];
-  const notes = found.members
-    .filter(({ isVouchedFor }) => isVouchedFor)
+export function reachabilityNotes(status: ClusterStatus): string[] {
+  const groups = status.members.every(isUp) ? uncheckedGroups(status) : [];
+  const notes = status.members
+    .filter(({ isUpViaPeers }) => isUpViaPeers)
     .map(({ id, address }) => `${id} is up, but this client cannot reach it at ${address}: its state was not checked`);
   return groups.length === 0 ? notes : [...notes, describeUnchecked(groups)];
 }

@@ -5,16 +5,16 @@ import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_SERVICE, lockModeName } from '../../protocol/services/locks.js';
 
 /** What `lock.list` tells of a lock. */
-export type LockRow = ResultOf<'lock.list'>[number];
-type EdgeRow = ResultOf<'lock.waits'>[number];
+export type LockListRow = ResultOf<'lock.list'>[number];
+type WaitEdgeRow = ResultOf<'lock.waits'>[number];
 
 /** A lock with its holders and waiters. */
-export type Found = ReturnType<typeof decodeLock>;
+export type LockDetails = ReturnType<typeof decodeLock>;
 
-const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 /** What all pages of a listing tell, and the receipt of the last. */
-export interface Told<T> {
+export interface PagedResult<T> {
   readonly receipt: Receipt;
   readonly value: T;
 }
@@ -25,28 +25,35 @@ export async function listLocks(
   glob: string,
   session: number,
   options: CallOptions,
-): Promise<Told<LockRow[]>> {
-  return allPages(await cluster.read('lock.list', [glob, session, ROWS_MAX], options), (rows: LockRow[]) => {
-    const [after = ''] = rows.at(-1) ?? [];
-    return cluster.read('lock.list', [glob, session, ROWS_MAX, after], options);
-  });
+): Promise<PagedResult<LockListRow[]>> {
+  return collectPages(
+    await cluster.read('lock.list', [glob, session, PAGE_ROWS_MAX], options),
+    (rows: LockListRow[]) => {
+      const [after = ''] = rows.at(-1) ?? [];
+      return cluster.read('lock.list', [glob, session, PAGE_ROWS_MAX, after], options);
+    },
+  );
 }
 
 /** Who waits for whom. */
-export async function listWaits(cluster: Cluster, options: CallOptions): Promise<Told<EdgeRow[]>> {
-  return allPages(await cluster.read('lock.waits', [ROWS_MAX], options), (rows: EdgeRow[]) =>
-    cluster.read('lock.waits', [ROWS_MAX, rows.length], options),
+export async function listWaits(cluster: Cluster, options: CallOptions): Promise<PagedResult<WaitEdgeRow[]>> {
+  return collectPages(await cluster.read('lock.waits', [PAGE_ROWS_MAX], options), (rows: WaitEdgeRow[]) =>
+    cluster.read('lock.waits', [PAGE_ROWS_MAX, rows.length], options),
   );
 }
 
 /** One lock with all that hold it and wait for it, or null when nobody does. */
-export async function findLock(cluster: Cluster, lock: string, options: CallOptions): Promise<Told<Found | null>> {
+export async function findLock(
+  cluster: Cluster,
+  lock: string,
+  options: CallOptions,
+): Promise<PagedResult<LockDetails | null>> {
   let receipt = await cluster.read('lock.find', [lock], options);
   if (receipt.value === null) return { receipt, value: null };
-  const found = decodeLock(receipt);
-  const { holders, queue } = found;
-  for (let page = found; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
-    const next = await nextPage(cluster.read('lock.find', [lock, holders.length, queue.length], options));
+  const details = decodeLock(receipt);
+  const { holders, queue } = details;
+  for (let page = details; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
+    const next = await tryNextPage(cluster.read('lock.find', [lock, holders.length, queue.length], options));
     if (next?.value == null) break;
     page = decodeLock(next);
     if (page.holders.length + page.queue.length === 0) break;
@@ -54,29 +61,29 @@ export async function findLock(cluster: Cluster, lock: string, options: CallOpti
     holders.push(...page.holders);
     queue.push(...page.queue);
   }
-  return { receipt, value: found };
+  return { receipt, value: details };
 }
 
 /** The counts are totals, of which one page can have only a part. Modes are numbers. */
 function decodeLock({ value }: Receipt) {
-  const [lock, token, holding, waiting, holderCount, waiterCount, delay_ms] = value as NonNullable<
+  const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
     ResultOf<'lock.find'>
   >;
-  const holders = holding.map(([session, client, owner, mode, count, age, left, note]) => {
+  const holders = holderRows.map(([session, client, owner, mode, count, age, left, note]) => {
     return { session, client, owner, mode, count, age, left: left || null, note: note || null };
   });
-  const queue = waiting.map(([session, client, owner, mode, age, left, conversion]) => {
+  const queue = waiterRows.map(([session, client, owner, mode, age, left, conversion]) => {
     return { session, client, owner, mode, age, left, conversion };
   });
   return { lock, token, holders, queue, holderCount, waiterCount, delay_ms };
 }
 
 /** The rows of a first answer and of those behind it: a full one has something behind it. */
-async function allPages<R>(first: Receipt, further: (rows: R[]) => Promise<Receipt>): Promise<Told<R[]>> {
+async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise<Receipt>): Promise<PagedResult<R[]>> {
   let receipt = first;
   const rows = [...(first.value as R[])];
-  for (let length = rows.length; length === ROWS_MAX; ) {
-    const next = await nextPage(further(rows));
+  for (let length = rows.length; length === PAGE_ROWS_MAX; ) {
+    const next = await tryNextPage(fetchNext(rows));
     if (next === null) break;
     receipt = next;
     length = (next.value as R[]).length;
@@ -86,9 +93,9 @@ async function allPages<R>(first: Receipt, further: (rows: R[]) => Promise<Recei
 }
 
 /** The answer that follows, or null where a node of an earlier version refuses to go on: what it told first is all it tells. */
-async function nextPage(asked: Promise<Receipt>): Promise<Receipt | null> {
+async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
   try {
-    return await asked;
+    return await request;
   } catch (error) {
     if (error instanceof ConcordError && error.code === 'INVALID') return null;
     throw error;
@@ -96,33 +103,36 @@ async function nextPage(asked: Promise<Receipt>): Promise<Receipt | null> {
 }
 
 /** The mode of that number; null for 0, nothing held. */
-export function modeOf(number: number): LockMode | null {
+export function decodeLockMode(number: number): LockMode | null {
   return lockModeName(number) ?? null;
 }
 
 /** Runs what may be refused for a lock. @throws ConcordError with the modes in its details as letters: of holders, and of a circle */
-export async function spelled<T>(run: () => Promise<T>): Promise<T> {
+export async function withModeNames<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run();
   } catch (error) {
     if (!(error instanceof ConcordError)) throw error;
     const { code, message, definite, details } = error;
-    const told = Object.entries(details).map(([name, fact]) => [name, LISTS.has(name) ? listed(fact) : fact]);
-    throw new ConcordError(code, message, { definite, details: Object.fromEntries(told) });
+    const named = Object.entries(details).map(([name, detail]) => [
+      name,
+      LIST_DETAILS.has(name) ? nameModes(detail) : detail,
+    ]);
+    throw new ConcordError(code, message, { definite, details: Object.fromEntries(named) });
   }
 }
 
-const LISTS: ReadonlySet<string> = new Set(['holders', 'cycle']);
-const MODES: ReadonlySet<string> = new Set(['mode', 'holds']);
+const LIST_DETAILS: ReadonlySet<string> = new Set(['holders', 'cycle']);
+const MODE_FIELDS: ReadonlySet<string> = new Set(['mode', 'holds']);
 
-function listed(fact: unknown): unknown {
-  if (!Array.isArray(fact)) return fact;
-  return fact.map((row: unknown) => {
+function nameModes(detail: unknown): unknown {
+  if (!Array.isArray(detail)) return detail;
+  return detail.map((row: unknown) => {
     if (!(row instanceof Object)) return row;
-    const spelt = Object.entries(row).map(([name, value]) => [
+    const entries = Object.entries(row).map(([name, value]) => [
       name,
-      MODES.has(name) && typeof value === 'number' ? modeOf(value) : value,
+      MODE_FIELDS.has(name) && typeof value === 'number' ? decodeLockMode(value) : value,
     ]);
-    return Object.fromEntries(spelt);
+    return Object.fromEntries(entries);
   });
 }

@@ -3,12 +3,12 @@
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { LockClient, LockState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { groupOf } from './groups.js';
+import { selectGroup } from './groups.js';
 import { isLive } from './selectors.js';
 import type { NodeView, ScreenState } from './state.js';
 
 /** The next leader of a group may take so long to tell what is in it, ms. */
-const TOLD_MS = 2000;
+const FIRST_REPORT_MS = 2000;
 
 /** A lock as the screen shows it. */
 export interface LockRow {
@@ -23,35 +23,45 @@ export interface LockRow {
   readonly queue: readonly string[];
   readonly waiting: number;
   /** This terminal holds it or waits for it. */
-  readonly own: boolean;
+  readonly isOwn: boolean;
 }
 
 /** What this terminal is called among others. */
-export const YOU = 'you';
+export const OWN_CLIENT_LABEL = 'you';
 
 /** Those that somebody waits for first, then those of this terminal, then the newest. */
-export function locksOf(state: ScreenState): LockRow[] {
-  const { told, locksTold } = tellerOf(state) ?? {};
-  const name = ({ session, client }: LockClient) =>
-    session === state.session.id ? YOU : client || `session ${session}`;
+export function selectLocks(state: ScreenState): LockRow[] {
+  const { told, locksTold } = findReportingLeader(state) ?? {};
+  const clientLabel = ({ session, client }: LockClient) =>
+    session === state.session.id ? OWN_CLIENT_LABEL : client || `session ${session}`;
   return (told?.locks ?? [])
     .map((lock) => {
-      const [holders, queue] = [lock.holders.map(name), lock.queue.map(name)];
+      const [holders, queue] = [lock.holders.map(clientLabel), lock.queue.map(clientLabel)];
       const age = lock.since_ms + Math.max(0, state.now - (locksTold ?? state.now));
-      return { ...lock, holders, queue, age, own: holders.includes(YOU) || queue.includes(YOU) };
+      return {
+        ...lock,
+        holders,
+        queue,
+        age,
+        isOwn: holders.includes(OWN_CLIENT_LABEL) || queue.includes(OWN_CLIENT_LABEL),
+      };
     })
-    .sort((a, b) => b.waiting - a.waiting || Number(b.own) - Number(a.own) || a.age - b.age);
+    .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.age - b.age);
 }
 
 /** The leader of `c`, who tells of locks and files. What one told that is gone stands until the next one has spoken. */
-export function tellerOf(state: ScreenState, what: 'locks' | 'files' = 'locks'): NodeView | undefined {
-  const leader = ownValue(state.nodes, groupOf(state, COORDINATION_GROUP)?.leader ?? '');
-  if (leader?.told[what]?.length) return leader;
-  const isHeard = Object.values(state.nodes).some((node) => isLive(state, node));
-  const gone = Object.values(state.nodes).find(({ id, told }) => {
+export function findReportingLeader(state: ScreenState, topic: 'locks' | 'files' = 'locks'): NodeView | undefined {
+  const leader = ownValue(state.nodes, selectGroup(state, COORDINATION_GROUP)?.leader ?? '');
+  if (leader?.told[topic]?.length) return leader;
+  const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
+  const formerLeader = Object.values(state.nodes).find(({ id, told }) => {
     const outage = ownValue(state.outages, id);
-    const isAway = outage !== undefined && outage.back === null && outage.led.includes(COORDINATION_GROUP);
-    return isAway && told[what]?.length && (leader === undefined ? isHeard : state.now - outage.at < TOLD_MS);
+    const isDownLeader = outage !== undefined && outage.back === null && outage.led.includes(COORDINATION_GROUP);
+    return (
+      isDownLeader &&
+      told[topic]?.length &&
+      (leader === undefined ? hasLiveNode : state.now - outage.at < FIRST_REPORT_MS)
+    );
   });
-  return gone ?? leader;
+  return formerLeader ?? leader;
 }

@@ -11,14 +11,14 @@ import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { readSecretFile } from './secret-file.js';
 
 /** Where what is shown stands. */
-export type Login =
+export type LoginSource =
   /** The variable CONCORD_SECRET, if it is set. */
   | { readonly by: 'variable' }
   | { readonly by: 'secret'; readonly file: string }
   | ({ readonly by: 'node' } & CertificatePaths);
 
 /** What new secrets of the same cluster have in common with the one that is shown. */
-export type Common = Pick<Secret, 'tls_name' | 'authorityId'>;
+export type SecretTemplate = Pick<Secret, 'tls_name' | 'authorityId'>;
 
 let warn = (_message: string) => {};
 
@@ -28,23 +28,32 @@ export function onLoginWarning(listener: (message: string) => void): void {
 }
 
 /** The world in which that is shown, and what secrets of that cluster say; null: nobody asks. @throws ConcordError BAD_CONFIG */
-export function loggedIn(login: Login): { readonly env: Env; readonly common: Common | null } {
+export function createLoginEnv(login: LoginSource): {
+  readonly env: Env;
+  readonly secretTemplate: SecretTemplate | null;
+} {
   const env = realEnv();
-  const within = (network: Network, common: Common) => ({ env: { ...env, network }, common });
+  const withNetwork = (network: Network, secretTemplate: SecretTemplate) => ({
+    env: { ...env, network },
+    secretTemplate,
+  });
   if (login.by === 'node') {
-    const credentials = ownCredentials(login);
-    return within(ownNetwork(login, credentials), { tls_name: credentials.name, authorityId: credentials.rootId });
+    const credentials = readNodeCredentials(login);
+    return withNetwork(createNodeNetwork(login, credentials), {
+      tls_name: credentials.name,
+      authorityId: credentials.rootId,
+    });
   }
-  const variable = process.env['CONCORD_SECRET'] ?? '';
-  if (login.by === 'variable' && variable === '') return { env, common: null };
-  const store = openStore(login.by === 'variable' ? null : login.file, variable);
-  return within(new SecretNetwork(store), store.current[0]);
+  const envSecret = process.env['CONCORD_SECRET'] ?? '';
+  if (login.by === 'variable' && envSecret === '') return { env, secretTemplate: null };
+  const store = openSecretStore(login.by === 'variable' ? null : login.file, envSecret);
+  return withNetwork(new SecretNetwork(store), store.current[0]);
 }
 
 /** A file is read again for each connection, so that a new secret needs no restart. @throws ConcordError BAD_CONFIG */
-function openStore(file: string | null, variable: string): SecretStore {
+function openSecretStore(file: string | null, envSecret: string): SecretStore {
   try {
-    if (file === null) return SecretStore.from(variable, { origin: 'CONCORD_SECRET' });
+    if (file === null) return SecretStore.from(envSecret, { origin: 'CONCORD_SECRET' });
     return SecretStore.from(() => readSecretFile(file), {
       origin: `the secret file ${file}`,
       warn: (text) => warn(text),
@@ -55,22 +64,22 @@ function openStore(file: string | null, variable: string): SecretStore {
 }
 
 /** Shows the certificate of the node as it is at each connection: it may be renewed meanwhile, by this very terminal. */
-function ownNetwork(paths: CertificatePaths, credentials: Credentials): Network {
+function createNodeNetwork(paths: CertificatePaths, credentials: Credentials): Network {
   const network = new TlsNetwork(credentials);
   return {
-    connect(...asked) {
+    connect(...args) {
       try {
-        network.setCredentials(ownCredentials(paths));
+        network.setCredentials(readNodeCredentials(paths));
       } catch {
         // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not throw.
       }
-      return network.connect(...asked);
+      return network.connect(...args);
     },
-    listen: (...asked) => network.listen(...asked),
+    listen: (...args) => network.listen(...args),
   };
 }
 
-function ownCredentials(paths: CertificatePaths): Credentials {
+function readNodeCredentials(paths: CertificatePaths): Credentials {
   try {
     return readCredentials(paths);
   } catch (error) {

@@ -21,41 +21,41 @@ export type OutputAction =
 export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
   switch (change.do) {
     case 'queued':
-      return added(state, { form: 'queued', id: change.id, line: change.line, asked: false });
+      return addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false });
     case 'note':
-      return added(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
+      return addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
     case 'asked':
-      return mapped(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
+      return updateEntry(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
     case 'started':
-      return mapped(state, change.id, (entry) =>
+      return updateEntry(state, change.id, (entry) =>
         entry.form === 'queued'
           ? { form: 'running', id: entry.id, line: entry.line, since: at, givenUp: false, progress: '' }
           : entry,
       );
     case 'given-up':
-      return mapped(state, change.id, (entry) => (entry.form === 'running' ? { ...entry, givenUp: true } : entry));
+      return updateEntry(state, change.id, (entry) => (entry.form === 'running' ? { ...entry, givenUp: true } : entry));
     case 'progress':
-      return mapped(state, change.id, (entry) =>
+      return updateEntry(state, change.id, (entry) =>
         entry.form === 'running' ? { ...entry, progress: change.text } : entry,
       );
     case 'replied':
-      return replied(state, change.id, change.reply);
+      return applyReply(state, change.id, change.reply);
     case 'taken-back':
       return { ...state, output: state.output.filter(({ id }) => id !== change.id) };
     case 'dropped':
-      return dropped(state, change.ids);
+      return dropLines(state, change.ids);
   }
 }
 
 /** Lines that were not run are told one by one up to this many: the last answer has to stay in sight. */
-const DROPPED_MAX = 3;
+const DROPPED_LISTED_MAX = 3;
 
-function dropped(state: ScreenState, ids: readonly number[]): ScreenState {
-  const shown = ids.length > DROPPED_MAX + 1 ? ids.slice(0, DROPPED_MAX) : ids;
+function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
+  const shown = ids.length > DROPPED_LISTED_MAX + 1 ? ids.slice(0, DROPPED_LISTED_MAX) : ids;
   const [first, ...others] = ids.slice(shown.length);
-  const unseen = new Set(others);
+  const hidden = new Set(others);
   const output = state.output
-    .filter(({ id }) => !unseen.has(id))
+    .filter(({ id }) => !hidden.has(id))
     .map((entry): OutputEntry => {
       const { id } = entry;
       if (id === first)
@@ -65,40 +65,40 @@ function dropped(state: ScreenState, ids: readonly number[]): ScreenState {
   return { ...state, output };
 }
 
-function added(state: ScreenState, entry: OutputEntry): ScreenState {
-  const output = newest([...state.output, entry]);
+function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
+  const output = trimToEntryLimit([...state.output, entry]);
   return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
 }
 
 /** As many entries as are kept, besides the lines that have no answer yet: it would find no place. */
-function newest(output: readonly OutputEntry[]): readonly OutputEntry[] {
-  const isOpen = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
-  const first = output.findIndex(isOpen);
-  const settled = output.length - output.filter(isOpen).length;
+function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
+  const isPending = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
+  const first = output.findIndex(isPending);
+  const settled = output.length - output.filter(isPending).length;
   const excess = Math.max(0, settled - SCREEN_LIMITS.output_entries_max);
   return output.slice(first === -1 ? excess : Math.min(excess, first));
 }
 
-function replied(state: ScreenState, id: number, reply: Reply): ScreenState {
-  const weight = weigh(reply.result);
-  const next = mapped(state, id, (entry) =>
+function applyReply(state: ScreenState, id: number, reply: Reply): ScreenState {
+  const weight = estimateBytes(reply.result);
+  const next = updateEntry(state, id, (entry) =>
     'line' in entry ? { form: 'done', id: entry.id, line: entry.line, reply, weight } : entry,
   );
-  return { ...next, output: lightened(newest(next.output)) };
+  return { ...next, output: trimToByteLimit(trimToEntryLimit(next.output)) };
 }
 
 /** The newest entries whose results together are not too heavy. */
-function lightened(output: readonly OutputEntry[]): readonly OutputEntry[] {
-  let weight = 0;
-  const heavy = output.findLastIndex((entry) => {
-    weight += entry.form === 'done' ? entry.weight : 0;
-    return weight > SCREEN_LIMITS.output_bytes_max;
+function trimToByteLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
+  let bytes = 0;
+  const overflowIndex = output.findLastIndex((entry) => {
+    bytes += entry.form === 'done' ? entry.weight : 0;
+    return bytes > SCREEN_LIMITS.output_bytes_max;
   });
   const last = output.findLastIndex((entry) => entry.form === 'done');
-  return heavy === -1 ? output : output.slice(Math.min(heavy + 1, last));
+  return overflowIndex === -1 ? output : output.slice(Math.min(overflowIndex + 1, last));
 }
 
-function mapped(state: ScreenState, id: number, change: (entry: OutputEntry) => OutputEntry): ScreenState {
+function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry) => OutputEntry): ScreenState {
   return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
 }
 
@@ -106,15 +106,15 @@ function mapped(state: ScreenState, id: number, change: (entry: OutputEntry) => 
 const ITEM_BYTES = 16;
 
 /** The weight of a value that holds no cycles, bytes: two for a letter, one for a byte, sixteen for each item. */
-export function weigh(value: unknown): number {
-  let weight = 0;
-  const waiting: unknown[] = [value];
-  while (waiting.length > 0) {
-    const next = waiting.pop();
-    weight += ITEM_BYTES;
-    if (typeof next === 'string') weight += 2 * next.length;
-    else if (next instanceof Uint8Array) weight += next.length;
-    else if (typeof next === 'object' && next !== null) for (const each of Object.values(next)) waiting.push(each);
+export function estimateBytes(value: unknown): number {
+  let bytes = 0;
+  const stack: unknown[] = [value];
+  while (stack.length > 0) {
+    const next = stack.pop();
+    bytes += ITEM_BYTES;
+    if (typeof next === 'string') bytes += 2 * next.length;
+    else if (next instanceof Uint8Array) bytes += next.length;
+    else if (typeof next === 'object' && next !== null) for (const child of Object.values(next)) stack.push(child);
   }
-  return weight;
+  return bytes;
 }

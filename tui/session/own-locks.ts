@@ -3,7 +3,7 @@ import type { Cluster, Lock, LockContext, LockNews } from '../../protocol/client
 
 /** The one owner of a terminal. Its holds last from command to command, up to the end of its session. */
 export class OwnLocks {
-  readonly #listeners = new Set<(news: LockNews) => void>();
+  readonly #listeners = new Set<(event: LockNews) => void>();
   #context: LockContext | undefined;
 
   /** The owner, on `cluster`: always the same one. */
@@ -11,20 +11,20 @@ export class OwnLocks {
     if (this.#context === undefined) {
       this.#context = cluster.lockContext();
       const { owner } = this.#context;
-      cluster.onLockNews((news) => {
-        if (news.owner === owner) for (const listener of this.#listeners) listener(news);
+      cluster.onLockNews((event) => {
+        if (event.owner === owner) for (const listener of this.#listeners) listener(event);
       });
     }
     return this.#context;
   }
 
   /** The newest hold of the lock `name`, or undefined. */
-  hold(name: string): Lock | undefined {
+  latestHold(name: string): Lock | undefined {
     return this.#held.findLast((lock) => lock.name === name);
   }
 
   /** How many times the lock `name` is held. */
-  times(name: string): number {
+  holdCount(name: string): number {
     return this.#held.filter((lock) => lock.name === name).length;
   }
 
@@ -34,7 +34,7 @@ export class OwnLocks {
   }
 
   /** Calls back with news of its locks. Returns the way to stop. */
-  onNews(listener: (news: LockNews) => void): () => void {
+  onEvent(listener: (event: LockNews) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -45,7 +45,7 @@ export class OwnLocks {
 }
 
 /** News of a lock for people, one line. */
-export function newsText({ kind, lock, token, ms }: LockNews): string {
+export function describeLockEvent({ kind, lock, token, ms }: LockNews): string {
   switch (kind) {
     case 'held_too_long':
       return `lost the lock ${lock}: its --hold time expired (token ${token})`;

@@ -1,74 +1,80 @@
 /** Everything that is not as it should be, as a survey found it: what `health` and `status` say. */
 import { formatNames } from '../names.js';
 import { formatDuration } from '../spelling.js';
-import { faultWords, repairText } from './faults.js';
-import type { Problem } from './integrity.js';
+import { describeFaults, describeRepair } from './faults.js';
+import type { HealthProblem } from './integrity.js';
 import { integrityProblems } from './integrity.js';
-import { absenceProblem, linkProblems, quorumAdvice, uncheckedGroups, uncheckedProblems } from './link-problems.js';
-import { type Fragile, riskOf } from './risk.js';
-import { standingOf } from './standing.js';
-import { isUp, replicasIn, type Survey, type Surveyed } from './survey.js';
+import {
+  absentMemberProblem,
+  linkProblems,
+  quorumAdvice,
+  uncheckedGroups,
+  uncheckedProblems,
+} from './link-problems.js';
+import { describeRisk, type FragileGroup } from './risk.js';
+import { computeQuorumHealth } from './standing.js';
+import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './survey.js';
 import { type GroupRow, groupRows } from './survey-rows.js';
 
 /** All problems in words. */
-export function problemsOf(found: Survey): string[] {
-  return mendableOf(found).map(({ what }) => what);
+export function describeProblems(status: ClusterStatus): string[] {
+  return findProblems(status).map(({ description }) => description);
 }
 
 /** The worst last: what is down, out of touch, broken on order, full, led by nobody, about to stop. */
-export function mendableOf(found: Survey): Problem[] {
-  const up = new Set(found.members.filter(isUp).map(({ id }) => id));
-  const rows = groupRows(found, found.groups);
-  const stray = new Map(found.members.map((member) => [member.id, straysOf(member, rows)]));
-  const ofGroups = groupProblems(found, up, stray);
-  const unchecked = uncheckedProblems(found);
-  const hasQuorum = unchecked.length === 0 && !ofGroups.some(({ stops }) => stops);
+export function findProblems(status: ClusterStatus): HealthProblem[] {
+  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
+  const rows = groupRows(status, status.groups);
+  const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
+  const groupIssues = groupProblems(status, up, lostLeader);
+  const unchecked = uncheckedProblems(status);
+  const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
   return [
-    ...found.members.flatMap((member) =>
+    ...status.members.flatMap((member) =>
       isUp(member)
-        ? nodeProblems(found, member, rows, stray.get(member.id) ?? [])
-        : absenceProblem(found, member, hasQuorum),
+        ? nodeProblems(status, member, rows, lostLeader.get(member.id) ?? [])
+        : absentMemberProblem(status, member, hasQuorum),
     ),
-    ...clockProblems(found),
-    ...certificateProblems(found),
-    ...found.groups.flatMap((group) => integrityProblems(group, replicasIn(found, group))),
+    ...clockProblems(status),
+    ...certificateProblems(status),
+    ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
     ...unchecked,
-    ...ofGroups,
+    ...groupIssues,
   ];
 }
 
 /** Clocks that are wrong: as a node says that knows of a majority, or else the first one. */
-function clockProblems({ members }: Survey): Problem[] {
-  const told = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
-  const one = told.find(({ agreed }) => agreed) ?? told[0];
-  return Object.entries(one?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
-    const way = `${formatDuration(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
-    const what = one?.agreed
-      ? `the clock of ${id} is ${way}: synchronize it`
-      : `the clocks of ${id} and ${one?.id} are ${formatDuration(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
-    return { what, mend: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
+function clockProblems({ members }: ClusterStatus): HealthProblem[] {
+  const reports = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
+  const reference = reports.find(({ agreed }) => agreed) ?? reports[0];
+  return Object.entries(reference?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
+    const skew = `${formatDuration(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
+    const description = reference?.agreed
+      ? `the clock of ${id} is ${skew}: synchronize it`
+      : `the clocks of ${id} and ${reference?.id} are ${formatDuration(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
+    return { description, remedy: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
   });
 }
 
 /** Certificates that end within a week, or have ended: then no connection to that node comes up any more. */
-function certificateProblems({ members }: Survey): Problem[] {
+function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
   return members.flatMap(({ id, state }) => {
-    const ends = state?.certificate_ends;
-    if (typeof ends !== 'number') return [];
-    const what = `the certificate of ${id} expires on ${new Date(ends).toISOString().slice(0, 10)}: renew it`;
-    return [{ what, mend: RENEW }];
+    const expiresAt = state?.certificate_ends;
+    if (typeof expiresAt !== 'number') return [];
+    const description = `the certificate of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
+    return [{ description, remedy: RENEW_ADVICE }];
   });
 }
 
 /** What is to be done about a certificate that ends. */
-export const RENEW =
+export const RENEW_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
 /**
  * The groups in which a voter follows no leader although there is one: it may be cut off. A replica that is being
  * added or dropped has no vote, and normally spends some time without a leader.
  */
-function straysOf({ id, state }: Surveyed, rows: readonly GroupRow[]): string[] {
+function groupsWithLostLeader({ id, state }: MemberStatus, rows: readonly GroupRow[]): string[] {
   return rows
     .filter(
       ({ group, leader, replicas }) => leader !== null && replicas.includes(id) && state?.groups[group]?.leader === '',
@@ -76,27 +82,35 @@ function straysOf({ id, state }: Surveyed, rows: readonly GroupRow[]): string[] 
     .map(({ group }) => group);
 }
 
-function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[], stray: readonly string[]): Problem[] {
+function nodeProblems(
+  status: ClusterStatus,
+  member: MemberStatus,
+  rows: readonly GroupRow[],
+  lostLeader: readonly string[],
+): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
   const { repair, groups, space } = state;
   // A snapshot is the normal way to fill a new replica, which has no vote yet.
-  const behind = rows
+  const installing = rows
     .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
     .map(({ group }) => group);
-  const problems = linkProblems(found, member);
-  const add = (what: string, mend: string) => problems.push({ what, mend });
+  const problems = linkProblems(status, member);
+  const add = (description: string, remedy: string) => problems.push({ description, remedy });
   // A repair explains why the node has no leader.
   if (repair !== null)
     add(
-      repairText(id, repair),
+      describeRepair(id, repair),
       `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
     );
-  else if (stray.length > 0)
-    add(`${id} has no contact with the leader of ${formatNames(stray)}`, `check that the other nodes can reach ${id}`);
-  if (behind.length > 0)
+  else if (lostLeader.length > 0)
     add(
-      `${id} is far behind and is receiving a snapshot of ${formatNames(behind)}`,
+      `${id} has no contact with the leader of ${formatNames(lostLeader)}`,
+      `check that the other nodes can reach ${id}`,
+    );
+  if (installing.length > 0)
+    add(
+      `${id} is far behind and is receiving a snapshot of ${formatNames(installing)}`,
       `no action needed: ${id} catches up automatically`,
     );
   if (space !== 'ok')
@@ -104,46 +118,50 @@ function nodeProblems(found: Survey, member: Surveyed, rows: readonly GroupRow[]
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
       'free or add disk space, but do not delete anything inside the data directory',
     );
-  for (const fault of faultWords(state.faults ?? []))
+  for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');
   return problems;
 }
 
 function groupProblems(
-  found: Survey,
+  status: ClusterStatus,
   up: ReadonlySet<string>,
-  stray: ReadonlyMap<string, readonly string[]>,
-): Problem[] {
-  const stateOf = new Map(found.members.map(({ id, state }) => [id, state]));
+  lostLeader: ReadonlyMap<string, readonly string[]>,
+): HealthProblem[] {
+  const stateByNode = new Map(status.members.map(({ id, state }) => [id, state]));
   /** What is wrong, and with which groups. */
-  const wrong = new Map<string, string[]>();
-  const note = (what: string, group: string) => wrong.set(what, [...(wrong.get(what) ?? []), group]);
-  const fragile: Fragile[] = [];
-  const unchecked = uncheckedGroups(found);
-  for (const { group, replicas, leader } of groupRows(found, found.groups)) {
+  const groupsByProblem = new Map<string, string[]>();
+  const addProblem = (description: string, group: string) =>
+    groupsByProblem.set(description, [...(groupsByProblem.get(description) ?? []), group]);
+  const fragile: FragileGroup[] = [];
+  const unchecked = uncheckedGroups(status);
+  for (const { group, replicas, leader } of groupRows(status, status.groups)) {
     const voters = replicas.map((id) => ({
       id,
-      alive: up.has(id) && stray.get(id)?.includes(group) !== true,
-      repairing: stateOf.get(id)?.groups[group]?.repairing === true,
+      alive: up.has(id) && lostLeader.get(id)?.includes(group) !== true,
+      repairing: stateByNode.get(id)?.groups[group]?.repairing === true,
     }));
-    const { level, alive, majority, critical, repairing } = standingOf(voters, leader ?? '');
-    const vote = repairing.length > 0 ? ' and can vote' : '';
+    const { level, alive, majority, critical, repairing } = computeQuorumHealth(voters, leader ?? '');
+    const voteNote = repairing.length > 0 ? ' and can vote' : '';
     if (unchecked.includes(group)) continue;
-    if (voters.length === 0) note('no reachable node has a replica', group);
+    if (voters.length === 0) addProblem('no reachable node has a replica', group);
     else if (level === 'lost')
-      note(`no majority: ${alive} of ${voters.length} voters are reachable${vote}, a quorum needs ${majority}`, group);
-    else if (leader === null) note('no leader', group);
+      addProblem(
+        `no majority: ${alive} of ${voters.length} voters are reachable${voteNote}, a quorum needs ${majority}`,
+        group,
+      );
+    else if (leader === null) addProblem('no leader', group);
     if (level === 'edge' && alive < voters.length) fragile.push({ id: group, critical });
   }
-  const risk = riskOf(fragile, [...up], found.groups.length);
+  const risk = describeRisk(fragile, [...up], status.groups.length);
   return [
-    ...[...wrong].map(([what, groups]) => ({
-      what: `${formatNames(groups)}: ${what}`,
-      mend: quorumAdvice(found),
-      stops: true as const,
+    ...[...groupsByProblem].map(([description, groups]) => ({
+      description: `${formatNames(groups)}: ${description}`,
+      remedy: quorumAdvice(status),
+      isOutage: true as const,
     })),
     ...(risk === ''
       ? []
-      : [{ what: risk, mend: 'restore the missing nodes before you stop or restart any other node' }]),
+      : [{ description: risk, remedy: 'restore the missing nodes before you stop or restart any other node' }]),
   ];
 }

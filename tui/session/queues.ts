@@ -3,13 +3,13 @@
 import { routeQueue } from '../../protocol/groups.js';
 import type { QueueState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
-import { groupOf } from './groups.js';
-import { isLive, nodesInOrder, shardsOf } from './selectors.js';
-import { event, type NewEvent, type QueueSample, type ScreenState } from './state.js';
-import { SAMPLE_MS } from './work.js';
+import { selectGroup } from './groups.js';
+import { isLive, shardCount, sortedNodes } from './selectors.js';
+import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './state.js';
+import { SAMPLE_INTERVAL_MS } from './work.js';
 
 /** A queue that nobody tells of is remembered for so long, ms: another node may lead its shard soon. */
-const KEPT_MS = 10_000;
+const SAMPLE_RETENTION_MS = 10_000;
 
 /** A queue as the screen shows it. */
 export interface QueueRow extends QueueState {
@@ -19,19 +19,19 @@ export interface QueueRow extends QueueState {
 }
 
 /** Where most happens first, then the fullest. */
-export function queuesOf(state: ScreenState): QueueRow[] {
-  return told(state)
+export function selectQueues(state: ScreenState): QueueRow[] {
+  return reportedQueues(state)
     .map((queue) => {
-      const { in: came = 0, out = 0 } = ownValue(state.queues, queue.name) ?? {};
-      return { ...queue, in: came, out };
+      const { in: inRate = 0, out = 0 } = ownValue(state.queues, queue.name) ?? {};
+      return { ...queue, in: inRate, out };
     })
-    .sort((a, b) => b.in + b.out - a.in - a.out || heldBy(b) - heldBy(a) || (a.name < b.name ? -1 : 1));
+    .sort((a, b) => b.in + b.out - a.in - a.out || messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1));
 }
 
 /** What the leaders of the shards told last. What was told of a shard without a leader stands: nobody can change it. */
-function told(state: ScreenState): QueueState[] {
+function reportedQueues(state: ScreenState): QueueState[] {
   const queues = new Map<string, QueueState>();
-  for (const node of nodesInOrder(state)) {
+  for (const node of sortedNodes(state)) {
     if (!isLive(state, node)) continue;
     for (const queue of node.told.queues ?? []) {
       // Just after another node came to lead a shard both may tell.
@@ -45,44 +45,52 @@ function told(state: ScreenState): QueueState[] {
 
 /** True also while a leader is known only by those who follow it: it has told nothing yet. */
 function isLeaderless(state: ScreenState, queue: string): boolean {
-  const shard = groupOf(state, routeQueue(queue, shardsOf(state)).group);
-  const isHeard = Object.values(state.nodes).some((node) => isLive(state, node));
-  return isHeard && (shard === undefined || shard.leader === '' || shard.since === null);
+  const shard = selectGroup(state, routeQueue(queue, shardCount(state)).group);
+  const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
+  return hasLiveNode && (shard === undefined || shard.leader === '' || shard.since === null);
 }
 
-function heldBy({ ready, delayed, taken, dead }: QueueState): number {
+function messageCount({ ready, delayed, taken, dead }: QueueState): number {
   return ready + delayed + taken + dead;
 }
 
 /** The next samples, for rates and for what has changed. */
-export function sampled(state: ScreenState, at: number): Readonly<Record<string, QueueSample>> {
-  const queues = told(state);
+export function sampleQueues(state: ScreenState, at: number): Readonly<Record<string, QueueSample>> {
+  const queues = reportedQueues(state);
   if (queues.length === 0 && Object.keys(state.queues).length === 0) return state.queues;
-  const next = new Map(Object.entries(state.queues).filter(([, sample]) => at - sample.at < KEPT_MS));
+  const next = new Map(Object.entries(state.queues).filter(([, sample]) => at - sample.at < SAMPLE_RETENTION_MS));
   for (const queue of queues) {
     const { name, came, left } = queue;
     const before = ownValue(state.queues, name);
     const seconds = before === undefined ? 0 : (at - before.at) / 1000;
-    if (before !== undefined && seconds * 1000 < SAMPLE_MS) continue;
-    const rate = (now: number, then: number | undefined) =>
-      then === undefined ? 0 : Math.max(0, (now - then) / seconds);
-    next.set(name, { at, last: queue, in: rate(came, before?.last.came), out: rate(left, before?.last.left) });
+    if (before !== undefined && seconds * 1000 < SAMPLE_INTERVAL_MS) continue;
+    const ratePerSecond = (current: number, previous: number | undefined) =>
+      previous === undefined ? 0 : Math.max(0, (current - previous) / seconds);
+    next.set(name, {
+      at,
+      last: queue,
+      in: ratePerSecond(came, before?.last.came),
+      out: ratePerSecond(left, before?.last.left),
+    });
   }
   return Object.fromEntries(next);
 }
 
 /** Names that can be typed as they are. */
-const PLAIN = /^[\w:][\w:.{}-]*$/;
+const UNQUOTED_NAME = /^[\w:][\w:.{}-]*$/;
 
 /** Messages that no worker will get any more, and what to type to see them. */
-export function deaths(before: ScreenState, after: ScreenState): NewEvent[] {
+export function deadLetterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.queues === after.queues) return [];
   return Object.entries(after.queues).flatMap(([name, { last }]) => {
-    const more = last.dead - (ownValue(before.queues, name)?.last.dead ?? 0);
-    if (more <= 0) return [];
-    const what = more === 1 ? '1 new dead letter' : `${more} new dead letters`;
+    const added = last.dead - (ownValue(before.queues, name)?.last.dead ?? 0);
+    if (added <= 0) return [];
+    const description = added === 1 ? '1 new dead letter' : `${added} new dead letters`;
     return [
-      event('warn', `queue ${name} has ${what}. To inspect: dead ${PLAIN.test(name) ? name : JSON.stringify(name)}`),
+      createEvent(
+        'warn',
+        `queue ${name} has ${description}. To inspect: dead ${UNQUOTED_NAME.test(name) ? name : JSON.stringify(name)}`,
+      ),
     ];
   });
 }

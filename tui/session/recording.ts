@@ -5,153 +5,158 @@
 import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../protocol/secret-text.js';
 import { upgradeFaultText } from './faults.js';
-import { isTold, reduceScreen, type ScreenAction, type Told } from './reducer.js';
-import { emptyScreen, type OutputEntry, type ScreenState, toldOf } from './state.js';
-import type { Stamp } from './store.js';
-import { lineOf, type Timed, timedIn } from './told-line.js';
+import { isRecordedAction, type RecordedAction, reduceScreen, type ScreenAction } from './reducer.js';
+import { initialScreenState, type OutputEntry, pickRecordedState, type ScreenState } from './state.js';
+import type { ActionTime } from './store.js';
+import { decodeAction, encodeAction, type TimedAction } from './told-line.js';
 import { AUTO } from './view.js';
-import { WrappedSecrets } from './wrapped-secrets.js';
+import { WrappedSecretDetector } from './wrapped-secrets.js';
 
 /** What a screen remembers: so much time, and so many bytes where a lot is told. */
-const REMEMBERED = { ms_max: 600_000, bytes_max: 20 << 20 };
-const EVERYTHING = { ms_max: Number.POSITIVE_INFINITY, bytes_max: Number.POSITIVE_INFINITY };
+const DEFAULT_LIMITS = { ms_max: 600_000, bytes_max: 20 << 20 };
+const NO_LIMITS = { ms_max: Number.POSITIVE_INFINITY, bytes_max: Number.POSITIVE_INFINITY };
 /** Length of a chapter, ms: what has to be told again to find a moment. */
 const CHAPTER_MS = 5000;
 
 /** A part of a recording. */
-export interface Chapter {
+export interface RecordingChapter {
   readonly at: number;
   /** What stood in the output when it began. It is only named by numbers in the first line, because it mostly stands there for long. */
   readonly output: readonly OutputEntry[];
   /** What else the screen knew then, and what it was told from then on, a line each; null once that is packed. */
   lines: string[] | null;
   /** The same by gzip, from soon after its end on. */
-  packed: Buffer | null;
+  compressed: Buffer | null;
   /** What it takes in memory, about. */
   bytes: number;
 }
 
 /** What the first line of a chapter says. */
-interface Opening extends Stamp {
-  readonly known: Omit<ReturnType<typeof toldOf>, 'output'> & { readonly output: readonly number[] };
+interface ChapterSnapshot extends ActionTime {
+  readonly known: Omit<ReturnType<typeof pickRecordedState>, 'output'> & { readonly output: readonly number[] };
 }
 
 /** The screen just after it was told something. */
-interface Moment extends Stamp {
+interface ReplayFrame extends ActionTime {
   readonly state: ScreenState;
   /** It was told more than that time goes on. */
-  readonly isNews: boolean;
+  readonly isUpdate: boolean;
 }
 
 /** A recording, which may still go on. */
 export class Recording {
   /** The moment at which it opens for whoever gets it: where time stands. null for its end. */
-  opens: number | null = null;
+  opensAt: number | null = null;
   /** The group that nodes and log are shown of then. */
   focus = AUTO;
-  readonly wrappedSecrets = new WrappedSecrets();
-  readonly #limits: typeof REMEMBERED;
-  #chapters: Chapter[] = [];
-  #to = 0;
+  readonly wrappedSecrets = new WrappedSecretDetector();
+  readonly #limits: typeof DEFAULT_LIMITS;
+  #chapters: RecordingChapter[] = [];
+  #endTime = 0;
   /** The chapter that was looked into last, told again. */
-  #open: { readonly chapter: Chapter; readonly to: number; readonly moments: readonly Moment[] } | null = null;
-  #shown: ScreenState | null = null;
+  #replayed: {
+    readonly chapter: RecordingChapter;
+    readonly to: number;
+    readonly frames: readonly ReplayFrame[];
+  } | null = null;
+  #cachedState: ScreenState | null = null;
 
   /** `limits`: what goes beyond them is forgotten, the oldest first. */
-  constructor(limits = REMEMBERED) {
+  constructor(limits = DEFAULT_LIMITS) {
     this.#limits = limits;
   }
 
   /** Its chapters, oldest first. */
-  get chapters(): readonly Chapter[] {
+  get chapters(): readonly RecordingChapter[] {
     return this.#chapters;
   }
 
   /** The first moment that it has, and the last. */
-  get from(): number {
+  get startTime(): number {
     return this.#chapters[0]?.at ?? 0;
   }
-  get to(): number {
-    return this.#to;
+  get endTime(): number {
+    return this.#endTime;
   }
 
   /** Adds what a screen is told, and nothing else that happens to it. */
-  readonly hear = (before: ScreenState, action: ScreenAction, stamp: Stamp): void => {
-    if (isTold(action)) this.add(before, action, stamp);
+  readonly onAction = (before: ScreenState, action: ScreenAction, stamp: ActionTime): void => {
+    if (isRecordedAction(action)) this.add(before, action, stamp);
   };
 
   /** Adds what a screen is told; `before`: what it knew until then. */
-  add(before: ScreenState, told: Told, stamp: Stamp): void {
-    if (told.kind === 'output' && told.change.do === 'queued') this.wrappedSecrets.add(told.change.line);
+  add(before: ScreenState, action: RecordedAction, stamp: ActionTime): void {
+    if (action.kind === 'output' && action.change.do === 'queued') this.wrappedSecrets.add(action.change.line);
     let chapter = this.#chapters.at(-1);
     if (chapter?.lines == null || stamp.at - chapter.at >= CHAPTER_MS) {
-      if (chapter !== undefined) pack(chapter);
-      chapter = { at: stamp.at, output: before.output, lines: [], packed: null, bytes: 0 };
+      if (chapter !== undefined) compressChapter(chapter);
+      chapter = { at: stamp.at, output: before.output, lines: [], compressed: null, bytes: 0 };
       this.#chapters.push(chapter);
-      this.#forget(stamp.at);
-      write(chapter, this.wrappedSecrets.redact(openingLine(before, stamp)));
+      this.#evictOldChapters(stamp.at);
+      appendLine(chapter, this.wrappedSecrets.redact(encodeSnapshot(before, stamp)));
     }
-    write(chapter, this.wrappedSecrets.redact(lineOf(told, stamp)));
-    this.#to = stamp.at;
+    appendLine(chapter, this.wrappedSecrets.redact(encodeAction(action, stamp)));
+    this.#endTime = stamp.at;
   }
 
   /** Adds a chapter that is over. */
-  append(chapter: Chapter): void {
+  appendChapter(chapter: RecordingChapter): void {
     const last = chapter.lines?.slice(1).at(-1);
     this.#chapters.push(chapter);
-    this.#to = last === undefined ? chapter.at : timedIn(last).at;
+    this.#endTime = last === undefined ? chapter.at : decodeAction(last).at;
   }
 
   /** All that the screen knew at a moment. */
   stateAt(at: number): ScreenState {
-    if (this.#shown?.now === at) return this.#shown;
-    const chapter = this.#chapters.findLast((each) => each.at <= at) ?? this.#chapters[0];
-    if (chapter === undefined) return emptyScreen('', false, at);
-    const moments = this.#momentsOf(chapter);
-    const last = moments.findLast((each) => each.at <= at) ?? (moments[0] as Moment);
-    const shown = { ...last.state, now: at, wall: last.wall + at - last.at };
-    this.#shown = shown;
-    return shown;
+    if (this.#cachedState?.now === at) return this.#cachedState;
+    const chapter = this.#chapters.findLast((item) => item.at <= at) ?? this.#chapters[0];
+    if (chapter === undefined) return initialScreenState('', false, at);
+    const frames = this.#replay(chapter);
+    const last = frames.findLast((item) => item.at <= at) ?? (frames[0] as ReplayFrame);
+    const state = { ...last.state, now: at, wall: last.wall + at - last.at };
+    this.#cachedState = state;
+    return state;
   }
 
   /** When the screen was told something last before a moment (-1), or next after it (1); the moment itself where there is nothing. */
-  beside(at: number, way: -1 | 1): number {
-    const nth = this.#chapters.findLastIndex((each) => each.at <= at);
-    const chapters = way === 1 ? this.#chapters.slice(Math.max(0, nth)) : this.#chapters.slice(0, nth + 1).reverse();
+  adjacentUpdateTime(at: number, direction: -1 | 1): number {
+    const index = this.#chapters.findLastIndex((item) => item.at <= at);
+    const chapters =
+      direction === 1 ? this.#chapters.slice(Math.max(0, index)) : this.#chapters.slice(0, index + 1).reverse();
     for (const chapter of chapters) {
-      const news = this.#momentsOf(chapter).filter(({ isNews }) => isNews);
-      const found = way === 1 ? news.find((each) => each.at > at) : news.findLast((each) => each.at < at);
+      const updates = this.#replay(chapter).filter(({ isUpdate }) => isUpdate);
+      const found = direction === 1 ? updates.find((item) => item.at > at) : updates.findLast((item) => item.at < at);
       if (found !== undefined) return found.at;
     }
     return at;
   }
 
   /** All that was told. */
-  *told(): Generator<Timed, void, undefined> {
-    for (const chapter of this.#chapters) for (const line of linesOf(chapter).slice(1)) yield timedIn(line);
+  *actions(): Generator<TimedAction, void, undefined> {
+    for (const chapter of this.#chapters) for (const line of readLines(chapter).slice(1)) yield decodeAction(line);
   }
 
   /** What the screen knew when the chapter began, and after each thing that it was told then. */
-  #momentsOf(chapter: Chapter): readonly Moment[] {
-    const to = chapter === this.#chapters.at(-1) ? this.#to : chapter.at;
-    if (this.#open?.chapter === chapter && this.#open.to === to) return this.#open.moments;
-    const [first = '', ...told] = linesOf(chapter);
-    let moment: Moment = opened(first, chapter.output);
-    const moments = [moment];
-    for (const line of told) {
-      const { told, at, wall } = timedIn(line);
-      moment = { at, wall, state: reduceScreen(moment.state, told, { at, wall }), isNews: told.kind !== 'tick' };
-      moments.push(moment);
+  #replay(chapter: RecordingChapter): readonly ReplayFrame[] {
+    const to = chapter === this.#chapters.at(-1) ? this.#endTime : chapter.at;
+    if (this.#replayed?.chapter === chapter && this.#replayed.to === to) return this.#replayed.frames;
+    const [first = '', ...actionLines] = readLines(chapter);
+    let frame: ReplayFrame = decodeSnapshot(first, chapter.output);
+    const frames = [frame];
+    for (const line of actionLines) {
+      const { action, at, wall } = decodeAction(line);
+      frame = { at, wall, state: reduceScreen(frame.state, action, { at, wall }), isUpdate: action.kind !== 'tick' };
+      frames.push(frame);
     }
-    this.#open = { chapter, to, moments };
-    return moments;
+    this.#replayed = { chapter, to, frames };
+    return frames;
   }
 
-  #forget(now: number): void {
+  #evictOldChapters(now: number): void {
     const { ms_max, bytes_max } = this.#limits;
     let bytes = this.#chapters.reduce((sum, chapter) => sum + chapter.bytes, 0);
     while (this.#chapters.length > 2) {
-      const [first, second] = this.#chapters as [Chapter, Chapter];
+      const [first, second] = this.#chapters as [RecordingChapter, RecordingChapter];
       if (now - second.at < ms_max && bytes <= bytes_max) return;
       bytes -= first.bytes;
       this.#chapters.shift();
@@ -160,38 +165,42 @@ export class Recording {
 }
 
 /** A recording of what was told, in the order of time. It forgets nothing. */
-export function recordingOf(title: string, all: Iterable<Timed>): Recording {
-  const recording = new Recording(EVERYTHING);
+export function buildRecording(title: string, actions: Iterable<TimedAction>): Recording {
+  const recording = new Recording(NO_LIMITS);
   let state: ScreenState | null = null;
-  for (const { told, at, wall } of all) {
-    state ??= emptyScreen(title, false, at);
-    recording.add(state, told, { at, wall });
-    state = reduceScreen(state, told, { at, wall });
+  for (const { action, at, wall } of actions) {
+    state ??= initialScreenState(title, false, at);
+    recording.add(state, action, { at, wall });
+    state = reduceScreen(state, action, { at, wall });
   }
   return recording;
 }
 
-function openingLine(state: ScreenState, { at, wall }: Stamp): string {
-  const opening: Opening = { at, wall, known: { ...toldOf(state), output: state.output.map(({ id }) => id) } };
-  return JSON.stringify(opening);
+function encodeSnapshot(state: ScreenState, { at, wall }: ActionTime): string {
+  const snapshot: ChapterSnapshot = {
+    at,
+    wall,
+    known: { ...pickRecordedState(state), output: state.output.map(({ id }) => id) },
+  };
+  return JSON.stringify(snapshot);
 }
 
-function opened(line: string, output: readonly OutputEntry[]): Moment {
-  const { at, wall, known } = JSON.parse(line) as Opening;
+function decodeSnapshot(line: string, output: readonly OutputEntry[]): ReplayFrame {
+  const { at, wall, known } = JSON.parse(line) as ChapterSnapshot;
   // What later versions of the screen know besides is as on one that knows nothing yet.
-  const state = { ...emptyScreen(known.title, false, known.now), ...known, output };
-  return { at, wall, state: { ...state, faults: upgradeFaultText(state.faults) }, isNews: false };
+  const state = { ...initialScreenState(known.title, false, known.now), ...known, output };
+  return { at, wall, state: { ...state, faults: upgradeFaultText(state.faults) }, isUpdate: false };
 }
 
-function write(chapter: Chapter, line: string): void {
+function appendLine(chapter: RecordingChapter, line: string): void {
   chapter.lines?.push(line);
   chapter.bytes += line.length;
 }
 
-function linesOf({ lines, packed }: Chapter): readonly string[] {
+function readLines({ lines, compressed }: RecordingChapter): readonly string[] {
   return (
     lines ??
-    gunzipSync(packed ?? '')
+    gunzipSync(compressed ?? '')
       .toString()
       .split('\n')
       .slice(0, -1)
@@ -199,22 +208,22 @@ function linesOf({ lines, packed }: Chapter): readonly string[] {
 }
 
 /** The text of lines as a file has it. Everything that is written passes through here, and loses its secrets. */
-export function textOf(lines: readonly string[]): string {
+export function toRedactedText(lines: readonly string[]): string {
   return lines.map((line) => `${redactSecretsInJson(line)}\n`).join('');
 }
 
 /** Packs a chapter that is over, beside all that goes on. */
-function pack(chapter: Chapter): void {
+function compressChapter(chapter: RecordingChapter): void {
   const { lines } = chapter;
   if (lines === null) return;
-  gzip(textOf(lines), { level: PACK_LEVEL }, (error, packed) => {
+  gzip(toRedactedText(lines), { level: GZIP_LEVEL }, (error, compressed) => {
     // Without memory for that it stays as it is.
     if (error !== null) return;
-    chapter.packed = packed;
-    chapter.bytes = packed.length;
+    chapter.compressed = compressed;
+    chapter.bytes = compressed.length;
     chapter.lines = null;
   });
 }
 
 /** Half as large again as the smallest, for a third of the time. */
-export const PACK_LEVEL = 3;
+export const GZIP_LEVEL = 3;

@@ -4,18 +4,18 @@ import type { Observation, SessionInfo } from '../../protocol/client/types.js';
 import { ownValue } from '../../protocol/records.js';
 import type { LocalNode } from '../cluster/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
-import { observed, processesChanged } from './cluster.js';
-import { eventsBetween, faultText, withEvent } from './events.js';
-import { groupsOf } from './groups.js';
-import { outagesAfter } from './outages.js';
+import { applyObservation, applyProcessList } from './cluster.js';
+import { appendEvent, deriveEvents, describeAllFaults } from './events.js';
+import { selectGroups } from './groups.js';
+import { updateOutages } from './outages.js';
 import { type OutputAction, reduceOutput } from './output.js';
-import { sampled } from './queues.js';
-import { type NewEvent, type OpenQuestion, type PanelName, SCREEN_LIMITS, type ScreenState } from './state.js';
-import type { Stamp } from './store.js';
-import { progressed, worked } from './work.js';
+import { sampleQueues } from './queues.js';
+import { type NewEvent, type PanelName, type PendingConfirmation, SCREEN_LIMITS, type ScreenState } from './state.js';
+import type { ActionTime } from './store.js';
+import { sampleCommitProgress, sampleRequestRates } from './work.js';
 
 /** What the screen is told: by the nodes, by their keeper, by commands and by time. A recording is made of this. */
-export type Told =
+export type RecordedAction =
   | { readonly kind: 'observation'; readonly news: Observation }
   | { readonly kind: 'processes'; readonly nodes: readonly LocalNode[] }
   /** What this terminal is in the cluster: its session, and the locks it holds. */
@@ -36,12 +36,12 @@ export type Told =
   | { readonly kind: 'event'; readonly event: NewEvent };
 
 /** What a person does with the screen itself: also while it shows what was. */
-export type Handled =
+export type UiAction =
   | { readonly kind: 'view'; readonly use: string; readonly focus: string }
   | { readonly kind: 'resize'; readonly columns: number; readonly rows: number }
   | { readonly kind: 'scroll'; readonly to: number }
   | { readonly kind: 'edit'; readonly command: EditorCommand }
-  | { readonly kind: 'question'; readonly question: OpenQuestion | null }
+  | { readonly kind: 'question'; readonly question: PendingConfirmation | null }
   | { readonly kind: 'help'; readonly open: boolean }
   /** Opens a panel in its large form, or with null none. */
   | { readonly kind: 'open'; readonly panel: PanelName | null }
@@ -51,9 +51,9 @@ export type Handled =
   | { readonly kind: 'earlier'; readonly rows: ScreenState['log'] };
 
 /** Everything that can happen to the screen. */
-export type ScreenAction = Told | Handled;
+export type ScreenAction = RecordedAction | UiAction;
 
-const HANDLED: ReadonlySet<string> = new Set<Handled['kind']>([
+const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
   'view',
   'resize',
   'scroll',
@@ -66,26 +66,26 @@ const HANDLED: ReadonlySet<string> = new Set<Handled['kind']>([
 ]);
 
 /** True for what belongs into a recording. */
-export function isTold(action: ScreenAction): action is Told {
-  return !HANDLED.has(action.kind);
+export function isRecordedAction(action: ScreenAction): action is RecordedAction {
+  return !UI_ACTION_KINDS.has(action.kind);
 }
 
 /** The state after an action. Whatever the screen is told also moves the moment that ages are counted to. */
-export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Stamp): ScreenState {
+export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
   // What is shown has to follow from what was told alone: so it can be told again.
-  if (!isTold(action)) return changed(state, action, stamp);
-  const known = { ...changed(state, action, stamp), now: stamp.at, wall: stamp.wall };
-  if (known.nodes === state.nodes && action.kind !== 'tick') return known;
-  if (action.kind === 'observation' && isRoutine(state, action.news)) return known;
-  const next = { ...known, outages: outagesAfter(state, known), leaders: leadersAfter(known) };
-  const events = eventsBetween(state, next);
+  if (!isRecordedAction(action)) return applyAction(state, action, stamp);
+  const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
+  if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
+  if (action.kind === 'observation' && isRoutine(state, action.news)) return applied;
+  const next = { ...applied, outages: updateOutages(state, applied), leaders: updateLeaders(applied) };
+  const events = deriveEvents(state, next);
   if (events.length === 0) return next;
-  const feed = events.reduce((all, event, nth) => withEvent(all, event, next.nextId + nth, stamp), next.feed);
+  const feed = events.reduce((log, event, index) => appendEvent(log, event, next.nextId + index, stamp), next.feed);
   return { ...next, feed, nextId: next.nextId + events.length };
 }
 
 /** What of a node's news goes on all the time, and changes nothing that is told of. */
-const ROUTINE: ReadonlySet<string> = new Set([
+const ROUTINE_FIELDS: ReadonlySet<string> = new Set([
   'groups',
   'served',
   'slowest',
@@ -96,38 +96,49 @@ const ROUTINE: ReadonlySet<string> = new Set([
   'sessions',
   'files',
 ]);
-const ROLE = ['role', 'term', 'leader', 'repairing', 'installing', 'installed', 'aim', 'stopped', 'differs'] as const;
+const ROLE_FIELDS = [
+  'role',
+  'term',
+  'leader',
+  'repairing',
+  'installing',
+  'installed',
+  'aim',
+  'stopped',
+  'differs',
+] as const;
 
 /** True for news of a busy cluster in which nothing happens: entries are committed, messages come and go. */
-function isRoutine({ nodes, outages }: ScreenState, news: Observation): boolean {
-  const known = ownValue(nodes, news.node);
-  if (news.kind !== 'status' || news.whole || known?.link !== 'up' || Object.keys(outages).length > 0) return false;
-  if (!Object.keys(news.state).every((key) => ROUTINE.has(key))) return false;
-  return Object.entries(news.state.groups ?? {}).every(([id, group]) => {
-    const old = known.groups[id];
-    return group !== null && old !== undefined && ROLE.every((key) => isSame(group[key], old[key]));
+function isRoutine({ nodes, outages }: ScreenState, observation: Observation): boolean {
+  const node = ownValue(nodes, observation.node);
+  if (observation.kind !== 'status' || observation.whole || node?.link !== 'up' || Object.keys(outages).length > 0)
+    return false;
+  if (!Object.keys(observation.state).every((key) => ROUTINE_FIELDS.has(key))) return false;
+  return Object.entries(observation.state.groups ?? {}).every(([id, group]) => {
+    const old = node.groups[id];
+    return group !== null && old !== undefined && ROLE_FIELDS.every((key) => isDeepEqual(group[key], old[key]));
   });
 }
 
 /** Of small values that were told twice. */
-function isSame(one: unknown, other: unknown): boolean {
-  return one === other || (typeof one === 'object' && JSON.stringify(one) === JSON.stringify(other));
+function isDeepEqual(a: unknown, b: unknown): boolean {
+  return a === b || (typeof a === 'object' && JSON.stringify(a) === JSON.stringify(b));
 }
 
 /** Who leads each group, or did so last. */
-function leadersAfter(state: ScreenState): ScreenState['leaders'] {
-  const changed = groupsOf(state).filter(({ id, leader }) => leader !== '' && state.leaders[id] !== leader);
-  return changed.length === 0
+function updateLeaders(state: ScreenState): ScreenState['leaders'] {
+  const changedGroups = selectGroups(state).filter(({ id, leader }) => leader !== '' && state.leaders[id] !== leader);
+  return changedGroups.length === 0
     ? state.leaders
-    : { ...state.leaders, ...Object.fromEntries(changed.map(({ id, leader }) => [id, leader])) };
+    : { ...state.leaders, ...Object.fromEntries(changedGroups.map(({ id, leader }) => [id, leader])) };
 }
 
-function changed(state: ScreenState, action: ScreenAction, stamp: Stamp): ScreenState {
+function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
   switch (action.kind) {
     case 'observation':
-      return { ...state, nodes: observed(state.nodes, action.news, stamp.at) };
+      return { ...state, nodes: applyObservation(state.nodes, action.news, stamp.at) };
     case 'processes':
-      return { ...state, nodes: processesChanged(state.nodes, action.nodes, stamp.at) };
+      return { ...state, nodes: applyProcessList(state.nodes, action.nodes, stamp.at) };
     case 'view':
       return {
         ...state,
@@ -139,10 +150,10 @@ function changed(state: ScreenState, action: ScreenAction, stamp: Stamp): Screen
     case 'tick':
       return {
         ...state,
-        queues: sampled(state, stamp.at),
-        work: worked(state, stamp.at),
-        progress: progressed(state, stamp.at),
-        faults: faultText(state),
+        queues: sampleQueues(state, stamp.at),
+        work: sampleRequestRates(state, stamp.at),
+        progress: sampleCommitProgress(state, stamp.at),
+        faults: describeAllFaults(state),
       };
     case 'resize':
       return { ...state, size: { columns: action.columns, rows: action.rows }, scroll: 0 };
@@ -166,7 +177,7 @@ function changed(state: ScreenState, action: ScreenAction, stamp: Stamp): Screen
       return { ...state, messages: [message, ...state.messages].slice(0, SCREEN_LIMITS.messages_max) };
     }
     case 'event':
-      return { ...state, feed: withEvent(state.feed, action.event, state.nextId, stamp), nextId: state.nextId + 1 };
+      return { ...state, feed: appendEvent(state.feed, action.event, state.nextId, stamp), nextId: state.nextId + 1 };
     case 'stand':
       return {
         ...state,

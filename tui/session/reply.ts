@@ -2,7 +2,7 @@
 import type { TraceReport } from '../../protocol/client/types.js';
 import type { ErrorCode } from '../../protocol/errors.js';
 import type { ParsedCommand } from '../grammar/words.js';
-import type { Unavailable } from './call.js';
+import type { UnavailableParts } from './call.js';
 
 /** Why a command failed. */
 export interface ReplyError {
@@ -33,7 +33,7 @@ export interface Reply {
   /** The command succeeded and found a problem. JSON does not have this key: the exit code says it. */
   readonly unwell?: true;
   /** Present if the result is partial. */
-  readonly unavailable?: Unavailable;
+  readonly unavailable?: UnavailableParts;
   /** Where its time went, when the command was traced. */
   readonly trace?: TraceReport;
   /** Remarks for people. In the shell they go to standard error. */

@@ -3,47 +3,56 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { compareNames, formatNames } from '../names.js';
 
 /** A group, and the voters of whom each alone would stop it by failing. */
-export interface Fragile {
+export interface FragileGroup {
   readonly id: string;
   readonly critical: readonly string[];
 }
 
 /** Nodes whose failure would stop the same. */
-interface Risk {
+interface FailureRisk {
   readonly nodes: string[];
   readonly groups: readonly string[];
 }
 
 /** So many groups are told by what they are for. */
-const PURPOSES_MAX = 4;
+const NAMED_GROUPS_MAX = 4;
 /** Losses counted besides the worst; of more only how many groups the next one stops. */
-const LOSSES_MAX = 3;
+const OTHER_RISKS_MAX = 3;
 
 /**
  * `one more failure stops all 33 groups`, where that holds whoever of `alive` fails; else whose failure stops what: `losing any of n1 n2 stops
  * queues (s0 s3)`, or with many groups `losing n1 stops 14 groups (s5 s10 and 12 more), n2 stops 12, n4 stops 7`. `total`: so many groups there are.
  * `brief`: in as few words as will do. '' when no failure stops anything.
  */
-export function riskOf(fragile: readonly Fragile[], alive: readonly string[], total: number, brief = false): string {
-  const risks = risksOf(fragile);
+export function describeRisk(
+  fragile: readonly FragileGroup[],
+  alive: readonly string[],
+  total: number,
+  brief = false,
+): string {
+  const risks = rankRisks(fragile);
   const [worst, ...others] = risks;
   if (worst === undefined) return '';
   if (others.length === 0 && alive.every((id) => worst.nodes.includes(id)))
-    return `one more failure stops ${nameGroups(worst.groups, total, brief)}`;
-  if (risks.reduce((sum, { groups }) => sum + groups.length, 0) <= PURPOSES_MAX)
+    return `one more failure stops ${describeGroups(worst.groups, total, brief)}`;
+  if (risks.reduce((sum, { groups }) => sum + groups.length, 0) <= NAMED_GROUPS_MAX)
     return risks
-      .map(({ nodes, groups }) => `losing ${anyOf(nodes)} stops ${nameGroups(groups, total, brief)}`)
+      .map(({ nodes, groups }) => `losing ${formatAnyOf(nodes)} stops ${describeGroups(groups, total, brief)}`)
       .join('; ');
-  const counted = others.slice(0, LOSSES_MAX).map(({ nodes, groups }) => `${anyOf(nodes)} stops ${groups.length}`);
-  const next = others[LOSSES_MAX];
+  const counted = others
+    .slice(0, OTHER_RISKS_MAX)
+    .map(({ nodes, groups }) => `${formatAnyOf(nodes)} stops ${groups.length}`);
+  const next = others[OTHER_RISKS_MAX];
   const rest = next === undefined ? [] : [`others stop up to ${next.groups.length}`];
   const names = brief ? '' : ` (${formatNames(worst.groups)})`;
-  return [`losing ${anyOf(worst.nodes)} stops ${worst.groups.length} groups${names}`, ...counted, ...rest].join(', ');
+  return [`losing ${formatAnyOf(worst.nodes)} stops ${worst.groups.length} groups${names}`, ...counted, ...rest].join(
+    ', ',
+  );
 }
 
 /** Groups of `total` that there are: `locks (c), queues (s0)`, `14 groups (c s5 and 12 more)`, `all 33 groups`. */
-export function nameGroups(ids: readonly string[], total: number, brief = false): string {
-  if (ids.length > PURPOSES_MAX) {
+export function describeGroups(ids: readonly string[], total: number, brief = false): string {
+  if (ids.length > NAMED_GROUPS_MAX) {
     if (ids.length === total) return `all ${total} groups`;
     return brief ? `${ids.length} groups` : `${ids.length} groups (${formatNames(ids)})`;
   }
@@ -54,19 +63,19 @@ export function nameGroups(ids: readonly string[], total: number, brief = false)
 }
 
 /** The worst first. */
-function risksOf(fragile: readonly Fragile[]): Risk[] {
-  const stopped = new Map<string, string[]>();
+function rankRisks(fragile: readonly FragileGroup[]): FailureRisk[] {
+  const groupsByNode = new Map<string, string[]>();
   for (const { id, critical } of fragile)
-    for (const node of critical) stopped.set(node, [...(stopped.get(node) ?? []), id]);
-  const risks = new Map<string, Risk>();
-  for (const [node, groups] of [...stopped].sort(([a], [b]) => compareNames(a, b))) {
-    const same = risks.get(groups.join());
-    if (same === undefined) risks.set(groups.join(), { nodes: [node], groups });
-    else same.nodes.push(node);
+    for (const node of critical) groupsByNode.set(node, [...(groupsByNode.get(node) ?? []), id]);
+  const risks = new Map<string, FailureRisk>();
+  for (const [node, groups] of [...groupsByNode].sort(([a], [b]) => compareNames(a, b))) {
+    const existing = risks.get(groups.join());
+    if (existing === undefined) risks.set(groups.join(), { nodes: [node], groups });
+    else existing.nodes.push(node);
   }
   return [...risks.values()].sort((a, b) => b.groups.length - a.groups.length);
 }
 
-function anyOf(nodes: readonly string[]): string {
+function formatAnyOf(nodes: readonly string[]): string {
   return nodes.length === 1 ? nodes.join() : `any of ${formatNames(nodes)}`;
 }

@@ -14,7 +14,7 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { compareNames } from '../names.js';
 
 /** How long a member that is down may delay a survey, ms. */
-const ANSWER_MS_MAX = 2000;
+const NODE_TIMEOUT_MS = 2000;
 
 export interface NodeCertificate extends NodeAuthorities {
   readonly id: string;
@@ -22,7 +22,7 @@ export interface NodeCertificate extends NodeAuthorities {
   readonly refusal: string | null;
 }
 
-export interface AuthoritySurvey extends SecretListing {
+export interface AuthorityStatus extends SecretListing {
   /** The nodes that have answered. */
   readonly nodes: readonly NodeCertificate[];
   /** The ID of the authority in use. During a change, that of the nodes that have not changed yet. */
@@ -31,27 +31,29 @@ export interface AuthoritySurvey extends SecretListing {
   readonly next: string | null;
 }
 
-export interface Roots {
+export interface TrustRoots {
   /** Of the certificate that nodes show now. */
-  readonly shown: Buffer;
+  readonly current: Buffer;
   /** Of the one that they show once a renewal is complete; else the same. */
   readonly next: Buffer;
 }
 
-export async function rootsOf(cluster: Cluster): Promise<Roots> {
-  const { current, next } = await surveyAuthorities(cluster);
-  return { shown: Buffer.from(current, 'hex'), next: Buffer.from(next ?? current, 'hex') };
+export async function fetchTrustRoots(cluster: Cluster): Promise<TrustRoots> {
+  const { current, next } = await fetchAuthorityStatus(cluster);
+  return { current: Buffer.from(current, 'hex'), next: Buffer.from(next ?? current, 'hex') };
 }
 
 /** @throws ConcordError if no node answers, or the user is no operator */
-export async function surveyAuthorities(cluster: Cluster, options?: CallOptions): Promise<AuthoritySurvey> {
+export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptions): Promise<AuthorityStatus> {
   const listing = await listSecrets(cluster, options);
   const ids = cluster.members.map(({ id }) => id).sort(compareNames);
-  const timeout_ms = Math.min(options?.timeout_ms ?? ANSWER_MS_MAX, ANSWER_MS_MAX);
-  const answers = await Promise.allSettled(ids.map((node) => askNode(cluster, { ...options, node, timeout_ms })));
-  const answered = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-  const first = answered[0] ?? (await askNode(cluster, options));
-  const nodes = answered.length > 0 ? answered : [first];
+  const timeout_ms = Math.min(options?.timeout_ms ?? NODE_TIMEOUT_MS, NODE_TIMEOUT_MS);
+  const results = await Promise.allSettled(
+    ids.map((node) => fetchNodeCertificate(cluster, { ...options, node, timeout_ms })),
+  );
+  const responses = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  const first = responses[0] ?? (await fetchNodeCertificate(cluster, options));
+  const nodes = responses.length > 0 ? responses : [first];
   for (const node of nodes) {
     const next = findNextAuthority(node, listing.users);
     if (next !== null) return { ...listing, nodes, current: node.root, next };
@@ -59,7 +61,7 @@ export async function surveyAuthorities(cluster: Cluster, options?: CallOptions)
   return { ...listing, nodes, current: first.root, next: null };
 }
 
-async function askNode(cluster: Cluster, options?: CallOptions): Promise<NodeCertificate> {
+async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificate> {
   try {
     const { value, node } = await cluster.admin('certificate', { status: true }, options);
     return { ...(value as Omit<NodeCertificate, 'id'>), id: node };
@@ -72,14 +74,16 @@ async function askNode(cluster: Cluster, options?: CallOptions): Promise<NodeCer
 }
 
 /** The users who need a secret for `authority`. Where authorities are not recorded, a second secret has to do. */
-export function unreadyUsers(authority: string, { users, recordsCas }: SecretListing): string[] {
+export function usersNeedingSecret(authority: string, { users, recordsCas }: SecretListing): string[] {
   return recordsCas
     ? findUsersWithoutSecret(authority, users)
     : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
 }
 
-export function trustedAuthorities({ nodes }: AuthoritySurvey): AuthorityInfo[] {
-  return [...new Map(nodes.flatMap(({ trusted }) => trusted.map((one) => [one.id, one] as const))).values()];
+export function trustedAuthorities({ nodes }: AuthorityStatus): AuthorityInfo[] {
+  return [
+    ...new Map(nodes.flatMap(({ trusted }) => trusted.map((authority) => [authority.id, authority] as const))).values(),
+  ];
 }
 
 const SHORT_ID_LENGTH = 8;
@@ -89,20 +93,20 @@ export function shortId(id: string): string {
 }
 
 /** As in `3fa4c1d2 (CN=Example Root)`. */
-export function describeAuthority(survey: AuthoritySurvey, id: string): string {
-  const subject = trustedAuthorities(survey).find((one) => one.id === id)?.subject;
+export function describeAuthority(status: AuthorityStatus, id: string): string {
+  const subject = trustedAuthorities(status).find((authority) => authority.id === id)?.subject;
   return subject === undefined ? shortId(id) : `${shortId(id)} (${subject})`;
 }
 
 /** Finds a trusted authority by the start of its ID, or by a part of its subject. @throws ConcordError INVALID */
-export function findAuthority(survey: AuthoritySurvey, wanted: string): string {
-  const all = trustedAuthorities(survey);
-  const exact = all.filter(({ id, subject }) => shortId(id) === wanted || id === wanted || subject === wanted);
-  const found = exact.length > 0 ? exact : all.filter(({ subject }) => subject.includes(wanted));
-  if (found[0] !== undefined && found.length === 1) return found[0].id;
-  const choices = joinNames((found.length > 0 ? found : all).map(({ id }) => describeAuthority(survey, id)));
+export function findAuthority(status: AuthorityStatus, query: string): string {
+  const all = trustedAuthorities(status);
+  const exact = all.filter(({ id, subject }) => shortId(id) === query || id === query || subject === query);
+  const matches = exact.length > 0 ? exact : all.filter(({ subject }) => subject.includes(query));
+  if (matches[0] !== undefined && matches.length === 1) return matches[0].id;
+  const choices = joinNames((matches.length > 0 ? matches : all).map(({ id }) => describeAuthority(status, id)));
   throw new ConcordError(
     'INVALID',
-    `--authority ${wanted} matches ${found.length} CAs in the \`ca\` file; choose one of ${choices}`,
+    `--authority ${query} matches ${matches.length} CAs in the \`ca\` file; choose one of ${choices}`,
   );
 }

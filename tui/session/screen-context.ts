@@ -5,12 +5,12 @@ import { addYesFlag, needsConfirmation } from '../grammar/confirm.js';
 import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../grammar/index.js';
 import { compareNames } from '../names.js';
 import type { HistoryFile, ScreenContext } from './context.js';
-import { execute } from './execute.js';
-import { newsText } from './own-locks.js';
+import { executeLine } from './execute.js';
+import { describeLockEvent } from './own-locks.js';
 import { Recording } from './recording.js';
-import { fileOf } from './recording-file.js';
-import type { Question } from './state.js';
-import type { Terminal } from './terminal.js';
+import { encodeRecording } from './recording-file.js';
+import type { Confirmation } from './state.js';
+import type { ClusterHandle } from './terminal.js';
 
 /** What the screen is besides its terminal. */
 export interface ScreenOptions {
@@ -21,13 +21,13 @@ export interface ScreenOptions {
 }
 
 /** The context of a screen on `terminal`. */
-export function screenContext(terminal: Terminal, options: ScreenOptions): ScreenContext {
-  const { context } = terminal;
-  const { keeper } = terminal;
+export function createLiveContext(handle: ClusterHandle, options: ScreenOptions): ScreenContext {
+  const { context } = handle;
+  const { supervisor } = handle;
   const recording = new Recording();
-  const recorded = () => {
+  const exportRecording = () => {
     recording.focus = context.view.focus;
-    return fileOf(recording);
+    return encodeRecording(recording);
   };
   return {
     title: options.title,
@@ -37,60 +37,61 @@ export function screenContext(terminal: Terminal, options: ScreenOptions): Scree
     options: { ascii: options.ascii, readonly: options.readonly },
     recording,
     observe(listener) {
-      return observeWhenOpen(terminal, listener);
+      return observeWhenConnected(handle, listener);
     },
-    ...(keeper === undefined
+    ...(supervisor === undefined
       ? {}
       : {
           watchProcesses(listener) {
-            listener(keeper.nodes);
-            return keeper.watch(listener);
+            listener(supervisor.nodes);
+            return supervisor.watch(listener);
           },
         }),
     names() {
-      const members = terminal.cluster?.members ?? keeper?.nodes ?? [];
+      const members = handle.cluster?.members ?? supervisor?.nodes ?? [];
       const nodes = members
         .map((member) => member.id)
         .filter((id) => id !== '')
         .sort(compareNames);
-      return { nodes, groups: terminal.cluster?.groups ?? [], heldLocks: context.locks.names };
+      return { nodes, groups: handle.cluster?.groups ?? [], heldLocks: context.locks.names };
     },
-    session: () => terminal.cluster?.session ?? { id: 0, state: 'none' },
+    session: () => handle.cluster?.session ?? { id: 0, state: 'none' },
     heldLocks: () => context.locks.names,
-    onNotice: (listener) => context.locks.onNews((news) => listener(newsText(news))),
-    confirm: (line) => questionAbout(tryParseCommand(line)),
-    leaves: (line) => tryParseCommand(line)?.word === 'exit',
-    execute: (line, signal, progress) => execute(line, { ...context, progress, meter: progress, recorded }, signal),
-    stops: () => terminal.stops,
-    leave: () => terminal.leave(),
+    onNotice: (listener) => context.locks.onEvent((event) => listener(describeLockEvent(event))),
+    confirmationFor: (line) => confirmationFor(tryParseCommand(line)),
+    isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
+    execute: (line, signal, onProgress) =>
+      executeLine(line, { ...context, onProgress, onMeter: onProgress, exportRecording }, signal),
+    nodesStoppedOnExit: () => handle.nodesStoppedOnExit,
+    close: () => handle.close(),
   };
 }
 
 /** Observes the cluster from the moment it is open. If it does not open, it is tried again whenever a local node changes. */
-function observeWhenOpen(terminal: Terminal, listener: (news: Observation) => void): () => void {
-  let stopped = false;
-  let stop = () => {};
-  const open = () => {
-    stop();
-    stop = () => {};
-    terminal.context.cluster().then(
+function observeWhenConnected(handle: ClusterHandle, listener: (event: Observation) => void): () => void {
+  let isStopped = false;
+  let unsubscribe = () => {};
+  const tryObserve = () => {
+    unsubscribe();
+    unsubscribe = () => {};
+    handle.context.cluster().then(
       (cluster) => {
-        if (!stopped) stop = cluster.observe(listener);
+        if (!isStopped) unsubscribe = cluster.observe(listener);
       },
       () => {
         // Commands say why there is no cluster.
-        if (!stopped) stop = terminal.keeper?.watch(open) ?? stop;
+        if (!isStopped) unsubscribe = handle.supervisor?.watch(tryObserve) ?? unsubscribe;
       },
     );
   };
-  open();
+  tryObserve();
   return () => {
-    stopped = true;
-    stop();
+    isStopped = true;
+    unsubscribe();
   };
 }
 
-function questionAbout(command: ParsedCommand | null): Question | null {
+function confirmationFor(command: ParsedCommand | null): Confirmation | null {
   if (command === null || !needsConfirmation(command)) return null;
   return { text: `${command.line.trim()}: this cannot be undone`, line: addYesFlag(command) };
 }

@@ -5,43 +5,46 @@ import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secret-text.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 
-const RETRY_MS = 10;
+const RETRY_DELAY_MS = 10;
 
 /** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
-const consumed = new Map<string, Buffer>();
+const consumedPipes = new Map<string, Buffer>();
 /** Paths that have been regular files. */
-const regular = new Set<string>();
+const regularFiles = new Set<string>();
 
 /** Returns at most one byte more than `SECRET_BYTES_MAX`. @throws ConcordError BAD_CONFIG */
 export function readSecretFile(path: string): Buffer {
   try {
-    return consumed.get(path) ?? read(path);
+    return consumedPipes.get(path) ?? readUncached(path);
   } catch (error) {
     const name = redactSecrets(path);
     const advice = name === path ? '' : '; give the path of a file, or put the secret itself in CONCORD_SECRET';
-    throw new ConcordError('BAD_CONFIG', `the secret file ${name} cannot be read: ${causeOf(error)}${advice}`);
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `the secret file ${name} cannot be read: ${describeReadError(error)}${advice}`,
+    );
   }
 }
 
-function causeOf(error: unknown): string {
+function describeReadError(error: unknown): string {
   return (error as NodeJS.ErrnoException).code === 'EISDIR' ? 'it is a directory' : describeSystemError(error);
 }
 
-function read(path: string): Buffer {
+function readUncached(path: string): Buffer {
   // Linux cannot open /dev/stdin if it is a socket, as it is under Node.js and systemd, or a pipe of another user.
-  const inherited = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(path === '/dev/stdin' ? '/dev/fd/0' : path)?.[1];
+  const inheritedFd = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(path === '/dev/stdin' ? '/dev/fd/0' : path)?.[1];
   // The first read waits for the writer of a FIFO. A read at a reconnect must not block the event loop.
-  const flags = constants.O_RDONLY | (regular.has(path) ? constants.O_NONBLOCK : 0);
-  const fd = inherited === undefined ? openSync(path, flags) : Number(inherited);
+  const flags = constants.O_RDONLY | (regularFiles.has(path) ? constants.O_NONBLOCK : 0);
+  const fd = inheritedFd === undefined ? openSync(path, flags) : Number(inheritedFd);
   try {
-    const isRegular = inherited === undefined && fstatSync(fd).isFile();
-    if (regular.has(path) && !isRegular) throw new Error('it is no longer a regular file');
+    const isRegular = inheritedFd === undefined && fstatSync(fd).isFile();
+    if (regularFiles.has(path) && !isRegular) throw new Error('it is no longer a regular file');
     const bytes = readBounded(fd);
-    if (isRegular) regular.add(path);
-    else consumed.set(path, bytes);
+    if (isRegular) regularFiles.add(path);
+    else consumedPipes.set(path, bytes);
     return bytes;
   } finally {
-    if (inherited === undefined) closeSync(fd);
+    if (inheritedFd === undefined) closeSync(fd);
   }
 }
 
@@ -57,7 +60,7 @@ function readBounded(fd: number): Buffer {
     } catch (error) {
       // An inherited pipe can be non-blocking.
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY_MS);
     }
   }
   return Buffer.from(buffer.subarray(0, length));

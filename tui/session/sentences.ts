@@ -1,52 +1,52 @@
 /** How a reply is presented, as declared in the row of its command. */
 import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
 import type { AnyRow } from '../words/rows.js';
-import type { Answer } from './call.js';
+import type { CommandOutcome } from './call.js';
 import type { Reply } from './reply.js';
 
 /** The sentence for a command that went well; '' where the result speaks for itself. */
-export function sentenceOf(reply: Reply): string {
+export function summarizeReply(reply: Reply): string {
   const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
-  const word = getCommandDefinition(parsed.word);
-  if (found === false) return word.nothing?.(parsed) ?? 'not found';
-  return result == null ? '' : (word.said?.(result, parsed, node) ?? '');
+  const definition = getCommandDefinition(parsed.word);
+  if (found === false) return definition.nothing?.(parsed) ?? 'not found';
+  return result == null ? '' : (definition.said?.(result, parsed, node) ?? '');
 }
 
 /** The result as the screen shows it. */
-export function pictureOf(reply: Reply): unknown {
+export function displayedResult(reply: Reply): unknown {
   const { result } = reply;
-  return result == null ? result : (rowOf(reply)?.screen?.(result) ?? result);
+  return result == null ? result : (definitionOf(reply)?.screen?.(result) ?? result);
 }
 
 /** True when the rows of the result are worth their room below the sentence. */
 export function hasRows(reply: Reply): boolean {
-  return rowOf(reply)?.listed === true;
+  return definitionOf(reply)?.listed === true;
 }
 
 /** True when the result is a stored value, which is shown as it is, whatever its shape. */
-export function isBare(reply: Reply): boolean {
-  return rowOf(reply)?.shown === 'value';
+export function isStoredValue(reply: Reply): boolean {
+  return definitionOf(reply)?.shown === 'value';
 }
 
 /** True when the command was given up before it had any effect. */
-export function isGivenUp(reply: Reply): boolean {
+export function isCleanlyCancelled(reply: Reply): boolean {
   const { error } = reply;
-  return error?.code === 'CANCELLED' && (error.definite || rowOf(reply)?.waits === true);
+  return error?.code === 'CANCELLED' && (error.definite || definitionOf(reply)?.waits === true);
 }
 
-function rowOf({ parsed }: Reply): AnyRow | undefined {
+function definitionOf({ parsed }: Reply): AnyRow | undefined {
   return parsed === undefined ? undefined : getCommandDefinition(parsed.word);
 }
 
 /** The values to print; none when nothing was found. null: the command has no --raw, or has written its values itself. */
-export function valuesOf(
+export function rawValuesOf(
   { word, flags }: ParsedCommand,
-  { result, found }: Pick<Answer, 'result' | 'found'>,
+  { result, found }: Pick<CommandOutcome, 'result' | 'found'>,
 ): readonly unknown[] | null {
-  const row = getCommandDefinition(word);
-  if (flags.raw !== true || row.rawValues === undefined) return null;
-  return found === false ? [] : row.rawValues(result, flags);
+  const definition = getCommandDefinition(word);
+  if (flags.raw !== true || definition.rawValues === undefined) return null;
+  return found === false ? [] : definition.rawValues(result, flags);
 }
 
 /** True when the command took its result out of a queue, so that nobody else has it any more. */

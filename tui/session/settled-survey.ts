@@ -5,8 +5,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeState } from '../../protocol/node-state.js';
 import { majorityOf } from '../../protocol/replication.js';
-import type { Call } from './call.js';
-import { absentFor, isUp, replicasIn, type Survey, silentIn, survey, surveyNow } from './survey.js';
+import type { CommandCall } from './call.js';
+import {
+  type ClusterStatus,
+  disconnectedPeers,
+  fetchClusterStatus,
+  fetchStatusOnce,
+  isUp,
+  replicasOf,
+  unresponsiveMembers,
+} from './survey.js';
 import { groupRows } from './survey-rows.js';
 
 /** A Raft group can be in transition for this long after one of its replicas changed role. */
@@ -14,45 +22,45 @@ const TRANSITION_MS = 1500;
 /** A node can take this long after its start to connect to all members and hear all leaders. */
 const STARTUP_MS = 5000;
 /** Maximum delay of a report, however often the roles change. */
-const WAIT_MS_MAX = 3000;
-const POLL_MS = 50;
+const SETTLE_TIMEOUT_MS = 3000;
+const POLL_INTERVAL_MS = 50;
 
 /** @throws ConcordError as `survey` */
-export async function settledSurvey(call: Call): Promise<Survey> {
-  let found = await survey(call);
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (isInTransition(found) && performance.now() < deadline) {
-    await call.untilAborted(sleep(POLL_MS), true);
-    found = combine(found, await surveyNow(call, silentIn(found)));
+export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStatus> {
+  let status = await fetchClusterStatus(call);
+  const deadline = performance.now() + SETTLE_TIMEOUT_MS;
+  while (isInTransition(status) && performance.now() < deadline) {
+    await call.abortable(sleep(POLL_INTERVAL_MS), true);
+    status = mergeStatuses(status, await fetchStatusOnce(call, unresponsiveMembers(status)));
   }
-  return found;
+  return status;
 }
 
-function isInTransition(found: Survey): boolean {
-  const states = found.members.flatMap(({ state }) => state ?? []);
+function isInTransition(status: ClusterStatus): boolean {
+  const states = status.members.flatMap(({ state }) => state ?? []);
   const starting = states.filter(({ started_ms }) => started_ms < STARTUP_MS).map(({ node }) => node);
   const isConnecting = (state: NodeState) =>
-    absentFor(state.node, state).some(
+    disconnectedPeers(state.node, state).some(
       (id) => states.some(({ node }) => node === id) && (starting.includes(id) || starting.includes(state.node)),
     );
   const isChanging = (group: string) =>
-    replicasIn(found, group).some(({ id, state }) => state.since_ms < TRANSITION_MS || starting.includes(id));
+    replicasOf(status, group).some(({ id, state }) => state.since_ms < TRANSITION_MS || starting.includes(id));
   // Waiting cannot help a group whose majority is down.
-  const canSettle = (group: string) => !isSettled(found, group) && hasMajorityUp(found, group) && isChanging(group);
-  return states.some(isConnecting) || found.groups.some(canSettle);
+  const canSettle = (group: string) => !isSettled(status, group) && hasMajorityUp(status, group) && isChanging(group);
+  return states.some(isConnecting) || status.groups.some(canSettle);
 }
 
 /** True if the group has a leader, and every voter that answered knows a leader. */
-function isSettled(found: Survey, group: string): boolean {
-  const [row] = groupRows(found, [group]);
+function isSettled(status: ClusterStatus, group: string): boolean {
+  const [row] = groupRows(status, [group]);
   if (row === undefined || row.leader === null) return false;
-  return replicasIn(found, group).every(({ id, state }) => state.leader !== '' || !row.replicas.includes(id));
+  return replicasOf(status, group).every(({ id, state }) => state.leader !== '' || !row.replicas.includes(id));
 }
 
-function hasMajorityUp(found: Survey, group: string): boolean {
-  const voters = groupRows(found, [group])[0]?.replicas ?? [];
+function hasMajorityUp(status: ClusterStatus, group: string): boolean {
+  const voters = groupRows(status, [group])[0]?.replicas ?? [];
   return (
-    found.members.filter((member) => isUp(member) && voters.includes(member.id)).length >= majorityOf(voters.length)
+    status.members.filter((member) => isUp(member) && voters.includes(member.id)).length >= majorityOf(voters.length)
   );
 }
 
@@ -60,8 +68,8 @@ function hasMajorityUp(found: Survey, group: string): boolean {
  * The later survey, with the earlier replica states of groups that were settled then. During a rebalancing, every
  * survey can have a different group in transition.
  */
-function combine(earlier: Survey, later: Survey): Survey {
-  const hasSameNodes = silentIn(earlier).join() === silentIn(later).join();
+function mergeStatuses(earlier: ClusterStatus, later: ClusterStatus): ClusterStatus {
+  const hasSameNodes = unresponsiveMembers(earlier).join() === unresponsiveMembers(later).join();
   const kept = hasSameNodes ? later.groups.filter((group) => isSettled(earlier, group)) : [];
   const members = later.members.map((member) => {
     const before = earlier.members.find(({ id }) => id === member.id);

@@ -7,11 +7,11 @@ import { formatLatency } from '../spelling.js';
 const SLOWEST_MAX = 20;
 
 /** The slowest of all, the slowest first. */
-export function slowestOf<T extends SlowState>(rows: readonly T[]): T[] {
+export function takeSlowest<T extends SlowState>(rows: readonly T[]): T[] {
   return [...rows].sort((a, b) => b.ms - a.ms).slice(0, SLOWEST_MAX);
 }
 
 /** What a command waited for: `the disk of n2 180ms, n1 4.2ms`. */
-export function waitedFor({ waits }: Pick<SlowState, 'waits'>): string {
+export function describeWaits({ waits }: Pick<SlowState, 'waits'>): string {
   return waits.map((wait) => `${describeWait(wait)} ${formatLatency(wait.ms)}`).join(', ');
 }

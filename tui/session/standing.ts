@@ -4,7 +4,7 @@ import type { NodeState } from '../../protocol/node-state.js';
 import { majorityOf } from '../../protocol/replication.js';
 
 /** A voter as far as it is known. */
-export interface Voter {
+export interface VoterStatus {
   readonly id: string;
   /** It is there, and follows the leader, if there is one. */
   readonly alive: boolean;
@@ -13,7 +13,7 @@ export interface Voter {
 }
 
 /** What follows from them. */
-export interface Standing {
+export interface QuorumHealth {
   /** `edge`: it works, and there is a node whose failure would stop it. */
   readonly level: 'safe' | 'edge' | 'lost';
   /** Voters that are alive and have their vote. */
@@ -29,16 +29,16 @@ export interface Standing {
  * A group with a leader works while a majority acknowledges what it sends, those under repair among them; one without needs a majority
  * of votes to get one.
  */
-export function standingOf(voters: readonly Voter[], leader: string): Standing {
+export function computeQuorumHealth(voters: readonly VoterStatus[], leader: string): QuorumHealth {
   const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);
-  const works = (failed: string) => {
-    const left = alive.filter(({ id }) => id !== failed);
-    const leads = leader !== '' && leader !== failed;
-    return (leads ? left : left.filter(({ repairing }) => !repairing)).length >= majority;
+  const survivesLossOf = (failed: string) => {
+    const remaining = alive.filter(({ id }) => id !== failed);
+    const hasLeader = leader !== '' && leader !== failed;
+    return (hasLeader ? remaining : remaining.filter(({ repairing }) => !repairing)).length >= majority;
   };
-  const isLost = !works('');
-  const critical = isLost ? [] : alive.map(({ id }) => id).filter((id) => !works(id));
+  const isLost = !survivesLossOf('');
+  const critical = isLost ? [] : alive.map(({ id }) => id).filter((id) => !survivesLossOf(id));
   return {
     level: isLost ? 'lost' : critical.length > 0 ? 'edge' : 'safe',
     alive: alive.filter(({ repairing }) => !repairing).length,
@@ -52,7 +52,7 @@ export function standingOf(voters: readonly Voter[], leader: string): Standing {
  * True if the reporting member exchanges heartbeats with node `id`: evidence that the node works, for a client that
  * cannot reach it. An open connection is not enough, because it can outlast a hung process.
  */
-export function vouchesFor(
+export function confirmsPeerUp(
   { members, responsive }: Partial<Pick<NodeState, 'members' | 'responsive'>>,
   groups: NodeState['groups'],
   id: string,

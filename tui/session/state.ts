@@ -77,12 +77,12 @@ export interface NewEvent {
 }
 
 /** A new event that stands alone. */
-export function event(kind: EventKind, text: string): NewEvent {
+export function createEvent(kind: EventKind, text: string): NewEvent {
   return { kind, text, cause: '' };
 }
 
 /** One line of the feed. */
-export interface FeedEvent extends NewEvent {
+export interface LoggedEvent extends NewEvent {
   readonly id: number;
   readonly at: number;
   readonly wall: number;
@@ -114,7 +114,7 @@ export type OutputEntry =
     };
 
 /** Asked before a line is run that destroys something. */
-export interface Question {
+export interface Confirmation {
   /** What is about to happen, one line: `kill n1: one of three nodes goes, without warning`. */
   readonly text: string;
   /** What is executed then: the line itself or a form of it that carries its yes. */
@@ -122,7 +122,7 @@ export interface Question {
 }
 
 /** Something asked that has to be answered before anything else. */
-export interface OpenQuestion extends Question {
+export interface PendingConfirmation extends Confirmation {
   readonly purpose: 'run' | 'paste' | 'leave';
   /** The lines of the paste that was asked about. */
   readonly lines: readonly string[];
@@ -138,7 +138,7 @@ export interface QueueSample {
 }
 
 /** What is shown while time stands still. */
-export interface Past {
+export interface RewindState {
   /** The moment. */
   readonly at: number;
   /** Entries of the output that came since time was stopped have this number or a greater one. */
@@ -150,7 +150,7 @@ export interface Past {
 }
 
 /** A message from one node to another. */
-export interface Message {
+export interface PeerMessageView {
   readonly from: string;
   readonly to: string;
   readonly text: string;
@@ -178,8 +178,8 @@ export interface ScreenState {
   readonly heldLocks: readonly string[];
   readonly readonly: boolean;
   /** What each node does, and how far the groups are. */
-  readonly work: Readonly<Record<string, WorkSample>>;
-  readonly progress: Progress;
+  readonly work: Readonly<Record<string, RequestRateSample>>;
+  readonly progress: CommitProgress;
   /** Nodes that are away, or came back and are not whole yet. */
   readonly outages: Outages;
   /** Faults in words, as they were told last. */
@@ -188,42 +188,42 @@ export interface ScreenState {
   readonly leaders: Readonly<Record<string, string>>;
   /** Queues by name. */
   readonly queues: Readonly<Record<string, QueueSample>>;
-  readonly feed: readonly FeedEvent[];
+  readonly feed: readonly LoggedEvent[];
   readonly output: readonly OutputEntry[];
   /** Rows that the output is scrolled up from its end. */
   readonly scroll: number;
   readonly editor: EditorState;
-  readonly question: OpenQuestion | null;
+  readonly question: PendingConfirmation | null;
   readonly help: boolean;
   /** The panel that is open in its large form; null for none. */
   readonly open: PanelName | null;
   /** The newest entries of the log of the group in focus, while that is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
   /** The newest messages between nodes, newest first. Only a simulator can tell them. */
-  readonly messages: readonly Message[];
+  readonly messages: readonly PeerMessageView[];
   /** null while time goes on. */
-  readonly past: Past | null;
+  readonly past: RewindState | null;
   /** Number of the next event or entry. */
   readonly nextId: number;
 }
 
 /** What a person makes of the screen: it stays while time stands still, and is in no recording. */
-const OWN = ['size', 'view', 'readonly', 'scroll', 'editor', 'question', 'help', 'open', 'past'] as const;
-type Own = Pick<ScreenState, (typeof OWN)[number]>;
+const UI_FIELDS = ['size', 'view', 'readonly', 'scroll', 'editor', 'question', 'help', 'open', 'past'] as const;
+type UiState = Pick<ScreenState, (typeof UI_FIELDS)[number]>;
 
 /** What a person has made of this screen. */
-export function ownOf(state: ScreenState): Own {
-  return Object.fromEntries(OWN.map((key) => [key, state[key]])) as unknown as Own;
+export function pickUiState(state: ScreenState): UiState {
+  return Object.fromEntries(UI_FIELDS.map((key) => [key, state[key]])) as unknown as UiState;
 }
 
 /** What was told to this screen. */
-export function toldOf(state: ScreenState): Omit<ScreenState, keyof Own> {
-  const own = new Set<string>(OWN);
-  return Object.fromEntries(Object.entries(state).filter(([key]) => !own.has(key))) as unknown as ScreenState;
+export function pickRecordedState(state: ScreenState): Omit<ScreenState, keyof UiState> {
+  const uiFields = new Set<string>(UI_FIELDS);
+  return Object.fromEntries(Object.entries(state).filter(([key]) => !uiFields.has(key))) as unknown as ScreenState;
 }
 
 /** A screen that knows nothing yet. */
-export function emptyScreen(title: string, readonly: boolean, now: number): ScreenState {
+export function initialScreenState(title: string, readonly: boolean, now: number): ScreenState {
   return {
     title,
     size: { columns: 80, rows: 24 },
@@ -256,15 +256,15 @@ export function emptyScreen(title: string, readonly: boolean, now: number): Scre
 }
 
 /** Why nothing that is shown of a node is what it is now. */
-export type Absence = 'down' | 'silent' | 'connecting' | Exclude<ProcessState, 'running'>;
+export type NodeAbsence = 'down' | 'silent' | 'connecting' | Exclude<ProcessState, 'running'>;
 
 /** Why a node does not do its part. */
-export type Away = Absence | 'cut-off';
+export type OutageCause = NodeAbsence | 'cut-off';
 
 /** One absence of a node. */
 export interface Outage {
   readonly at: number;
-  readonly why: Away;
+  readonly why: OutageCause;
   /** The groups that it led. */
   readonly led: readonly string[];
   /** Who leads them since, and how long it took until each had a leader, ms; null while one has none. */
@@ -281,14 +281,14 @@ export interface Outage {
 export type Outages = Readonly<Record<string, Outage>>;
 
 /** The highest commit index of each group, as it was lately and a second before that. */
-export interface Progress {
+export interface CommitProgress {
   readonly at: number;
   readonly newest: Readonly<Record<string, number>>;
   readonly earlier: Readonly<Record<string, number>>;
 }
 
 /** What a node had answered when it was last looked at, and how much a second before that, oldest first. */
-export interface WorkSample {
+export interface RequestRateSample {
   readonly at: number;
   /** null while it was away, or does not tell. */
   readonly served: number | null;

@@ -5,7 +5,7 @@
 import type { Timer } from '../../protocol/env.js';
 
 /** Shortest time between two notices of new data, ms. */
-export const DATA_MS_MIN = 100;
+export const NOTIFY_INTERVAL_MS_MIN = 100;
 
 /** Time as the screen knows it. */
 export interface ScreenClock {
@@ -17,29 +17,29 @@ export interface ScreenClock {
 }
 
 /** When an action happened. */
-export interface Stamp {
+export interface ActionTime {
   readonly at: number;
   readonly wall: number;
 }
 
 /** A store of one state, changed by actions through a pure reducer. */
-export class Store<State, Action> {
+export class ReducerStore<State, Action> {
   #state: State;
-  readonly #reduce: (state: State, action: Action, stamp: Stamp) => State;
+  readonly #reduce: (state: State, action: Action, stamp: ActionTime) => State;
   readonly #clock: ScreenClock;
-  readonly #heard: (state: State, action: Action, stamp: Stamp) => void;
+  readonly #onAction: (state: State, action: Action, stamp: ActionTime) => void;
   readonly #listeners = new Set<() => void>();
   #timer: Timer | null = null;
-  #toldAt = Number.NEGATIVE_INFINITY;
+  #notifiedAt = Number.NEGATIVE_INFINITY;
 
   /** `heard` is told of each action before it changes the state. */
   constructor(
     initial: State,
-    reduce: (state: State, action: Action, stamp: Stamp) => State,
+    reduce: (state: State, action: Action, stamp: ActionTime) => State,
     clock: ScreenClock,
-    heard: (state: State, action: Action, stamp: Stamp) => void = () => {},
+    onAction: (state: State, action: Action, stamp: ActionTime) => void = () => {},
   ) {
-    this.#heard = heard;
+    this.#onAction = onAction;
     this.#state = initial;
     this.#reduce = reduce;
     this.#clock = clock;
@@ -57,12 +57,12 @@ export class Store<State, Action> {
   /** Applies an action. `now` tells the listeners at once (keys, replies), `soon` with the next batch (data). */
   dispatch(action: Action, when: 'now' | 'soon' = 'now'): void {
     const stamp = { at: this.#clock.now(), wall: this.#clock.wall() };
-    this.#heard(this.#state, action, stamp);
+    this.#onAction(this.#state, action, stamp);
     const next = this.#reduce(this.#state, action, stamp);
     if (next === this.#state) return;
     this.#state = next;
-    if (when === 'now') this.#tell();
-    else this.#tellSoon();
+    if (when === 'now') this.#notify();
+    else this.#scheduleNotify();
   }
 
   /** Ends all notices. */
@@ -72,16 +72,16 @@ export class Store<State, Action> {
     this.#listeners.clear();
   }
 
-  #tellSoon(): void {
+  #scheduleNotify(): void {
     if (this.#timer !== null) return;
-    const delay = Math.max(0, this.#toldAt + DATA_MS_MIN - this.#clock.now());
-    this.#timer = this.#clock.after(delay, () => this.#tell());
+    const delay = Math.max(0, this.#notifiedAt + NOTIFY_INTERVAL_MS_MIN - this.#clock.now());
+    this.#timer = this.#clock.after(delay, () => this.#notify());
   }
 
-  #tell(): void {
+  #notify(): void {
     this.#timer?.cancel();
     this.#timer = null;
-    this.#toldAt = this.#clock.now();
+    this.#notifiedAt = this.#clock.now();
     for (const listener of this.#listeners) listener();
   }
 }

@@ -9,15 +9,15 @@ import type { Fence } from '../../protocol/fence.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../grammar/word.js';
 import { getCommandDefinition, getSupportedFlags, type ParsedCommand } from '../grammar/words.js';
-import type { Call } from './call.js';
+import type { CommandCall } from './call.js';
 
 /** Is there anything of that name? */
-type Find = (name: string, cluster: Cluster, options: CallOptions) => Promise<boolean>;
+type ExistenceCheck = (name: string, cluster: Cluster, options: CallOptions) => Promise<boolean>;
 
-const FINDS = {
+const EXISTENCE_CHECKS = {
   async queue(name, cluster, options) {
-    const asking = { ...options, group: cluster.groupOf(name) };
-    const { value } = await cluster.read('queue.list', [name, '', QUEUES_MAX], asking);
+    const readOptions = { ...options, group: cluster.groupOf(name) };
+    const { value } = await cluster.read('queue.list', [name, '', QUEUES_MAX], readOptions);
     return (value as ResultOf<'queue.list'>).some(([queue]) => queue === name);
   },
   key: async (name, cluster, options) =>
@@ -25,27 +25,27 @@ const FINDS = {
   lock: async (name, cluster, options) => (await cluster.read('lock.find', [name], options)).value !== null,
   semaphore: async (name, cluster, options) => (await cluster.read('sem.find', [name], options)).value !== null,
   file: async (name, cluster, options) => (await cluster.files.versions(name, options)).length > 0,
-} satisfies Record<string, Find>;
+} satisfies Record<string, ExistenceCheck>;
 
 /** A name is taken for a pattern there, which others may fit. */
 const QUEUES_MAX = 1000;
 
 /** The name that there is of those that look like `name`, else the one in the fewest characters. @throws ConcordError */
-export async function storedName(
-  kind: keyof typeof FINDS,
+export async function findStoredName(
+  kind: keyof typeof EXISTENCE_CHECKS,
   name: string,
   cluster: Cluster,
   options: CallOptions,
 ): Promise<string> {
   const composed = name.normalize('NFC');
-  const spellings = new Set([composed, name, name.normalize('NFD')]);
-  if (spellings.size === 1) return name;
+  const variants = new Set([composed, name, name.normalize('NFD')]);
+  if (variants.size === 1) return name;
   // A permission usually covers only one spelling.
   let permitted: string | undefined;
-  for (const spelling of spellings) {
+  for (const variant of variants) {
     try {
-      if (await FINDS[kind](spelling, cluster, options)) return spelling;
-      permitted ??= spelling;
+      if (await EXISTENCE_CHECKS[kind](variant, cluster, options)) return variant;
+      permitted ??= variant;
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'FORBIDDEN') throw error;
     }
@@ -54,38 +54,42 @@ export async function storedName(
 }
 
 /** The command with the names that there are. @throws ConcordError */
-export async function withStoredNames<C extends ParsedCommand>(command: C, call: Call): Promise<C> {
+export async function withStoredNames<C extends ParsedCommand>(command: C, call: CommandCall): Promise<C> {
   const { line, arguments: args, flags } = command;
   // Nearly always: nothing in it has two spellings.
   if (line.normalize('NFC') === line && line.normalize('NFD') === line) return command;
-  const { fence: _, ...options } = call.asking(call.node);
-  const named = async (kind: keyof typeof FINDS, name: string) => storedName(kind, name, await call.cluster(), options);
-  const word = getCommandDefinition(command.word);
+  const { fence: _, ...options } = call.callOptions(call.node);
+  const resolveName = async (kind: keyof typeof EXISTENCE_CHECKS, name: string) =>
+    findStoredName(kind, name, await call.cluster(), options);
+  const definition = getCommandDefinition(command.word);
   return {
     ...command,
-    arguments: await replaced(args, word.arguments, named),
-    flags: await replaced(flags, getSupportedFlags(word), named),
+    arguments: await resolveNames(args, definition.arguments, resolveName),
+    flags: await resolveNames(flags, getSupportedFlags(definition), resolveName),
   };
 }
 
-type Named = (kind: keyof typeof FINDS, name: string) => Promise<string>;
+type NameResolver = (kind: keyof typeof EXISTENCE_CHECKS, name: string) => Promise<string>;
 
-async function replaced<T extends object>(
-  given: T,
-  wanted: readonly (ArgumentSpec | FlagSpec)[],
-  named: Named,
+async function resolveNames<T extends object>(
+  values: T,
+  parameters: readonly (ArgumentSpec | FlagSpec)[],
+  resolveName: NameResolver,
 ): Promise<T> {
-  const entries = Object.entries(given).map(async ([name, value]) => {
-    const kind = wanted.find((one) => one.name === name)?.kind;
-    return [name, kind === undefined || value === undefined ? value : await renamed(kind, value, named)] as const;
+  const entries = Object.entries(values).map(async ([name, value]) => {
+    const kind = parameters.find((parameter) => parameter.name === name)?.kind;
+    return [
+      name,
+      kind === undefined || value === undefined ? value : await resolveValue(kind, value, resolveName),
+    ] as const;
   });
   return Object.fromEntries(await Promise.all(entries)) as T;
 }
 
-async function renamed(kind: ArgumentKind, value: unknown, named: Named): Promise<unknown> {
-  const inQueue = async <T extends { readonly queue: string }>(one: T) => ({
-    ...one,
-    queue: await named('queue', one.queue),
+async function resolveValue(kind: ArgumentKind, value: unknown, resolveName: NameResolver): Promise<unknown> {
+  const resolveQueue = async <T extends { readonly queue: string }>(item: T) => ({
+    ...item,
+    queue: await resolveName('queue', item.queue),
   });
   switch (kind) {
     case 'queue':
@@ -93,16 +97,16 @@ async function renamed(kind: ArgumentKind, value: unknown, named: Named): Promis
     case 'lock':
     case 'semaphore':
     case 'file':
-      return named(kind, value as string);
+      return resolveName(kind, value as string);
     case 'locks':
-      return Promise.all((value as readonly string[]).map((name) => named('lock', name)));
+      return Promise.all((value as readonly string[]).map((name) => resolveName('lock', name)));
     case 'fence':
-      return { ...(value as Fence), lock: await named('lock', (value as Fence).lock) };
+      return { ...(value as Fence), lock: await resolveName('lock', (value as Fence).lock) };
     case 'receipt':
     case 'message':
-      return inQueue(value as DeliveryReceipt | MessageArgument);
+      return resolveQueue(value as DeliveryReceipt | MessageArgument);
     case 'receipts':
-      return Promise.all((value as readonly DeliveryReceipt[]).map(inQueue));
+      return Promise.all((value as readonly DeliveryReceipt[]).map(resolveQueue));
     default:
       return value;
   }

@@ -3,7 +3,15 @@
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { majorityOf } from '../../protocol/replication.js';
-import { absentFor, clusterMapIn, isUp, leaderIdIn, leaderIn, replicasIn, type Survey } from './survey.js';
+import {
+  type ClusterStatus,
+  clusterMapOf,
+  disconnectedPeers,
+  findLeader,
+  findLeaderId,
+  isUp,
+  replicasOf,
+} from './survey.js';
 
 /** One row of `nodes`. */
 export interface NodeRow {
@@ -23,30 +31,30 @@ export interface NodeRow {
 }
 
 /** A row for each member, showing its part in `group`. */
-export function nodeRows(found: Survey, group: string): NodeRow[] {
-  const leader = leaderIn(found, group);
-  const { zoneOf } = clusterMapIn(found);
-  return found.members.map(({ id, address, condition, state }) => {
-    const own = state?.groups[group];
+export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
+  const leader = findLeader(status, group);
+  const { zoneOf } = clusterMapOf(status);
+  return status.members.map(({ id, address, condition, state }) => {
+    const replica = state?.groups[group];
     return {
       id,
       address,
-      state: condition === 'up' && isLeaving(found, id) ? 'leaving' : condition,
-      role: own === undefined ? (state === null ? null : 'none') : roleOf(own),
-      term: own?.term ?? null,
-      commit: own?.commit ?? null,
-      applied: own?.applied ?? null,
-      lag: leader === undefined ? null : lagOf(id, leader, own),
+      state: condition === 'up' && isLeaving(status, id) ? 'leaving' : condition,
+      role: replica === undefined ? (state === null ? null : 'none') : roleOf(replica),
+      term: replica?.term ?? null,
+      commit: replica?.commit ?? null,
+      applied: replica?.applied ?? null,
+      lag: leader === undefined ? null : lagOf(id, leader, replica),
       leads: state?.leads ?? null,
-      missing: state === null ? null : absentFor(id, state),
-      since: own?.since_ms ?? null,
+      missing: state === null ? null : disconnectedPeers(id, state),
+      since: replica?.since_ms ?? null,
       zone: zoneOf(id) || null,
     };
   });
 }
 
 /** True when that member was told to leave the cluster. */
-export function isLeaving({ members }: Survey, id: string): boolean {
+export function isLeaving({ members }: ClusterStatus, id: string): boolean {
   return members.some(({ state }) => state?.members.some((member) => member.id === id && member.leaving) === true);
 }
 
@@ -55,12 +63,12 @@ function roleOf({ repairing, installing, role }: GroupState): string {
 }
 
 /** Committed entries that the leader has not seen on `id`: known of nodes that are down, too. */
-function lagOf(id: string, leader: { id: string; state: GroupState }, own: GroupState | undefined): number | null {
+function lagOf(id: string, leader: { id: string; state: GroupState }, replica: GroupState | undefined): number | null {
   if (id === leader.id) return 0;
   const match = ownValue(leader.state.match, id);
   if (match === undefined) return null;
   // What one under repair acknowledged before may be lost, and the leader may not know yet.
-  return Math.max(0, leader.state.commit - (own?.repairing ? Math.min(match, own.last) : match));
+  return Math.max(0, leader.state.commit - (replica?.repairing ? Math.min(match, replica.last) : match));
 }
 
 /** One row of `groups`. */
@@ -81,51 +89,59 @@ export interface GroupRow {
 }
 
 /** A row for each of `groups`: as its leader tells, or else the newest that any replica tells. */
-export function groupRows(found: Survey, groups: readonly string[]): GroupRow[] {
+export function groupRows(status: ClusterStatus, groups: readonly string[]): GroupRow[] {
   return groups.map((group) => {
-    const replicas = replicasIn(found, group);
-    const leader = leaderIn(found, group);
+    const replicas = replicasOf(status, group);
+    const leader = findLeader(status, group);
     const states = replicas.map(({ state }) => state);
     const newest = leader?.state ?? states.sort((a, b) => b.term - a.term || b.commit - a.commit)[0];
     return {
       group,
       replicas: newest?.voters ?? [],
       learners: newest?.learners ?? [],
-      leader: leaderIdIn(found, group),
+      leader: findLeaderId(status, group),
       term: newest?.term ?? null,
       commit: newest?.commit ?? null,
       applied: newest?.applied ?? null,
       bytes: null,
-      doing: underWay(replicas, leader?.state) || null,
+      doing: describeActivity(replicas, leader?.state) || null,
     };
   });
 }
 
 /** {up, needed, of}: members that are up, that a majority needs, and that there are. */
-export function quorumOf({ members }: Survey): { up: number; needed: number; of: number } {
+export function memberQuorum({ members }: ClusterStatus): { up: number; needed: number; of: number } {
   const of = members.length;
   return { up: members.filter(isUp).length, needed: majorityOf(of), of };
 }
 
 /** `n4 catching up (83%), n2 leaving`, `n3 resyncing`; '' for nothing. `leader`: as its leader tells, if there is one. */
-export function underWay(
+export function describeActivity(
   replicas: readonly { readonly id: string; readonly state: GroupState }[],
   leader: GroupState | undefined,
 ): string {
-  const refilled = replicas.filter(({ state }) => state.repairing).map(({ id }) => `${id} resyncing`);
+  const resyncing = replicas.filter(({ state }) => state.repairing).map(({ id }) => `${id} resyncing`);
   const installing = replicas.filter(({ state }) => state.installing).map(({ id }) => `${id} receiving a snapshot`);
   const stopped = replicas.filter(({ state }) => state.stopped !== undefined).map(({ id }) => `${id} is stopped`);
-  return [...(leader === undefined ? [] : changes(leader)), ...installing, ...refilled, ...stopped].join(', ');
+  return [
+    ...(leader === undefined ? [] : describeMembershipChange(leader)),
+    ...installing,
+    ...resyncing,
+    ...stopped,
+  ].join(', ');
 }
 
-function changes({ aim, voters, match, commit }: GroupState): string[] {
+function describeMembershipChange({ aim, voters, match, commit }: GroupState): string[] {
   if (aim === null) return [];
-  const coming = aim.filter((id) => !voters.includes(id));
-  const going = voters.filter((id) => !aim.includes(id));
+  const joining = aim.filter((id) => !voters.includes(id));
+  const leaving = voters.filter((id) => !aim.includes(id));
   // The step between both sets, or one that concerns learners only.
-  if (coming.length + going.length === 0) return ['membership changing'];
+  if (joining.length + leaving.length === 0) return ['membership changing'];
   // It may have entries already that are not committed yet.
-  const caughtUp = (id: string) =>
+  const percentCaughtUp = (id: string) =>
     commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
-  return [...coming.map((id) => `${id} catching up (${caughtUp(id)}%)`), ...going.map((id) => `${id} leaving`)];
+  return [
+    ...joining.map((id) => `${id} catching up (${percentCaughtUp(id)}%)`),
+    ...leaving.map((id) => `${id} leaving`),
+  ];
 }

@@ -7,28 +7,28 @@ import type { GroupState, NodeState } from '../../protocol/node-state.js';
 import type { ZoneLookup } from '../../protocol/replication.js';
 import type { LocalNode } from '../cluster/types.js';
 import { compareNames } from '../names.js';
-import type { Call } from './call.js';
-import { vouchesFor } from './standing.js';
+import type { CommandCall } from './call.js';
+import { confirmsPeerUp } from './standing.js';
 
 /** A node that says nothing for so long is called down, ms: to tell its state takes it a few. */
-const SILENCE_MS_MAX = 2000;
+const RESPONSE_TIMEOUT_MS = 2000;
 /** The same for one that this terminal has no connection to; and for how long after its own start it may only not have one yet. */
-const CONNECT_MS_MAX = 500;
-const BEGIN_MS = 5000;
+const UNCONNECTED_TIMEOUT_MS = 500;
+const STARTUP_GRACE_MS = 5000;
 /** A start takes less, ms, and how often it is looked whether it is over. */
-const START_MS_MAX = 3000;
-const LOOK_MS = 100;
+const NODE_STARTUP_MS = 3000;
+const POLL_INTERVAL_MS = 100;
 /** A refusal is an answer too: whoever gives one is there. */
-export const SPOKEN: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
+export const NODE_RESPONSE_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
 
 /** One member as the survey found it. */
-export interface Surveyed {
+export interface MemberStatus {
   readonly id: string;
   readonly address: string;
   /** `up`, `down`, or why it is silent as far as its keeper knows: `paused`, `starting`. `unknown`: its status request has thrown. */
   readonly condition: string;
   /** It did not answer this client, but other members exchange heartbeats with it. Its condition is `unreachable`. */
-  readonly isVouchedFor?: true;
+  readonly isUpViaPeers?: true;
   /** Whether its process exists. Absent unless the node runs on this machine. */
   readonly hasProcess?: boolean;
   /** Replaces the generic advice about a member that does not answer. */
@@ -40,136 +40,146 @@ export interface Surveyed {
 }
 
 /** All members as the survey found them, sorted by id. */
-export interface Survey {
+export interface ClusterStatus {
   /** '' while no node has told. */
   readonly cluster: string;
   /** All groups, whether anybody told of them or not. */
   readonly groups: readonly string[];
-  readonly members: readonly Surveyed[];
+  readonly members: readonly MemberStatus[];
 }
 
 /** Asks all members; of a cluster that has just been started only once it works. @throws ConcordError UNREACHABLE when not even their names are known */
-export async function survey(call: Call): Promise<Survey> {
+export async function fetchClusterStatus(call: CommandCall): Promise<ClusterStatus> {
   for (;;) {
-    const found = await surveyNow(call);
-    if (!isStarting(found)) return found;
-    call.tell('the cluster is starting');
-    await call.untilAborted(sleep(LOOK_MS), false);
+    const status = await fetchStatusOnce(call);
+    if (!isStarting(status)) return status;
+    call.reportProgress('the cluster is starting');
+    await call.abortable(sleep(POLL_INTERVAL_MS), false);
   }
 }
 
 /** All nodes are new, and do not work together yet: that is what a start looks like, and no trouble. */
-function isStarting(found: Survey): boolean {
-  const there = found.members.flatMap(({ state }) => state ?? []);
-  if (there.length === 0 || there.some(({ started_ms }) => started_ms >= START_MS_MAX)) return false;
-  const isInTouch =
-    there.length === found.members.length && there.every((state) => absentFor(state.node, state).length === 0);
-  return !isInTouch || found.groups.some((group) => leaderIn(found, group) === undefined);
+function isStarting(status: ClusterStatus): boolean {
+  const states = status.members.flatMap(({ state }) => state ?? []);
+  if (states.length === 0 || states.some(({ started_ms }) => started_ms >= NODE_STARTUP_MS)) return false;
+  const areAllConnected =
+    states.length === status.members.length &&
+    states.every((state) => disconnectedPeers(state.node, state).length === 0);
+  return !areAllConnected || status.groups.some((group) => findLeader(status, group) === undefined);
 }
 
 /** Asks all members once, except the `skipped` ones, which count as not answering. @throws ConcordError as `askMembers` */
-export async function surveyNow(call: Call, skipped: readonly string[] = []): Promise<Survey> {
-  const found = await collectStates(call, skipped);
-  const silent = silentIn(found);
-  if (!silent.some((id) => isVouchedFor(found, id))) return found;
+export async function fetchStatusOnce(call: CommandCall, skipped: readonly string[] = []): Promise<ClusterStatus> {
+  const status = await collectStates(call, skipped);
+  const unresponsive = unresponsiveMembers(status);
+  if (!unresponsive.some((id) => isUpViaPeers(status, id))) return status;
   // The replies predate the timeout. A member that hung just before it was asked still looked responsive in them.
-  const later = silent.every((id) => skipped.includes(id)) ? found : await collectStates(call, silent);
+  const later = unresponsive.every((id) => skipped.includes(id)) ? status : await collectStates(call, unresponsive);
   const members = later.members.map((member) => {
-    const first = found.members.find(({ id }) => id === member.id);
+    const first = status.members.find(({ id }) => id === member.id);
     if (first?.state === null && first.condition !== 'down') return first;
-    const isWorking = member.condition === 'down' && member.hasProcess !== false && isVouchedFor(later, member.id);
-    return isWorking ? { ...member, condition: 'unreachable', isVouchedFor: true as const } : member;
+    const isWorking = member.condition === 'down' && member.hasProcess !== false && isUpViaPeers(later, member.id);
+    return isWorking ? { ...member, condition: 'unreachable', isUpViaPeers: true as const } : member;
   });
   return { ...later, members };
 }
 
 /** The members whose state is missing from a survey. */
-export function silentIn({ members }: Survey): string[] {
+export function unresponsiveMembers({ members }: ClusterStatus): string[] {
   return members.filter(({ state }) => state === null).map(({ id }) => id);
 }
 
 /** True if the member answered, or if other members report that it works. */
-export function isUp({ state, isVouchedFor }: Surveyed): boolean {
-  return state !== null || isVouchedFor === true;
+export function isUp({ state, isUpViaPeers }: MemberStatus): boolean {
+  return state !== null || isUpViaPeers === true;
 }
 
-function isVouchedFor({ members }: Survey, id: string): boolean {
-  return members.some(({ state }) => state !== null && vouchesFor(state, state.groups, id));
+function isUpViaPeers({ members }: ClusterStatus, id: string): boolean {
+  return members.some(({ state }) => state !== null && confirmsPeerUp(state, state.groups, id));
 }
 
-async function collectStates(call: Call, skipped: readonly string[]): Promise<Survey> {
-  const askStatus: Question = async (cluster, options) => {
+async function collectStates(call: CommandCall, skipped: readonly string[]): Promise<ClusterStatus> {
+  const statusQuery: NodeQuery = async (cluster, options) => {
     if (skipped.includes(options.node ?? '')) throw new ConcordError('UNREACHABLE');
     return (await cluster.admin('status', null, options)).value;
   };
-  const [asked, keeper, cluster] = await Promise.all([askMembers(call, askStatus), call.keeper(), call.cluster()]);
+  const [responses, supervisor, cluster] = await Promise.all([
+    queryMembers(call, statusQuery),
+    call.supervisor(),
+    call.cluster(),
+  ]);
   const { groups } = cluster;
   // A member whose removal finished during the survey is not down.
-  const current = asked.filter(({ id, local }) => local !== undefined || cluster.members.some((one) => one.id === id));
-  const members = current.map(({ id, address, local, answer }): Surveyed => {
-    const state = answer instanceof ConcordError ? null : (answer as NodeState);
-    if (answer instanceof ConcordError && answer.code === 'INTERNAL')
-      return { id, address, condition: 'unknown', reason: answer.message, state };
+  const current = responses.filter(
+    ({ id, local }) => local !== undefined || cluster.members.some((node) => node.id === id),
+  );
+  const members = current.map(({ id, address, local, response }): MemberStatus => {
+    const state = response instanceof ConcordError ? null : (response as NodeState);
+    if (response instanceof ConcordError && response.code === 'INTERNAL')
+      return { id, address, condition: 'unknown', reason: response.message, state };
     const process = local === undefined ? {} : { hasProcess: local.pid !== null };
     return { id, address, condition: conditionOf(state, local), reason: local?.reason ?? '', state, ...process };
   });
-  const name = members.find(({ state }) => state !== null)?.state?.cluster ?? keeper?.cluster ?? '';
+  const name = members.find(({ state }) => state !== null)?.state?.cluster ?? supervisor?.cluster ?? '';
   return { cluster: name, groups, members };
 }
 
 /** What one member answered. */
-export interface Asked {
+export interface MemberResponse {
   readonly id: string;
   readonly address: string;
   /** Its process, where its keeper knows it. */
   readonly local: LocalNode | undefined;
   /** What it said, or why it said nothing. */
-  readonly answer: unknown;
+  readonly response: unknown;
 }
 
 /** A question to the node that the options name. @throws ConcordError */
-export type Question = (cluster: Cluster, options: CallOptions) => Promise<unknown>;
+export type NodeQuery = (cluster: Cluster, options: CallOptions) => Promise<unknown>;
 
 /** Asks all members the same, sorted by id. @throws ConcordError UNREACHABLE when nobody answers and no keeper knows why; FORBIDDEN; CANCELLED */
-export async function askMembers(call: Call, question: Question): Promise<Asked[]> {
-  const [cluster, keeper] = await Promise.all([call.cluster(), call.keeper()]);
-  const local = new Map((keeper?.nodes ?? []).map((one) => [one.id, one]));
-  const addresses = new Map([...local.values()].map((one) => [one.id, one.address]));
+export async function queryMembers(call: CommandCall, query: NodeQuery): Promise<MemberResponse[]> {
+  const [cluster, supervisor] = await Promise.all([call.cluster(), call.supervisor()]);
+  const local = new Map((supervisor?.nodes ?? []).map((node) => [node.id, node]));
+  const addresses = new Map([...local.values()].map((node) => [node.id, node.address]));
   for (const member of cluster.members) if (member.id !== '') addresses.set(member.id, member.address);
   const ids = [...addresses.keys()].sort(compareNames);
   const connected = new Set(cluster.members.filter((member) => member.connected).map((member) => member.id));
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     ids.map((id) => {
-      if (isSilent(local.get(id))) return new ConcordError('UNREACHABLE', `${id} is not running`);
-      const patience_ms = Math.min(call.timeout_ms, patienceWith(connected.has(id), performance.now()));
-      return answerFrom(cluster, question, { ...call.asking(id), timeout_ms: patience_ms });
+      if (isStoppedOrPaused(local.get(id))) return new ConcordError('UNREACHABLE', `${id} is not running`);
+      const timeout_ms = Math.min(call.timeout_ms, statusTimeoutMs(connected.has(id), performance.now()));
+      return queryOrError(cluster, query, { ...call.callOptions(id), timeout_ms });
     }),
   );
   // Nodes that reject the user must not be reported as down.
-  const forbidden = answers.find((answer) => answer instanceof ConcordError && answer.code === 'FORBIDDEN');
-  if (forbidden !== undefined && answers.every((answer) => answer instanceof ConcordError)) throw forbidden;
-  if (answers.every((answer) => answer instanceof ConcordError && !SPOKEN.has(answer.code)) && local.size === 0)
+  const forbidden = responses.find((response) => response instanceof ConcordError && response.code === 'FORBIDDEN');
+  if (forbidden !== undefined && responses.every((response) => response instanceof ConcordError)) throw forbidden;
+  if (
+    responses.every((response) => response instanceof ConcordError && !NODE_RESPONSE_CODES.has(response.code)) &&
+    local.size === 0
+  )
     throw new ConcordError('UNREACHABLE');
-  return ids.map((id, i) => ({ id, address: addresses.get(id) ?? '', local: local.get(id), answer: answers[i] }));
+  return ids.map((id, i) => ({ id, address: addresses.get(id) ?? '', local: local.get(id), response: responses[i] }));
 }
 
 /**
  * For how long a node may say nothing before it is called down, ms, `uptime_ms` after the start of this process: a word of the shell asks as soon as the first
  * node has welcomed it, and others are only further away.
  */
-export function patienceWith(isConnected: boolean, uptime_ms: number): number {
-  return isConnected || uptime_ms < BEGIN_MS ? SILENCE_MS_MAX : CONNECT_MS_MAX;
+export function statusTimeoutMs(isConnected: boolean, uptime_ms: number): number {
+  return isConnected || uptime_ms < STARTUP_GRACE_MS ? RESPONSE_TIMEOUT_MS : UNCONNECTED_TIMEOUT_MS;
 }
 
 /** True when its keeper knows that there is nobody to answer. */
-export function isSilent(local: LocalNode | undefined): boolean {
+export function isStoppedOrPaused(local: LocalNode | undefined): boolean {
   return local !== undefined && (local.pid === null || local.state === 'paused');
 }
 
 /** @throws ConcordError CANCELLED */
-async function answerFrom(cluster: Cluster, question: Question, options: CallOptions): Promise<unknown> {
+async function queryOrError(cluster: Cluster, query: NodeQuery, options: CallOptions): Promise<unknown> {
   try {
-    return await question(cluster, options);
+    return await query(cluster, options);
   } catch (error) {
     if (error instanceof ConcordError && error.code !== 'CANCELLED') return error;
     throw error;
@@ -182,34 +192,37 @@ function conditionOf(state: NodeState | null, local: LocalNode | undefined): str
 }
 
 /** The replicas of a group that answered, with the nodes they are on. */
-export function replicasIn({ members }: Survey, group: string): { id: string; state: GroupState }[] {
+export function replicasOf({ members }: ClusterStatus, group: string): { id: string; state: GroupState }[] {
   return members.flatMap(({ id, state }) => {
-    const own = state?.groups[group];
-    return own === undefined ? [] : [{ id, state: own }];
+    const replica = state?.groups[group];
+    return replica === undefined ? [] : [{ id, state: replica }];
   });
 }
 
 /** The leader of a group: of several that take themselves for it, the one of the highest term is. */
-export function leaderIn(found: Survey, group: string): { id: string; state: GroupState } | undefined {
-  return replicasIn(found, group)
+export function findLeader(status: ClusterStatus, group: string): { id: string; state: GroupState } | undefined {
+  return replicasOf(status, group)
     .filter(({ state }) => state.role === 'leader')
     .sort((a, b) => b.state.term - a.state.term)[0];
 }
 
 /** The id of a group's leader, even if only its followers answered; otherwise null. */
-export function leaderIdIn(found: Survey, group: string): string | null {
-  const vouched = found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id);
-  const followed = replicasIn(found, group).find(({ state }) => vouched.includes(state.leader));
-  return leaderIn(found, group)?.id ?? followed?.state.leader ?? null;
+export function findLeaderId(status: ClusterStatus, group: string): string | null {
+  const upViaPeers = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
+  const follower = replicasOf(status, group).find(({ state }) => upViaPeers.includes(state.leader));
+  return findLeader(status, group)?.id ?? follower?.state.leader ?? null;
 }
 
 /** Members without a connection to `id`, as it says itself. */
-export function absentFor(id: string, { members }: NodeState): string[] {
+export function disconnectedPeers(id: string, { members }: NodeState): string[] {
   return members.filter((member) => member.id !== id && !member.connected).map((member) => member.id);
 }
 
 /** Uses the node that has applied most of `c`. `replicas` is null if no node reports it. */
-export function clusterMapIn({ members }: Survey): { readonly replicas: number | null; readonly zoneOf: ZoneLookup } {
+export function clusterMapOf({ members }: ClusterStatus): {
+  readonly replicas: number | null;
+  readonly zoneOf: ZoneLookup;
+} {
   const applied = (state: NodeState) => state.groups[COORDINATION_GROUP]?.applied ?? 0;
   const [newest] = members
     .flatMap(({ state }) => (state?.replicas === undefined ? [] : [state]))
@@ -219,6 +232,6 @@ export function clusterMapIn({ members }: Survey): { readonly replicas: number |
 }
 
 /** A question that sends an admin request to each node. */
-export function telling(word: string, argument: unknown): Question {
-  return async (cluster, options) => (await cluster.admin(word, argument, options)).value;
+export function adminQuery(request: string, argument: unknown): NodeQuery {
+  return async (cluster, options) => (await cluster.admin(request, argument, options)).value;
 }

@@ -7,10 +7,10 @@ import { realEnv } from '../../protocol/tcp.js';
 import { attachOrStartSupervisor, findSupervisor } from '../cluster/attach.js';
 import { ReconnectingSupervisor } from '../cluster/held-keeper.js';
 import type { FaultMode, LocalNode, Supervisor } from '../cluster/types.js';
-import type { Context } from './call.js';
-import { type Login, loggedIn } from './login.js';
+import type { CommandContext } from './call.js';
+import { createLoginEnv, type LoginSource } from './login.js';
 import { OwnLocks } from './own-locks.js';
-import { View } from './view.js';
+import { TargetSelection } from './view.js';
 
 /** Opened once for all who ask; after a failure the next one to ask tries again. */
 export class Lazy<T> {
@@ -45,11 +45,11 @@ export class Lazy<T> {
 }
 
 /** Which cluster a terminal connects to, and how it behaves there. */
-export interface TerminalOptions {
+export interface ClusterHandleOptions {
   /** Addresses "host:port"; empty for the local cluster. */
   readonly connect: readonly string[];
   /** How the terminal logs in. */
-  readonly login?: Login;
+  readonly login?: LoginSource;
   /** The name that the cluster must have; '' when any will do. */
   readonly cluster: string;
   /** '' for a random id. */
@@ -68,33 +68,33 @@ export interface TerminalOptions {
   readonly readonly: boolean;
   readonly timeout_ms: number;
   /** As in Context. */
-  readonly allowed_ms?: number;
+  readonly explicit_timeout_ms?: number;
 }
 
 /** Longest time until a running local node welcomes a client, ms. */
-const START_MS_MAX = 30_000;
+const LOCAL_CONNECT_TIMEOUT_MS = 30_000;
 
 /** A terminal's connections: to the cluster, and to the keeper of local nodes. */
-export class Terminal {
-  readonly context: Context;
+export class ClusterHandle {
+  readonly context: CommandContext;
   /** Time and sockets of its connections. */
-  readonly world: ReturnType<typeof loggedIn>;
-  readonly #options: TerminalOptions;
-  readonly #keeper = new Lazy(() => this.#attach());
+  readonly loginEnv: ReturnType<typeof createLoginEnv>;
+  readonly #options: ClusterHandleOptions;
+  readonly #supervisor = new Lazy(() => this.#attach());
   readonly #cluster = new Lazy(() => this.#connect());
 
-  constructor(options: TerminalOptions) {
+  constructor(options: ClusterHandleOptions) {
     this.#options = options;
-    const { timeout_ms, allowed_ms, readonly, connect, login = { by: 'variable' } } = options;
+    const { timeout_ms, explicit_timeout_ms, readonly, connect, login = { by: 'variable' } } = options;
     // Local nodes ask for no login.
-    this.world = connect.length > 0 ? loggedIn(login) : { env: realEnv(), common: null };
+    this.loginEnv = connect.length > 0 ? createLoginEnv(login) : { env: realEnv(), secretTemplate: null };
     this.context = {
-      common: this.world.common,
+      secretTemplate: this.loginEnv.secretTemplate,
       cluster: () => this.#cluster.get(),
-      keeper: () => this.#keeper.get(),
-      view: new View(),
+      supervisor: () => this.#supervisor.get(),
+      view: new TargetSelection(),
       locks: new OwnLocks(),
-      options: { timeout_ms, readonly, ...(allowed_ms === undefined ? {} : { allowed_ms }) },
+      options: { timeout_ms, readonly, ...(explicit_timeout_ms === undefined ? {} : { explicit_timeout_ms }) },
     };
   }
 
@@ -104,57 +104,59 @@ export class Terminal {
   }
 
   /** The keeper, if there is one and it is already attached. */
-  get keeper(): Supervisor | undefined {
-    return this.#keeper.value ?? undefined;
+  get supervisor(): Supervisor | undefined {
+    return this.#supervisor.value ?? undefined;
   }
 
   /** The local nodes that stop when this terminal leaves. */
-  get stops(): readonly string[] {
-    const { keeper } = this;
-    return keeper?.isLastAttached === true ? keeper.nodes.filter(({ pid }) => pid !== null).map(({ id }) => id) : [];
+  get nodesStoppedOnExit(): readonly string[] {
+    const { supervisor } = this;
+    return supervisor?.isLastAttached === true
+      ? supervisor.nodes.filter(({ pid }) => pid !== null).map(({ id }) => id)
+      : [];
   }
 
   /** Opens the cluster ahead of the first command. If that fails, the first command gets the error. */
-  open(): void {
+  preconnect(): void {
     this.#cluster.get().catch(() => {});
   }
 
   /** Closes the connections that are open. One that is still being opened ends with the process. */
-  async leave(): Promise<void> {
+  async close(): Promise<void> {
     await this.cluster?.close();
-    await this.keeper?.detach();
+    await this.supervisor?.detach();
   }
 
   async #attach(): Promise<Supervisor | null> {
     const { connect, temp, config = null, data = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
     if (connect.length > 0) return null;
     const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
-    const keeper = await attachOrStartSupervisor(options);
+    const supervisor = await attachOrStartSupervisor(options);
     // No other terminal uses a temporary cluster, so none can take over its keeper's work.
-    if (temp) return keeper;
-    return new ReconnectingSupervisor(keeper, {
+    if (temp) return supervisor;
+    return new ReconnectingSupervisor(supervisor, {
       findRunning: () => findSupervisor(options),
       findOrStart: () => attachOrStartSupervisor(options),
     });
   }
 
   async #connect(): Promise<Cluster> {
-    const keeper = await this.#keeper.get();
+    const supervisor = await this.#supervisor.get();
     const { timeout_ms } = this.#options;
-    if (keeper === null) return connect(this.#settings(this.#options.connect, timeout_ms));
-    await oneRuns(keeper);
-    const addresses = keeper.nodes.map((node) => node.address);
-    return connect(this.#settings(addresses, Math.max(START_MS_MAX, timeout_ms)));
+    if (supervisor === null) return connect(this.#connectOptions(this.#options.connect, timeout_ms));
+    await waitForRunningNode(supervisor);
+    const addresses = supervisor.nodes.map((node) => node.address);
+    return connect(this.#connectOptions(addresses, Math.max(LOCAL_CONNECT_TIMEOUT_MS, timeout_ms)));
   }
 
-  #settings(nodes: readonly string[], timeout_ms: number): ConnectOptions {
+  #connectOptions(nodes: readonly string[], timeout_ms: number): ConnectOptions {
     const { cluster, clientId, follow } = this.#options;
     return {
       nodes,
       follow,
       timeout_ms,
       // Passing `env` leaves out the thread that keeps sessions alive while the program computes: a terminal never computes for that long.
-      env: this.world.env,
+      env: this.loginEnv.env,
       ...(cluster === '' ? {} : { cluster }),
       ...(clientId === '' ? {} : { clientId }),
     };
@@ -162,17 +164,17 @@ export class Terminal {
 }
 
 /** Resolves when one of the keeper's nodes runs: a client that connects earlier fails and then pauses. @throws ConcordError START_FAILED */
-function oneRuns(keeper: Supervisor): Promise<void> {
-  let stop = () => {};
+function waitForRunningNode(supervisor: Supervisor): Promise<void> {
+  let unsubscribe = () => {};
   const running = new Promise<void>((resolve, reject) => {
-    const look = (nodes: readonly LocalNode[]) => {
+    const check = (nodes: readonly LocalNode[]) => {
       if (nodes.some((node) => node.state === 'running')) resolve();
       if (nodes.some((node) => node.state === 'starting')) return;
       const reasons = nodes.map((node) => `${node.id} is ${node.state}${node.reason === '' ? '' : `: ${node.reason}`}`);
       reject(new ConcordError('START_FAILED', `no node is running: ${reasons.join('; ')}`));
     };
-    stop = keeper.watch(look);
-    look(keeper.nodes);
+    unsubscribe = supervisor.watch(check);
+    check(supervisor.nodes);
   });
-  return running.finally(stop);
+  return running.finally(unsubscribe);
 }

@@ -9,11 +9,11 @@ import {
   spreadEvenly,
   type ZoneLookup,
 } from '../../protocol/replication.js';
-import { clusterMapIn, isUp, replicasIn, type Survey } from './survey.js';
+import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './survey.js';
 import { groupRows, isLeaving } from './survey-rows.js';
 
 /** Each count is the worst case: every durable command still works after that many failures, whichever they are. */
-export interface Tolerance {
+export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;
   /** Node failures that the placement survives if all members are up. */
@@ -28,13 +28,13 @@ export interface Tolerance {
   readonly memory_write_failures: number;
 }
 
-interface Margin {
+interface FailureMargin {
   readonly nodes: number;
   readonly zones: number;
 }
 
 /** `needed` of the `candidates` must be up, and must span `domains` failure domains. */
-interface Quorum {
+interface QuorumRule {
   /** A Raft group, or '' for the copies of files. */
   readonly group: string;
   readonly candidates: readonly string[];
@@ -42,52 +42,56 @@ interface Quorum {
   readonly domains: number;
 }
 
-export function toleranceOf(found: Survey): Tolerance {
-  const { replicas, zoneOf } = clusterMapIn(found);
-  const staying = stayingIn(found);
+export function computeTolerance(status: ClusterStatus): FailureTolerance {
+  const { replicas, zoneOf } = clusterMapOf(status);
+  const staying = stayingMembers(status);
   const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
-  const quorums: Quorum[] = [
-    ...groupRows(found, found.groups).map(({ group, replicas: voters }) => {
+  const quorums: QuorumRule[] = [
+    ...groupRows(status, status.groups).map(({ group, replicas: voters }) => {
       return { group, candidates: voters, needed: majorityOf(voters.length), domains: 1 };
     }),
     { group: '', candidates: staying, needed: files.nodes, domains: files.domains },
   ];
-  const up = new Set(found.members.filter(isUp).map(({ id }) => id));
+  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const isUsable = (id: string, group: string) =>
-    up.has(id) && !replicasIn(found, group).some((one) => one.id === id && one.state.repairing);
+    up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
   // The voters of a group are unknown if none of its replicas answered.
   const known = quorums.filter(({ candidates }) => candidates.length > 0);
-  const placed = worstOf(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
-  const usableIn = ({ candidates, group }: Quorum) => candidates.filter((id) => isUsable(id, group));
-  const left = worstOf(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
-  const hasZones = found.members.some(({ id }) => zoneOf(id) !== '');
+  const placementMargin = worstMargin(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
+  const usableIn = ({ candidates, group }: QuorumRule) => candidates.filter((id) => isUsable(id, group));
+  const currentMargin = worstMargin(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
+  const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
   return {
     replicas,
-    node_failures: placed?.nodes ?? 0,
-    zone_failures: hasZones ? (placed?.zones ?? 0) : null,
-    node_failures_left: left?.nodes ?? null,
-    zone_failures_left: hasZones ? (left?.zones ?? null) : null,
-    memory_write_failures: Math.min(1, placed?.nodes ?? 0),
+    node_failures: placementMargin?.nodes ?? 0,
+    zone_failures: hasZones ? (placementMargin?.zones ?? 0) : null,
+    node_failures_left: currentMargin?.nodes ?? null,
+    zone_failures_left: hasZones ? (currentMargin?.zones ?? null) : null,
+    memory_write_failures: Math.min(1, placementMargin?.nodes ?? 0),
   };
 }
 
 /** The members that are not leaving. */
-export function stayingIn(found: Survey): string[] {
-  return found.members.map(({ id }) => id).filter((id) => !isLeaving(found, id));
+export function stayingMembers(status: ClusterStatus): string[] {
+  return status.members.map(({ id }) => id).filter((id) => !isLeaving(status, id));
 }
 
 /** The number of shards that are not moving, and have the voters that the replication factor and the zones ask for. */
-export function placedShards(found: Survey, replicas: number): number {
-  const { zoneOf } = clusterMapIn(found);
-  const wanted = spreadEvenly(domainSizes(stayingIn(found), zoneOf), replicas).join();
-  return groupRows(found, found.groups).filter(
+export function countPlacedShards(status: ClusterStatus, replicas: number): number {
+  const { zoneOf } = clusterMapOf(status);
+  const expected = spreadEvenly(domainSizes(stayingMembers(status), zoneOf), replicas).join();
+  return groupRows(status, status.groups).filter(
     ({ group, replicas: voters, doing }) =>
-      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === wanted,
+      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === expected,
   ).length;
 }
 
 /** null if the `usable` nodes are not a quorum. */
-function marginOf({ needed, domains }: Quorum, usable: readonly string[], zoneOf: ZoneLookup): Margin | null {
+function marginOf(
+  { needed, domains }: QuorumRule,
+  usable: readonly string[],
+  zoneOf: ZoneLookup,
+): FailureMargin | null {
   const sizes = domainSizes(usable, zoneOf);
   if (usable.length < needed || sizes.length < domains) return null;
   // The fewest failures that leave too few domains take all nodes outside the largest ones.
@@ -98,7 +102,7 @@ function marginOf({ needed, domains }: Quorum, usable: readonly string[], zoneOf
   };
 }
 
-function worstOf(margins: readonly (Margin | null)[]): Margin | null {
+function worstMargin(margins: readonly (FailureMargin | null)[]): FailureMargin | null {
   const all = margins.filter((margin) => margin !== null);
   if (all.length === 0 || all.length < margins.length) return null;
   return { nodes: Math.min(...all.map(({ nodes }) => nodes)), zones: Math.min(...all.map(({ zones }) => zones)) };

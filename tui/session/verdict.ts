@@ -3,18 +3,24 @@
 import type { GroupState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { formatList, formatNames } from '../names.js';
-import { groupsOf, isCutOff } from './groups.js';
-import { isStopped } from './integrity.js';
-import { namesIn, riskIn, type Safety, safetyOf, spare } from './safety.js';
-import { absenceOf, counts, faultsOf, isLive, nodesInOrder } from './selectors.js';
-import { vouchesFor } from './standing.js';
+import { isIsolated, selectGroups } from './groups.js';
+import { isGroupStopped } from './integrity.js';
+import {
+  type ClusterSafety,
+  describeAffectedGroups,
+  describeClusterRisk,
+  describeTolerance,
+  selectSafety,
+} from './safety.js';
+import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from './selectors.js';
+import { confirmsPeerUp } from './standing.js';
 import type { NodeView, ScreenState } from './state.js';
 
 /** What is said of the cluster. */
-export interface Verdict {
+export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
   /** One word or two: `AVAILABLE`, `NO RESPONSE`. */
-  readonly word: string;
+  readonly label: string;
   /** What follows it, with its comma or colon: in full, and then in fewer and fewer words. */
   readonly texts: readonly [string, ...string[]];
   /** What mends it, as it can be typed; '' where nothing does, or nothing has to. */
@@ -22,18 +28,20 @@ export interface Verdict {
 }
 
 /** The worst that holds. */
-export function verdictOf(state: ScreenState): Verdict {
-  const nodes = nodesInOrder(state);
-  const safety = safetyOf(state);
-  const missing = nodes.filter((node) => !isThere(state, node));
-  if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return silence(state, nodes);
-  if (safety.level === 'unknown') return { ...CONNECTING, word: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
-  if (safety.level === 'lost') return stopped(state, safety, missing);
-  const integrity = integrityVerdict(state);
+export function summarizeHealth(state: ScreenState): HealthSummary {
+  const nodes = sortedNodes(state);
+  const safety = selectSafety(state);
+  const missing = nodes.filter((node) => !isPresent(state, node));
+  if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
+  if (safety.level === 'unknown') return { ...CONNECTING, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
+  if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
+  const integrity = integritySummary(state);
   if (integrity !== undefined) return integrity;
-  const leaderless = groupsOf(state).filter(({ id, leader }) => leader === '' && !isHandedOver(state, id)).length;
-  if (leaderless > 0) return electing(state, leaderless);
-  return working(state, safety, missing);
+  const leaderless = selectGroups(state).filter(
+    ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
+  ).length;
+  if (leaderless > 0) return electionSummary(state, leaderless);
+  return availableSummary(state, safety, missing);
 }
 
 const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
@@ -41,134 +49,137 @@ const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
 const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 
 /** True for a node that does its part, or is about to for the first time. */
-function isThere(state: ScreenState, node: NodeView): boolean {
+function isPresent(state: ScreenState, node: NodeView): boolean {
   const absence = absenceOf(state, node);
   // This client's own connection does not affect the cluster.
-  if ((absence === 'down' || absence === 'connecting') && isVouchedFor(state, node.id)) return true;
-  return (absence === null && !isCutOff(state, node)) || (absence === 'connecting' && node.heard === null);
+  if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
+  return (absence === null && !isIsolated(state, node)) || (absence === 'connecting' && node.heard === null);
 }
 
-function isVouchedFor(state: ScreenState, id: string): boolean {
-  return nodesInOrder(state).some((node) => isLive(state, node) && vouchesFor(node.told, node.groups, id));
+function isUpViaPeers(state: ScreenState, id: string): boolean {
+  return sortedNodes(state).some((node) => isLive(state, node) && confirmsPeerUp(node.told, node.groups, id));
 }
 
 /** No node can be reached from here. */
-function silence(state: ScreenState, nodes: readonly NodeView[]): Verdict {
+function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary {
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
-  return { level: 'bad', word: 'NO RESPONSE', texts, command: mendOfAll(state, nodes) };
+  return { level: 'bad', label: 'NO RESPONSE', texts, command: firstRemedy(state, nodes) };
 }
 
-function stopped(state: ScreenState, safety: Safety, missing: readonly NodeView[]): Verdict {
-  const isAll = safety.groups.length === groupsOf(state).length;
-  const without = missing.length === 0 ? ' without a quorum' : ` without ${namesOf(missing)}`;
+function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+  const isAll = safety.groups.length === selectGroups(state).length;
+  const missingText = missing.length === 0 ? ' without a quorum' : ` without ${formatNodeIds(missing)}`;
   return {
     level: 'bad',
-    word: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
-    texts: [isAll ? without : `${without}: ${namesIn(state, safety)}`, without, ''],
-    command: mendOfAll(state, missing),
+    label: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
+    texts: [isAll ? missingText : `${missingText}: ${describeAffectedGroups(state, safety)}`, missingText, ''],
+    command: firstRemedy(state, missing),
   };
 }
 
 /** The verdict while a software fault has stopped a replica or made replicas differ; otherwise undefined. */
-function integrityVerdict(state: ScreenState): Verdict | undefined {
-  const live = nodesInOrder(state).filter((node) => isLive(state, node));
-  const hasFault = ({ stopped, differs }: GroupState) => stopped !== undefined || differs !== undefined;
+function integritySummary(state: ScreenState): HealthSummary | undefined {
+  const live = sortedNodes(state).filter((node) => isLive(state, node));
+  const hasFault = ({ stopped: stop, differs }: GroupState) => stop !== undefined || differs !== undefined;
   const faulty = new Set(
-    live.flatMap(({ groups }) => Object.entries(groups).flatMap(([id, one]) => (hasFault(one) ? [id] : []))),
+    live.flatMap(({ groups }) => Object.entries(groups).flatMap(([id, replica]) => (hasFault(replica) ? [id] : []))),
   );
   if (faulty.size === 0) return undefined;
   const replicasOf = (group: string) =>
     live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
-  const stopped = [...faulty].filter((group) => isStopped(replicasOf(group)));
-  if (stopped.length > 0) {
-    const texts = [`: a bug has stopped ${formatNames(stopped)}`, ' due to a bug', ''] as const;
-    return { level: 'bad', word: 'PARTLY UNAVAILABLE', texts, command: 'health' };
+  const stoppedGroups = [...faulty].filter((group) => isGroupStopped(replicasOf(group)));
+  if (stoppedGroups.length > 0) {
+    const texts = [`: a bug has stopped ${formatNames(stoppedGroups)}`, ' due to a bug', ''] as const;
+    return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, command: 'health' };
   }
   const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
-  return { level: 'warn', word: 'AVAILABLE', texts, command: 'health' };
+  return { level: 'warn', label: 'AVAILABLE', texts, command: 'health' };
 }
 
 /** Leaders hand groups to each other so that each has its share: between two of them is a moment that nobody notices, ms. */
-const HANDOVER_MS = 1000;
+const LEADER_TRANSFER_MS = 1000;
 
 /** True while a group has no leader for a moment, though the last one is there. */
-function isHandedOver(state: ScreenState, group: string): boolean {
+function isTransferringLeader(state: ScreenState, group: string): boolean {
   const last = ownValue(state.nodes, state.leaders[group] ?? '');
-  if (last === undefined || !isThere(state, last)) return false;
+  if (last === undefined || !isPresent(state, last)) return false;
   return Object.values(state.nodes).every(
-    ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < HANDOVER_MS,
+    ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < LEADER_TRANSFER_MS,
   );
 }
 
 /** A moment after a leader went, or at the start. */
-function electing(state: ScreenState, leaderless: number): Verdict {
-  const total = groupsOf(state).length;
+function electionSummary(state: ScreenState, leaderless: number): HealthSummary {
+  const total = selectGroups(state).length;
   const isNew = Object.keys(state.leaders).length === 0;
-  if (isNew) return { level: 'warn', word: 'STARTING', texts: [': electing leaders', ''], command: '' };
+  if (isNew) return { level: 'warn', label: 'STARTING', texts: [': electing leaders', ''], command: '' };
   const texts = [` new leaders for ${leaderless} of ${total} groups`, ' new leaders', ''] as const;
-  return { level: 'warn', word: 'ELECTING', texts, command: '' };
+  return { level: 'warn', label: 'ELECTING', texts, command: '' };
 }
 
-function working(state: ScreenState, safety: Safety, missing: readonly NodeView[]): Verdict {
-  const nodes = nodesInOrder(state);
-  const faulty = nodes.filter((node) => faultsOf(state, node).length > 0);
-  const works = { level: 'warn', word: 'AVAILABLE', command: mendOfAll(state, [...missing, ...faulty]) } as const;
-  if (safety.level === 'edge') return { ...works, texts: edgeTexts(state, safety, missing, works.command !== '') };
+function availableSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+  const nodes = sortedNodes(state);
+  const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
+  const base = { level: 'warn', label: 'AVAILABLE', command: firstRemedy(state, [...missing, ...faulty]) } as const;
+  if (safety.level === 'edge') return { ...base, texts: atRiskTexts(state, safety, missing, base.command !== '') };
   const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
-  const odd = [
-    ...(missing.length > 0 ? [`${namesOf(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
-    ...(full.length > 0 ? [`the disk of ${namesOf(full)} is ${isFull(full) ? 'full' : 'nearly full'}`] : []),
-    ...(faulty.length > 0 ? [`faults are injected on ${namesOf(faulty)}`] : []),
-    ...certificateText(nodes.filter((node) => isLive(state, node))),
+  const warnings = [
+    ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
+    ...(full.length > 0 ? [`the disk of ${formatNodeIds(full)} is ${isFull(full) ? 'full' : 'nearly full'}`] : []),
+    ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
+    ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
-  if (odd !== '') return { ...works, texts: [`, but ${odd}`, faulty.length > 0 ? ', with faults' : '', ''] };
-  return { level: 'good', word: 'AVAILABLE', texts: [`, ${spare(safety)} can fail`, ''], command: '' };
+  if (warnings !== '') return { ...base, texts: [`, but ${warnings}`, faulty.length > 0 ? ', with faults' : '', ''] };
+  return { level: 'good', label: 'AVAILABLE', texts: [`, ${describeTolerance(safety)} can fail`, ''], command: '' };
 }
 
 /** The certificate that ends first, of those that end soon. */
-function certificateText(nodes: readonly NodeView[]): string[] {
-  const soon = nodes.flatMap(({ id, told }) =>
-    told.certificate_ends == null ? [] : [{ id, ends: told.certificate_ends }],
+function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
+  const expiring = nodes.flatMap(({ id, told }) =>
+    told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends }],
   );
-  const [first] = soon.sort((a, b) => a.ends - b.ends);
+  const [first] = expiring.sort((a, b) => a.expiresAt - b.expiresAt);
   if (first === undefined) return [];
-  return [`the certificate of ${first.id} expires on ${new Date(first.ends).toISOString().slice(0, 10)}`];
+  return [`the certificate of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`];
 }
 
 /** What one more failure would stop; and until when, where nothing that can be typed here mends it. */
-function edgeTexts(
+function atRiskTexts(
   state: ScreenState,
-  safety: Safety,
+  safety: ClusterSafety,
   missing: readonly NodeView[],
-  canMend: boolean,
-): Verdict['texts'] {
-  const repairing = nodesInOrder(state).filter((node) => isLive(state, node) && node.told.repair != null);
+  hasRemedy: boolean,
+): HealthSummary['texts'] {
+  const repairing = sortedNodes(state).filter((node) => isLive(state, node) && node.told.repair != null);
   const isAll = isAllAtRisk(state, safety);
-  const risk = isAll ? 'one more failure stops it' : riskIn(state, safety, true);
-  const away =
-    canMend || missing.length === 0 ? '' : ` while ${namesOf(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`;
-  const until = missing.length > 0 || repairing.length === 0 ? '' : ` until ${namesOf(repairing)} has resynced`;
-  return [`, but ${risk}${away}${until}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
+  const risk = isAll ? 'one more failure stops it' : describeClusterRisk(state, safety, true);
+  const missingText =
+    hasRemedy || missing.length === 0
+      ? ''
+      : ` while ${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`;
+  const resyncText =
+    missing.length > 0 || repairing.length === 0 ? '' : ` until ${formatNodeIds(repairing)} has resynced`;
+  return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
 }
 
 const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
-const namesOf = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
+const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
 /** True when any node that fails stops everything: nobody has to know which. */
-function isAllAtRisk(state: ScreenState, { groups }: Safety): boolean {
-  const there = nodesInOrder(state).filter((node) => counts(state, node.id) && !isCutOff(state, node));
-  const isFragile = ({ critical }: (typeof groups)[number]) => there.every(({ id }) => critical.includes(id));
-  return groups.length === groupsOf(state).length && groups.every(isFragile);
+function isAllAtRisk(state: ScreenState, { groups }: ClusterSafety): boolean {
+  const present = sortedNodes(state).filter((node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node));
+  const isFragile = ({ critical }: (typeof groups)[number]) => present.every(({ id }) => critical.includes(id));
+  return groups.length === selectGroups(state).length && groups.every(isFragile);
 }
 
 /** One command at a time: the first that helps. */
-function mendOfAll(state: ScreenState, nodes: readonly NodeView[]): string {
-  return nodes.map((node) => mendOf(state, node)).find((command) => command !== '') ?? '';
+function firstRemedy(state: ScreenState, nodes: readonly NodeView[]): string {
+  return nodes.map((node) => remedyFor(state, node)).find((command) => command !== '') ?? '';
 }
 
 /** `start n1`, `resume n1`, `heal`; '' where nothing that can be typed here helps. */
-export function mendOf(state: ScreenState, node: NodeView): string {
+export function remedyFor(state: ScreenState, node: NodeView): string {
   switch (node.process?.state) {
     case 'stopped':
     case 'killed':
@@ -177,6 +188,6 @@ export function mendOf(state: ScreenState, node: NodeView): string {
     case 'paused':
       return `resume ${node.id}`;
     default:
-      return faultsOf(state, node).length > 0 ? 'heal' : '';
+      return activeFaults(state, node).length > 0 ? 'heal' : '';
   }
 }

@@ -4,7 +4,7 @@
 export const AUTO = 'auto';
 
 /** The view of one terminal. */
-export class View {
+export class TargetSelection {
   /** The node to talk to, or AUTO. */
   use = AUTO;
   /** The group to show, or AUTO: that of the queue `default`. */
@@ -12,7 +12,7 @@ export class View {
   readonly #listeners = new Set<() => void>();
 
   /** Makes choices and tells whoever looks. */
-  choose(choice: { readonly use?: string; readonly focus?: string }): void {
+  select(choice: { readonly use?: string; readonly focus?: string }): void {
     this.use = choice.use ?? this.use;
     this.focus = choice.focus ?? this.focus;
     for (const listener of this.#listeners) listener();

@@ -1,24 +1,24 @@
 /** Samples, once a second, each node's request rate (commands and reads) and replication progress. Pure. */
 import { ownValue } from '../../protocol/records.js';
-import { isLive, nodesInOrder } from './selectors.js';
-import type { NodeView, Progress, ScreenState, WorkSample } from './state.js';
+import { isLive, sortedNodes } from './selectors.js';
+import type { CommitProgress, NodeView, RequestRateSample, ScreenState } from './state.js';
 
 /** The shortest time over which a rate is taken, ms. */
-export const SAMPLE_MS = 900;
+export const SAMPLE_INTERVAL_MS = 900;
 /** Seconds that are remembered. */
 const RATES_MAX = 30;
 
 /** The next samples: once a second at most, of all nodes at once. */
-export function worked(state: ScreenState, at: number): Readonly<Record<string, WorkSample>> {
+export function sampleRequestRates(state: ScreenState, at: number): Readonly<Record<string, RequestRateSample>> {
   const last = Object.values(state.work)[0];
-  if (last !== undefined && at - last.at < SAMPLE_MS) return state.work;
+  if (last !== undefined && at - last.at < SAMPLE_INTERVAL_MS) return state.work;
   return Object.fromEntries(
-    nodesInOrder(state).map((node) => {
+    sortedNodes(state).map((node) => {
       const before = ownValue(state.work, node.id);
       const served = isLive(state, node) ? (node.told.served ?? null) : null;
       // A count that went back is that of another process.
-      const more = served === null || before?.served == null ? 0 : Math.max(0, served - before.served);
-      const rate = before === undefined ? 0 : (1000 * more) / (at - before.at);
+      const delta = served === null || before?.served == null ? 0 : Math.max(0, served - before.served);
+      const rate = before === undefined ? 0 : (1000 * delta) / (at - before.at);
       return [node.id, { at, served, rates: [...(before?.rates ?? []), rate].slice(-RATES_MAX) }];
     }),
   );
@@ -26,15 +26,15 @@ export function worked(state: ScreenState, at: number): Readonly<Record<string, 
 
 /** What all nodes did together, second by second. */
 export function totalRates(state: ScreenState): number[] {
-  const all = Object.values(state.work).map(({ rates }) => rates);
-  const length = Math.max(0, ...all.map((rates) => rates.length));
-  return Array.from({ length }, (_, nth) => all.reduce((sum, rates) => sum + (rates.at(nth - length) ?? 0), 0));
+  const series = Object.values(state.work).map(({ rates }) => rates);
+  const length = Math.max(0, ...series.map((rates) => rates.length));
+  return Array.from({ length }, (_, index) => series.reduce((sum, rates) => sum + (rates.at(index - length) ?? 0), 0));
 }
 
 /** The next sample, once a second at most. */
-export function progressed(state: ScreenState, at: number): Progress {
+export function sampleCommitProgress(state: ScreenState, at: number): CommitProgress {
   const { progress } = state;
-  if (at - progress.at < SAMPLE_MS) return progress;
+  if (at - progress.at < SAMPLE_INTERVAL_MS) return progress;
   const newest: Record<string, number> = {};
   for (const { groups } of Object.values(state.nodes))
     for (const id in groups) newest[id] = Math.max(newest[id] ?? 0, groups[id]?.commit ?? 0);
@@ -42,7 +42,7 @@ export function progressed(state: ScreenState, at: number): Progress {
 }
 
 /** Entries that the node lacks of those committed a second ago, in all its groups. Newer ones may be in flight. */
-export function behindBy({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
+export function countMissingEntries({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
   let missing = 0;
   for (const id in groups) missing += Math.max(0, (earlier[id] ?? 0) - (groups[id]?.commit ?? 0));
   return missing;

@@ -1,6 +1,6 @@
 /** Finds secrets that were copied from a terminal that had wrapped them, and so are pasted as two lines. */
 
-const SECRET = /@[\w.-]{1,253}\/([\w-]{43})/g;
+const SECRET_PATTERN = /@[\w.-]{1,253}\/([\w-]{43})/g;
 /** The characters of a secret after these are the hash of a public key. */
 const CONFIDENTIAL_LENGTH = 22;
 /** Enough of the end of a line to hold the first part of a secret. */
@@ -8,16 +8,18 @@ const TAIL_LENGTH = 300;
 /** An error message can truncate the second line, so it is recognised by this many characters. */
 const PREFIX_LENGTH = 10;
 
-export class WrappedSecrets {
-  #previous = '';
+export class WrappedSecretDetector {
+  #previousLine = '';
   readonly #prefixes = new Set<string>();
 
   /** Takes each typed line in order. Returns true if the line holds the rest of a secret that the previous line began. */
   add(line: string): boolean {
-    const previous = this.#previous;
-    this.#previous = line.trimEnd().slice(-TAIL_LENGTH);
-    for (const { 0: all, 1: key = '', index } of (previous + line.trimStart().slice(0, TAIL_LENGTH)).matchAll(SECRET)) {
-      const offset = Math.max(0, previous.length - (index + all.length - key.length));
+    const previous = this.#previousLine;
+    this.#previousLine = line.trimEnd().slice(-TAIL_LENGTH);
+    for (const { 0: match, 1: key = '', index } of (previous + line.trimStart().slice(0, TAIL_LENGTH)).matchAll(
+      SECRET_PATTERN,
+    )) {
+      const offset = Math.max(0, previous.length - (index + match.length - key.length));
       if (index > previous.length || offset >= CONFIDENTIAL_LENGTH) continue;
       this.#prefixes.add(key.slice(offset, offset + PREFIX_LENGTH));
       return true;

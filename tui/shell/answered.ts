@@ -4,7 +4,7 @@ import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import type { OutputWriter } from '../plain/output.js';
 import { renderJson, renderText } from '../plain/render.js';
 import { standardError } from '../plain/standard-streams.js';
-import { failed, succeeded } from '../session/execute.js';
+import { errorReply, successReply } from '../session/execute.js';
 
 /** Returns the exit code. `text`: the answer for people. `codeOf`: the exit code of an answer, 0 when left out. */
 export async function answered<T>(
@@ -21,7 +21,7 @@ export async function answered<T>(
   } catch (error) {
     return reportFailure(command, error, { json }, out);
   }
-  await out.writeLine(json ? renderJson(succeeded(command, { result }, null)) : text(result));
+  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : text(result));
   return codeOf(result);
 }
 
@@ -32,7 +32,7 @@ export async function reportFailure(
   { json }: Pick<GlobalOptions, 'json'>,
   out: OutputWriter,
 ): Promise<number> {
-  const reply = failed(command, error, null);
+  const reply = errorReply(command, error, null);
   await (json ? out.writeLine(renderJson(reply)) : standardError().writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }

@@ -25,7 +25,7 @@ import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { onInterrupt } from '../plain/line-mode.js';
 import { renderText } from '../plain/render.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
-import { failed } from '../session/execute.js';
+import { errorReply } from '../session/execute.js';
 import { hasColour, hasUnicode } from '../terminal/environment.js';
 
 /** Letters of a line where nobody says how many there are. */
@@ -46,7 +46,7 @@ export async function runFiles(
     try {
       return await act();
     } catch (error) {
-      const reply = failed(`run ${file}`, error, Math.round(performance.now() - started));
+      const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started));
       await (options.json ? out.writeLine(formatSummaryJson(reply, null)) : notes.writeLine(errorText(error, file)));
       return exitCodeOf(reply);
     }
@@ -150,7 +150,7 @@ function rounded(totals: BatchTotals): BatchTotals {
 export function errorText(error: unknown, file: string): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
     return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
-  return renderText(failed('', error, null), null);
+  return renderText(errorReply('', error, null), null);
 }
 
 export function styleOf(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {

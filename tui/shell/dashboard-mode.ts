@@ -17,7 +17,7 @@ export async function runOnDashboard(options: GlobalOptions): Promise<number> {
   }
   const terminal = createClusterHandle(options);
   try {
-    const keeper = await terminal.context.keeper();
+    const keeper = await terminal.context.supervisor();
     const cluster = await terminal.context.cluster();
     const title = keeper?.cluster ?? (options.cluster || options.connect.join(', '));
     const ascii = options.ascii || !hasUnicode(process.env);
@@ -26,6 +26,6 @@ export async function runOnDashboard(options: GlobalOptions): Promise<number> {
   } catch (error) {
     return complained(error);
   } finally {
-    await terminal.leave();
+    await terminal.close();
   }
 }

@@ -26,12 +26,12 @@ import { clusterAddresses, findOwnNode, isReadable } from '../own-node.js';
 import { EXIT } from '../plain/exit-code.js';
 import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
-import { Call } from '../session/call.js';
+import { CommandCall } from '../session/call.js';
 import { cliHint } from '../session/execute.js';
 import { reachabilityNotes } from '../session/link-problems.js';
-import { surveyAuthorities } from '../session/roots.js';
-import { settledSurvey } from '../session/settled-survey.js';
-import type { Survey } from '../session/survey.js';
+import { fetchAuthorityStatus } from '../session/roots.js';
+import { fetchSettledStatus } from '../session/settled-survey.js';
+import type { ClusterStatus } from '../session/survey.js';
 import { metricsOf } from '../words/metric-table.js';
 import { answered } from './answered.js';
 
@@ -111,7 +111,7 @@ const NOT_ASKED: Asked = {
 async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = null): Promise<Asked> {
   const terminal = createClusterHandle(options);
   try {
-    const call = new Call(
+    const call = new CommandCall(
       { node: null, line: 'doctor', flags: {} },
       terminal.context,
       new AbortController().signal,
@@ -119,7 +119,7 @@ async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = n
     );
     // Each of these waits for the nodes that do not answer.
     const [found, { findings, notes }, syncs] = await Promise.all([
-      settledSurvey(call),
+      fetchSettledStatus(call),
       checkAuthorities(call),
       syncsOf(call),
     ]);
@@ -138,14 +138,14 @@ async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = n
     const finding = code === 'UNREACHABLE' ? unreachableFinding(message, own) : errorFinding(message, cliHint(thrown));
     return { findings: [finding], running: new Map() };
   } finally {
-    await terminal.leave();
+    await terminal.close();
   }
 }
 
-async function checkAuthorities(call: Call): Promise<AuthorityReport> {
-  if (call.common === null) return { findings: [], notes: [] };
+async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
+  if (call.secretTemplate === null) return { findings: [], notes: [] };
   try {
-    return buildAuthorityReport(await surveyAuthorities(await call.cluster()));
+    return buildAuthorityReport(await fetchAuthorityStatus(await call.cluster()));
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     // The user is no operator, or the cluster has no majority, which is a finding already.
@@ -154,7 +154,7 @@ async function checkAuthorities(call: Call): Promise<AuthorityReport> {
 }
 
 /** How long one sync in a hundred takes each node at least, s; without those that have not done enough of them yet. */
-async function syncsOf(call: Call): Promise<ReadonlyMap<string, number>> {
+async function syncsOf(call: CommandCall): Promise<ReadonlyMap<string, number>> {
   const { result } = await metricsOf('concord_disk_sync_seconds', call);
   const told = result.filter(({ name }) => name.endsWith('_count'));
   const enough = new Set(told.flatMap(({ node, value }) => (value >= SYNCS_MIN ? [node] : [])));
@@ -165,7 +165,7 @@ async function syncsOf(call: Call): Promise<ReadonlyMap<string, number>> {
   );
 }
 
-function runningIn({ members }: Survey): PidsByNode {
+function runningIn({ members }: ClusterStatus): PidsByNode {
   return new Map(members.flatMap(({ id, state }) => (state === null ? [] : [[id, state.pid] as const])));
 }
 

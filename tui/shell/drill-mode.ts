@@ -25,9 +25,9 @@ import type { GlobalOptions } from '../options.js';
 import { EXIT, exitCodeOf } from '../plain/exit-code.js';
 import { renderJson } from '../plain/render.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
-import { failed } from '../session/execute.js';
+import { errorReply } from '../session/execute.js';
 import type { Recording } from '../session/recording.js';
-import { fileOf } from '../session/recording-file.js';
+import { encodeRecording } from '../session/recording-file.js';
 import { destinationOf } from '../words/local-file.js';
 import { RECORDING_FILE, savePrivate } from '../words/private-file.js';
 import { clock, errorText, interruptions, opened, sessionsOf, styleOf } from './batch-mode.js';
@@ -42,7 +42,7 @@ const TIME_WIDTH = 8;
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, notes] = [standardOutput(), standardError()];
   const tell = async (error: unknown, file: string): Promise<number> => {
-    const reply = failed(`drill ${file}`, error, null);
+    const reply = errorReply(`drill ${file}`, error, null);
     await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(errorText(error, file)));
     return exitCodeOf(reply);
   };
@@ -143,7 +143,7 @@ async function kept(recording: Recording, file: string): Promise<string | Error>
       force: false,
       advice: 'remove it, or choose another directory with --recordings',
     };
-    await savePrivate(() => Readable.from([fileOf(recording)]), await destinationOf(file, file), options);
+    await savePrivate(() => Readable.from([encodeRecording(recording)]), await destinationOf(file, file), options);
     return file;
   } catch (error) {
     return error as Error;

@@ -8,30 +8,30 @@ import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { GlobalOptions } from '../options.js';
 import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
-import { rootsOf } from '../session/roots.js';
+import { fetchTrustRoots } from '../session/roots.js';
 import { answered } from './answered.js';
 
 /** Prints an invitation, good for an hour. */
 export async function runInvite(options: GlobalOptions): Promise<number> {
   const terminal = createClusterHandle(options);
   const run = async () => {
-    const { common } = terminal.context;
-    if (common == null)
+    const { secretTemplate } = terminal.context;
+    if (secretTemplate == null)
       throw new ConcordError(
         'INVALID',
         'cannot create an invitation: this cluster has no TLS certificate; create a cluster that has one with `concord-node setup`',
       );
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite is not allowed with --readonly');
     const cluster = await terminal.context.cluster();
-    const { shown: authorityId } = await rootsOf(cluster);
+    const { current: authorityId } = await fetchTrustRoots(cluster);
     return {
-      invitation: formatInvitation(await createInvitation(cluster, { tls_name: common.tls_name, authorityId })),
+      invitation: formatInvitation(await createInvitation(cluster, { tls_name: secretTemplate.tls_name, authorityId })),
     };
   };
   const answer = answered('invite', options, standardOutput(), run, ({ invitation }) =>
     formatJoinInstructions(invitation),
   );
-  return answer.finally(() => terminal.leave());
+  return answer.finally(() => terminal.close());
 }
 
 /** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */

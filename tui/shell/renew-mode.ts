@@ -24,7 +24,7 @@ import { compareNames, formatList } from '../names.js';
 import type { GlobalOptions } from '../options.js';
 import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
-import { rootsOf, unreadyUsers } from '../session/roots.js';
+import { fetchTrustRoots, usersNeedingSecret } from '../session/roots.js';
 import { answered } from './answered.js';
 
 /** Only one renewal at a time: two would make the nodes trust neither certificate in the end. */
@@ -47,15 +47,16 @@ export async function runRenew(
   const terminal = createClusterHandle(options);
   const { login } = options;
   const run = async () => {
-    const { common } = terminal.context;
-    if (common == null) throw new ConcordError('INVALID', 'nothing to renew: this cluster has no TLS certificate');
+    const { secretTemplate } = terminal.context;
+    if (secretTemplate == null)
+      throw new ConcordError('INVALID', 'nothing to renew: this cluster has no TLS certificate');
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew is not allowed with --readonly');
     if (options.force && !options.yes) throw new ConcordError('USAGE', '--force applies only to `certs renew --yes`');
     const cluster = await terminal.context.cluster();
     const trusted = () => (login.by === 'secret' ? keepSecret(cluster, login.file) : Promise.resolve());
-    return renew(cluster, common.tls_name, options.yes, trusted, options.force);
+    return renew(cluster, secretTemplate.tls_name, options.yes, trusted, options.force);
   };
-  return answered('certs renew', options, standardOutput(), run, textOf).finally(() => terminal.leave());
+  return answered('certs renew', options, standardOutput(), run, textOf).finally(() => terminal.close());
 }
 
 /**
@@ -105,7 +106,7 @@ export async function renew(
 
 /** @throws ConcordError INVALID if a user has no secret for the new certificate */
 async function requireSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
-  const users = unreadyUsers(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
+  const users = usersNeedingSecret(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
   if (users.length === 0) return;
   throw new ConcordError(
     'INVALID',
@@ -178,14 +179,14 @@ export async function keepSecret(cluster: Cluster, file: string): Promise<void> 
   // A pipe was consumed at the login, and cannot store anything. Its user is then listed like any other.
   if (!statSync(file).isFile()) return;
   const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
-  const { shown, next } = await rootsOf(cluster);
+  const { current, next } = await fetchTrustRoots(cluster);
   const [first] = secrets;
   if (secrets.some(({ authorityId }) => authorityId.equals(next))) return;
   // A secret that is drawn and cannot be written down would push out the one that is in use.
   accessSync(file, constants.W_OK);
   const newer = generateSecret(first.user, { tls_name: first.tls_name, authorityId: next });
   await addSecret(cluster, newer, true);
-  const kept = secrets.filter(({ authorityId }) => authorityId.equals(shown));
+  const kept = secrets.filter(({ authorityId }) => authorityId.equals(current));
   writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
 }
 

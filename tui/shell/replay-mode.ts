@@ -6,8 +6,8 @@ import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { standardError } from '../plain/standard-streams.js';
 import type { Recording } from '../session/recording.js';
-import { recordingIn } from '../session/recording-file.js';
-import { replayContext } from '../session/replay-context.js';
+import { decodeRecording } from '../session/recording-file.js';
+import { createReplayContext } from '../session/replay-context.js';
 import { hasScreen } from '../terminal/environment.js';
 import { complained } from './answered.js';
 
@@ -15,7 +15,7 @@ import { complained } from './answered.js';
 export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
   let recording: Recording;
   try {
-    recording = recordingIn(bytesOf(file), file);
+    recording = decodeRecording(bytesOf(file), file);
   } catch (error) {
     return complained(error);
   }
@@ -29,7 +29,7 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
 /** Shows a recording until that is left. Resolves with the exit code. */
 export async function showRecording(recording: Recording, ascii: boolean): Promise<number> {
   const { runScreen } = await import('../app.js');
-  return runScreen(replayContext(recording, ascii));
+  return runScreen(createReplayContext(recording, ascii));
 }
 
 /** @throws ConcordError LOCAL_FILE */

@@ -8,9 +8,9 @@ import { EXIT } from '../plain/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';
 import type { OutputWriter } from '../plain/output.js';
 import { standardError } from '../plain/standard-streams.js';
-import { newsText } from '../session/own-locks.js';
-import { storedName } from '../session/stored-names.js';
-import type { Terminal } from '../session/terminal.js';
+import { describeLockEvent } from '../session/own-locks.js';
+import { findStoredName } from '../session/stored-names.js';
+import type { ClusterHandle } from '../session/terminal.js';
 import { outlivesTerminal } from '../terminal/nohup.js';
 import { runGuarded } from '../with-lock/guarded.js';
 import type { WithLockOptions } from '../with-lock/options.js';
@@ -24,7 +24,7 @@ export async function runWithLock(
   options: GlobalOptions & WithLockOptions,
 ): Promise<number> {
   const notes = standardError();
-  let terminal: Terminal | undefined;
+  let terminal: ClusterHandle | undefined;
   const tell = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, notes);
   // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
   const stopIgnoring = outliveSignals();
@@ -38,7 +38,7 @@ export async function runWithLock(
     // The program was not started: that is sure, whatever became of the lock.
     return code === EXIT.unknown ? EXIT.failed : code;
   } finally {
-    await terminal?.leave().catch(tell);
+    await terminal?.close().catch(tell);
     stopIgnoring();
   }
 }
@@ -52,7 +52,7 @@ interface Held {
 /** The lock, or null when this process was interrupted meanwhile. @throws ConcordError */
 async function acquired(
   name: string,
-  terminal: Terminal,
+  terminal: ClusterHandle,
   options: GlobalOptions & WithLockOptions,
 ): Promise<Held | null> {
   const { mode, wait, hold, delay, note, timeout } = options;
@@ -62,7 +62,7 @@ async function acquired(
   const acquiring = async (): Promise<Held> => {
     const cluster = await terminal.context.cluster();
     const asked = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
-    const stored = await storedName('lock', name, cluster, { timeout_ms: timeout, signal: giveUp.signal });
+    const stored = await findStoredName('lock', name, cluster, { timeout_ms: timeout, signal: giveUp.signal });
     const lock = await cluster.lock(stored).acquire({ ...asked, signal: giveUp.signal });
     return { lock, cluster };
   };
@@ -89,7 +89,7 @@ async function guarded(
   { notes, tell }: Telling,
 ): Promise<number> {
   const stopNews = cluster.onLockNews((news) => {
-    if (news.lock === lock.name && news.kind === 'asked') void notes.writeLine(newsText(news));
+    if (news.lock === lock.name && news.kind === 'asked') void notes.writeLine(describeLockEvent(news));
   });
   const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
   const safeFor_ms = () => {

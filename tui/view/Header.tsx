@@ -1,7 +1,7 @@
 /** The first row: which cluster it is, how it does in one sentence with what mends it, and how much it has to do. */
-import { faultsOf, isLive, nodesInOrder, titleOf } from '../session/selectors.js';
+import { activeFaults, clusterTitle, isLive, sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
-import { type Verdict, verdictOf } from '../session/verdict.js';
+import { type HealthSummary, summarizeHealth } from '../session/verdict.js';
 import { totalRates } from '../session/work.js';
 import { formatRate, formatTimeWithMs, pluralize } from '../spelling.js';
 import { Lines } from './Lines.js';
@@ -18,16 +18,16 @@ const LEVELS = {
   good: { tone: 'good', glyph: 'ok' },
   warn: { tone: 'warn', glyph: 'flag' },
   bad: { tone: 'bad', glyph: 'down' },
-} as const satisfies Record<Verdict['level'], { tone: Tone; glyph: 'waiting' | 'ok' | 'flag' | 'down' }>;
+} as const satisfies Record<HealthSummary['level'], { tone: Tone; glyph: 'waiting' | 'ok' | 'flag' | 'down' }>;
 
 /** Between the sentence and what stands at the right. */
 const GAP = 3;
 
 function headerRow(state: ScreenState, width: number, look: Look): ScreenRow {
-  const verdict = verdictOf(state);
+  const verdict = summarizeHealth(state);
   const segments: Segment[] = [
     {
-      forms: [[span(' concord ', { inverse: true, bold: true }), span(` ${titleOf(state)}`, { bold: true })]],
+      forms: [[span(' concord ', { inverse: true, bold: true }), span(` ${clusterTitle(state)}`, { bold: true })]],
       yields: 1,
     },
     ...labelsOf(state).map((label) => ({ forms: [[span(label, { tone: 'warn' as const, bold: true })]], yields: 2 })),
@@ -46,9 +46,9 @@ function headerRow(state: ScreenState, width: number, look: Look): ScreenRow {
   return spread(left, right, width);
 }
 
-function verdictForms({ level, word, texts, command }: Verdict, look: Look): ScreenRow[] {
+function verdictForms({ level, label, texts, command }: HealthSummary, look: Look): ScreenRow[] {
   const { tone, glyph } = LEVELS[level];
-  const head = span(`${look.glyphs[glyph]} ${word}`, { tone, bold: true });
+  const head = span(`${look.glyphs[glyph]} ${label}`, { tone, bold: true });
   const mend: ScreenRow = command === '' ? [] : [span(': '), span(command, { tone: 'command', bold: true })];
   return [...texts.map((text) => [head, span(text), ...mend]), [head]];
 }
@@ -67,14 +67,14 @@ function momentForms(wall: number, look: Look): ScreenRow[] {
 
 /** How the cluster does now, while something else is shown. */
 function presentForm(state: ScreenState, look: Look): ScreenRow {
-  const { level, word } = verdictOf(state);
+  const { level, label } = summarizeHealth(state);
   const { tone, glyph } = LEVELS[level];
-  return [dim('now '), span(`${look.glyphs[glyph]} ${word}`, { tone }), dim(' ')];
+  return [dim('now '), span(`${look.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
 }
 
 /** A fault that somebody put there is never forgotten, whatever else is wrong. */
-function faultSegments(state: ScreenState, { texts: [text] }: Verdict): Segment[] {
-  const faulty = nodesInOrder(state).filter((node) => faultsOf(state, node).length > 0);
+function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): Segment[] {
+  const faulty = sortedNodes(state).filter((node) => activeFaults(state, node).length > 0);
   if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];
   return [
     {
@@ -93,7 +93,7 @@ function workForms(state: ScreenState, look: Look): ScreenRow[] {
   const rates = totalRates(state);
   const clients = Math.max(
     0,
-    ...nodesInOrder(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),
+    ...sortedNodes(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),
   );
   if (clients === 0) return [];
   const speed: ScreenRow = [span(formatRate(rates.at(-1) ?? 0)), dim(' commands/s')];

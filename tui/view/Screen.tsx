@@ -1,7 +1,7 @@
 /** The whole screen as a picture of the state: always exactly as many rows and columns as the terminal has. */
 import { Box } from 'ink';
 import type { CompletionCandidate } from '../grammar/index.js';
-import { nodesInOrder } from '../session/selectors.js';
+import { sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import { Console } from './Console.js';
 import { Header } from './Header.js';
@@ -46,7 +46,7 @@ export function Screen({ state, look, hint, words }: ScreenProps) {
 
 function Nodes({ state, layout, look }: { state: ScreenState; layout: Layout; look: Look }) {
   if (layout.nodeRows === 0) return null;
-  const all = nodesInOrder(state);
+  const all = sortedNodes(state);
   const nodes = all.slice(0, layout.nodes).map((node) => nodeWords(state, node, look));
   if (layout.form === 'lines') {
     return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} look={look} />;

@@ -1,7 +1,7 @@
 /** The keys that changed lately, and which node has a copy of each. */
 import type { CacheLine } from '../../protocol/node-state.js';
-import { type KeyView, keysOf } from '../session/cache-keys.js';
-import { nodesInOrder } from '../session/selectors.js';
+import { type CacheKeyView, selectCacheKeys } from '../session/cache-keys.js';
+import { sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
 import { type Column, fittedColumn, listing } from './live-panel.js';
@@ -15,30 +15,30 @@ export const CACHE: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
   legend: 'M=modified E=exclusive S=shared I=invalid',
-  ...listing(keysOf, columnsOf, summaryOf),
+  ...listing(selectCacheKeys, columnsOf, summaryOf),
 };
 
-function columnsOf(width: number, _: unknown, state: ScreenState, look: Look): Column<KeyView>[] {
-  const copyColumn = ({ id }: NodeView): Column<KeyView> => ({
+function columnsOf(width: number, _: unknown, state: ScreenState, look: Look): Column<CacheKeyView>[] {
+  const copyColumn = ({ id }: NodeView): Column<CacheKeyView> => ({
     head: id,
     width: id.length,
     cell: (view) => copyOf(view, id, state.now, look),
   });
   return [
     fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(key)),
-    ...nodesInOrder(state).map(copyColumn),
+    ...sortedNodes(state).map(copyColumn),
     { head: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
   ];
 }
 
-function summaryOf({ key, copies }: KeyView, { now }: ScreenState): ScreenRow {
+function summaryOf({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
   const letters = [...copies].map(([id, { state, at }]) =>
     span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < FRESH_MS }),
   );
   return [span(` ${key}`, { bold: true }), ...letters, span(' ')];
 }
 
-function copyOf(view: KeyView, node: string, now: number, look: Look): Span {
+function copyOf(view: CacheKeyView, node: string, now: number, look: Look): Span {
   const copy = view.copies.get(node);
   if (copy === undefined) return dim(look.glyphs.dot);
   return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < FRESH_MS });

@@ -1,5 +1,5 @@
 /** What happened in the cluster, newest first: a sentence for each cause. */
-import type { EventKind, FeedEvent } from '../session/state.js';
+import type { EventKind, LoggedEvent } from '../session/state.js';
 import { formatTime } from '../spelling.js';
 import { wrapTo } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
@@ -33,7 +33,7 @@ export const EVENTS: LivePanel = {
 /** Rows that one event may take. */
 const ROWS_MAX = 3;
 
-function eventRows(event: FeedEvent, width: number, look: Look): ScreenRow[] {
+function eventRows(event: LoggedEvent, width: number, look: Look): ScreenRow[] {
   const { glyph, tone } = MARKS[event.kind];
   const head: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${look.glyphs[glyph]} `, { tone })];
   const [first = '', ...more] = wrapTo(span(event.text).text, Math.max(1, width - HEAD_WIDTH), ROWS_MAX);

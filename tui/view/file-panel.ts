@@ -1,6 +1,6 @@
 /** The files that were put last, and which nodes have them. */
 import { formatList } from '../names.js';
-import { type FileRow, filesOf } from '../session/files.js';
+import { type FileRow, selectFiles } from '../session/files.js';
 import { formatSize } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { fittedColumn, listing } from './live-panel.js';
@@ -10,7 +10,7 @@ export const FILES: LivePanel = {
   name: 'files',
   example: 'put README.md readme',
   ...listing(
-    filesOf,
+    selectFiles,
     (width) => [
       fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
       { head: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
@@ -21,8 +21,8 @@ export const FILES: LivePanel = {
 };
 
 /** Who does not have it, and why. */
-function lackOf({ away, coming }: FileRow): ScreenRow {
-  if (away.length > 0)
-    return [span(`   ${formatList(away)} ${away.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
-  return coming.length > 0 ? [dim(`   copying to ${formatList(coming)}`)] : [];
+function lackOf({ offline, pending }: FileRow): ScreenRow {
+  if (offline.length > 0)
+    return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
+  return pending.length > 0 ? [dim(`   copying to ${formatList(pending)}`)] : [];
 }

@@ -1,5 +1,5 @@
 /** Who gets how many rows and columns at which size of the terminal. */
-import { nodesInOrder } from '../session/selectors.js';
+import { sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-table.js';
@@ -65,7 +65,7 @@ const CONSOLE_MIN = { cards: 12, lines: 8 };
 /** The layout for the size and the nodes of this state. */
 export function layoutOf(state: ScreenState): Layout {
   const { columns, rows } = state.size;
-  const count = nodesInOrder(state).length;
+  const count = sortedNodes(state).length;
   const fits = (least: { columns: number; rows: number }) => columns >= least.columns && rows >= least.rows;
   if (!fits(BARE_SIZE)) return { ...bare(columns, rows), form: 'tiny' };
   if (!fits(LINES_SIZE)) return bare(columns, rows);

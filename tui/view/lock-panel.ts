@@ -1,5 +1,5 @@
 /** The locks that somebody waits for or got last: who has them, for how long, and who comes next. */
-import { type LockRow, locksOf, YOU } from '../session/locks.js';
+import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../session/locks.js';
 import { formatAge } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { type Column, fittedColumn, listing } from './live-panel.js';
@@ -8,7 +8,7 @@ import { dim, type ScreenRow, type Span, span } from './row.js';
 export const LOCKS: LivePanel = {
   name: 'locks',
   example: 'acquire deploy',
-  ...listing(locksOf, columnsOf, (lock) => [
+  ...listing(selectLocks, columnsOf, (lock) => [
     span(` ${lock.name}`, { bold: true }),
     ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersOf(lock)]),
     ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
@@ -28,7 +28,7 @@ function columnsOf(width: number): Column<LockRow>[] {
 function holdersOf({ holders, held }: LockRow): Span {
   const more = held - holders.length;
   const text = [...holders, ...(more > 0 ? [`+${more}`] : [])].join(' ');
-  return span(text === '' ? '-' : text, { bold: holders.includes(YOU) });
+  return span(text === '' ? '-' : text, { bold: holders.includes(OWN_CLIENT_LABEL) });
 }
 
 function waitersOf({ queue, waiting }: LockRow): ScreenRow {

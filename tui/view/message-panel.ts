@@ -1,5 +1,5 @@
 /** Messages between nodes as they travel, newest first: how far each has come, or that it got lost. */
-import type { Message, ScreenState } from '../session/state.js';
+import type { PeerMessageView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, type Span, span } from './row.js';
@@ -18,14 +18,14 @@ export const MESSAGES: LivePanel = {
     state.messages.slice(0, 2).flatMap((message) => [...messageRow(state, message, look), dim('  ')]),
 };
 
-function messageRow({ now }: ScreenState, message: Message, look: Look): ScreenRow {
+function messageRow({ now }: ScreenState, message: PeerMessageView, look: Look): ScreenRow {
   const { from, to, text, due } = message;
   const isUnderWay = due !== null && due > now;
   const tone = due === null ? 'bad' : isUnderWay ? 'command' : 'plain';
   return [span(`${from} `), ...wayOf(message, now, look), span(` ${to}  `), span(text, { tone, dim: !isUnderWay })];
 }
 
-function wayOf({ sent, due }: Message, now: number, { glyphs }: Look): Span[] {
+function wayOf({ sent, due }: PeerMessageView, now: number, { glyphs }: Look): Span[] {
   if (due === null)
     return [dim(glyphs.bar.repeat(WAY >> 1)), span(glyphs.down, { tone: 'bad' }), dim(' '.repeat(WAY >> 1))];
   if (due <= now) return [dim(glyphs.bar.repeat(WAY - 1) + glyphs.pick)];

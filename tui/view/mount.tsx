@@ -2,7 +2,7 @@
 import { render } from 'ink';
 import { useLayoutEffect, useSyncExternalStore } from 'react';
 import { type CompletionCandidate, NO_NAMES } from '../grammar/index.js';
-import type { Grammar } from '../session/context.js';
+import type { PromptGrammar } from '../session/context.js';
 import type { ScreenState } from '../session/state.js';
 import type { FrameSink } from '../terminal/frame-out.js';
 import { cursorPlace } from './console-rows.js';
@@ -22,7 +22,7 @@ export interface MountOptions {
   readonly source: StateSource;
   readonly out: FrameSink;
   readonly look: Look;
-  readonly grammar: Grammar;
+  readonly grammar: PromptGrammar;
 }
 
 /** Draws the screen at once and after every notice of the source. Returns the way to take it down; `failed` hears of a defect in it. */
@@ -67,7 +67,7 @@ function Root({ source, out, look, grammar, words }: MountOptions & { words: rea
   return <Screen state={state} look={look} hint={hint} words={words} />;
 }
 
-function hintFor(state: ScreenState, grammar: Grammar): string {
+function hintFor(state: ScreenState, grammar: PromptGrammar): string {
   const { text } = state.editor.line;
   return text === '' || state.question || state.editor.search ? '' : grammar.hint(text);
 }

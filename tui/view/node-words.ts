@@ -4,23 +4,23 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CacheState } from '../../protocol/node-state.js';
 import { ownValue } from '../../protocol/records.js';
 import { formatList } from '../names.js';
-import { faultWords, waitText } from '../session/faults.js';
-import { groupOf, isCutOff } from '../session/groups.js';
-import { safetyOf } from '../session/safety.js';
+import { describeFaults, describeRepairWait } from '../session/faults.js';
+import { isIsolated, selectGroup } from '../session/groups.js';
+import { selectSafety } from '../session/safety.js';
 import {
-  type Condition,
+  activeFaults,
   conditionOf,
-  faultsOf,
-  focusGroup,
+  focusedGroup,
   highestCommit,
-  isHeardByOthers,
   isLeaving,
   isLive,
-  staleFor,
+  isReachedByPeers,
+  type NodeCondition,
+  staleDuration,
 } from '../session/selectors.js';
 import type { NodeView, ReplicaView, ScreenState } from '../session/state.js';
-import { mendOf } from '../session/verdict.js';
-import { behindBy } from '../session/work.js';
+import { remedyFor } from '../session/verdict.js';
+import { countMissingEntries } from '../session/work.js';
 import { formatAge, formatDuration, pluralize } from '../spelling.js';
 import type { GlyphName, Look, Tone } from './look.js';
 
@@ -31,7 +31,7 @@ interface Face {
   readonly tone: Tone;
 }
 
-const FACES: Readonly<Record<Condition | 'cut-off', Face>> = {
+const FACES: Readonly<Record<NodeCondition | 'cut-off', Face>> = {
   leader: { glyph: 'leader', word: 'LEADER', tone: 'good' },
   follower: { glyph: 'follower', word: 'follower', tone: 'plain' },
   candidate: { glyph: 'candidate', word: 'CANDIDATE', tone: 'warn' },
@@ -59,7 +59,7 @@ const GONE: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
 export interface NodeWords {
   readonly id: string;
   readonly address: string;
-  readonly condition: Condition | 'cut-off';
+  readonly condition: NodeCondition | 'cut-off';
   readonly mark: string;
   readonly word: string;
   readonly tone: Tone;
@@ -98,13 +98,13 @@ export interface NodeWords {
 
 /** What is shown of a node. What it holds stays as it was told last; `isStale` says when that is not live. What it does is left out then. */
 export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeWords {
-  const condition = isCutOff(state, node) ? 'cut-off' : conditionOf(state, node);
-  const own = node.groups[focusGroup(state)];
+  const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
+  const own = node.groups[focusedGroup(state)];
   // Where there are more nodes than replicas, one without the group in focus shows its part in the group that all have.
   const replica = own ?? node.groups[COORDINATION_GROUP];
   const isElsewhere = condition === 'no-replica' && replica !== undefined;
   const face = FACES[isElsewhere ? replica.role : condition];
-  const stale = staleFor(state, node);
+  const stale = staleDuration(state, node);
   const live = (value: number | undefined) => (stale === null ? (value ?? null) : null);
   return {
     id: node.id,
@@ -123,14 +123,14 @@ export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeW
     lag: own ? lagOf(state, own) : null,
     leads: live(node.told.leads),
     holds: node.heard === null ? null : Object.keys(node.groups).length,
-    missing: behindBy(state, node),
+    missing: countMissingEntries(state, node),
     rates: ownValue(state.work, node.id)?.rates ?? [],
     cache: stale === null ? cacheWords(node.told.cache) : null,
     log_bytes: node.told.bytes?.log ?? null,
-    faults: faultWords(faultsOf(state, node)).join(', '),
+    faults: describeFaults(activeFaults(state, node)).join(', '),
     note: stale === null ? noteOf(state, node, condition) : '',
     taken: stale === null ? [] : takenOf(state, node),
-    mend: stale === null ? '' : mendOf(state, node),
+    mend: stale === null ? '' : remedyFor(state, node),
     up: stale === null && node.started !== null ? formatAge(state.now - node.started) : null,
     pid: node.process ? node.process.pid : (node.told.pid ?? null),
   };
@@ -147,7 +147,7 @@ function cacheWords(cache: CacheState | undefined): NodeWords['cache'] {
 }
 
 function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
-  const faults = faultWords(faultsOf(state, node));
+  const faults = describeFaults(activeFaults(state, node));
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'cut-off') return 'no contact with any leader';
   if (condition === 'repairing' || condition === 'installing') return stateLine(state, node, condition);
@@ -160,7 +160,7 @@ function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condit
 function takenOf(state: ScreenState, { id }: NodeView): string[] {
   const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
-  if (safetyOf(state).level === 'lost') return ['quorum lost'];
+  if (selectSafety(state).level === 'lost') return ['quorum lost'];
   const { taken } = outage;
   if (taken === null) return ['electing new leaders'];
   if (taken.by.length === 0) return ['no failover was needed'];
@@ -169,11 +169,11 @@ function takenOf(state: ScreenState, { id }: NodeView): string[] {
 }
 
 function lagOf(state: ScreenState, replica: ReplicaView): number {
-  return Math.max(0, highestCommit(state, focusGroup(state)) - replica.commit);
+  return Math.max(0, highestCommit(state, focusedGroup(state)) - replica.commit);
 }
 
 function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
-  const group = focusGroup(state);
+  const group = focusedGroup(state);
   const replica = node.groups[group];
   const held = replica ? formatAge(state.now - replica.since) : '';
   const term = replica?.term ?? 0;
@@ -201,14 +201,14 @@ function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['con
     case 'silent':
       return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
     case 'down':
-      return `${node.reason || 'no connection'}${isHeardByOthers(state, node.id) ? ', but peers reach it' : ''}`;
+      return `${node.reason || 'no connection'}${isReachedByPeers(state, node.id) ? ', but peers reach it' : ''}`;
     default:
       return processLine(state, node, condition);
   }
 }
 
 function repaired(node: NodeView, replica: ReplicaView | undefined): string {
-  const waits = node.told.repair == null ? '' : waitText(node.told.repair);
+  const waits = node.told.repair == null ? '' : describeRepairWait(node.told.repair);
   if (waits !== '') return waits;
   const from = replica?.leader ? ` from ${replica.leader}` : '';
   return replica?.installing ? `receiving snapshot${from}` : `resyncing${from}`;
@@ -216,7 +216,7 @@ function repaired(node: NodeView, replica: ReplicaView | undefined): string {
 
 function followed(state: ScreenState, leader: string): string {
   if (leader === '') return 'no known leader';
-  const { leader: present, since = null } = groupOf(state, focusGroup(state)) ?? {};
+  const { leader: present, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
   if (present === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
   // One that is there has just won or lost, and may not have said so itself yet.
   const node = ownValue(state.nodes, leader);

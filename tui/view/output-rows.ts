@@ -1,9 +1,16 @@
 /** The output of the screen as rows: each line that was typed, its answer, and which node answered how fast. */
 import { formatValue } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
-import { hasRows, isBare, isGivenUp, isOnlyCopy, pictureOf, sentenceOf } from '../session/sentences.js';
+import {
+  displayedResult,
+  hasRows,
+  isCleanlyCancelled,
+  isOnlyCopy,
+  isStoredValue,
+  summarizeReply,
+} from '../session/sentences.js';
 import type { OutputEntry } from '../session/state.js';
-import { traceLines } from '../session/trace-lines.js';
+import { formatTrace } from '../session/trace-lines.js';
 import { formatDuration, formatLatency, formatSize } from '../spelling.js';
 import { cutTo, linesIn, wrapTo } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
@@ -106,20 +113,20 @@ function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, look: Look
 /** The rows of a reply: mark and value at the left; at the right, or below when there is no room, who answered; and the notes last. */
 export function replyRows(answered: Reply, width: number, look: Look): ScreenRow[] {
   const notes = (answered.notes ?? []).flatMap((note) => noteRows(note, 'warn', width - INDENT * 2)).map(indented);
-  const trace = (answered.trace === undefined ? [] : traceLines(answered.trace)).flatMap((line) =>
+  const trace = (answered.trace === undefined ? [] : formatTrace(answered.trace)).flatMap((line) =>
     wrapRow([span(line)], width - INDENT * 2, look),
   );
   return [...(answered.ok ? answerRows : errorRows)(answered, width, look), ...trace.map(indented), ...notes];
 }
 
 function answerRows(answered: Reply, width: number, look: Look): ScreenRow[] {
-  const reply = { ...answered, result: pictureOf(answered) };
+  const reply = { ...answered, result: displayedResult(answered) };
   const mark = answered.unwell
     ? span(`  ${look.glyphs.flag} `, { tone: 'warn', bold: true })
     : span(`  ${look.glyphs.ok} `, { tone: 'good', bold: true });
-  const isLong = isBare(reply) && isLongValue(reply.result, width);
-  const sentence = isBare(reply) && reply.found !== false ? '' : sentenceOf(answered);
-  const isSaid = isBare(reply) || (sentence !== '' && !hasRows(answered));
+  const isLong = isStoredValue(reply) && isLongValue(reply.result, width);
+  const sentence = isStoredValue(reply) && reply.found !== false ? '' : summarizeReply(answered);
+  const isSaid = isStoredValue(reply) || (sentence !== '' && !hasRows(answered));
   const rest = reply.parsed !== undefined && isOnlyCopy(reply.parsed) ? takenRows : below;
   const more = (isLong ? longValueRows : isSaid ? () => [] : rest)(reply.result, width - INDENT * 2, look);
   const proof: ScreenRow = [dim(proofText(reply))];
@@ -144,7 +151,7 @@ function sentenceRow(sentence: string): ScreenRow {
 /** The text behind the mark when there is no sentence: the value, or a summary of it. */
 function headline(reply: Reply): ScreenRow {
   const { result } = reply;
-  if (isBare(reply)) return valueRow(result);
+  if (isStoredValue(reply)) return valueRow(result);
   if (result === null || result === undefined) return [span('done')];
   if (Array.isArray(result) && result.length === 0) return [dim('none')];
   if (isTable(result)) return [span(`${result.length} ${result.length === 1 ? 'row' : 'rows'}`)];
@@ -180,7 +187,7 @@ function listRows(list: readonly Readonly<Record<string, unknown>>[], width: num
 
 /** True for a reply that people read from its beginning, such as that of `help`. */
 export function isText(reply: Reply): boolean {
-  return reply.ok && isPage(pictureOf(reply));
+  return reply.ok && isPage(displayedResult(reply));
 }
 
 /** Messages that were taken out of their queue for good. Nothing of them is cut: if a table would cut them, each has rows of its own. */
@@ -240,7 +247,7 @@ function wrapRow(row: ScreenRow, width: number, look: Look): ScreenRow[] {
 function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
   const { error } = reply;
   if (!error) return [[span(`  ${look.glyphs.fail} `, { tone: 'bad', bold: true }), span('no response')]];
-  if (isGivenUp(reply)) return withProof([dim('    cancelled')], [dim(proofText(reply))], width, look);
+  if (isCleanlyCancelled(reply)) return withProof([dim('    cancelled')], [dim(proofText(reply))], width, look);
   const tone: Tone = error.definite ? 'bad' : 'warn';
   const mark = error.definite ? look.glyphs.fail : look.glyphs.unsure;
   const head: ScreenRow = [

@@ -1,6 +1,6 @@
 /** What opens above the prompt: the list of completions, or a question that waits for its answer. */
 import type { OpenCompletion } from '../editor/editor.js';
-import type { OpenQuestion } from '../session/state.js';
+import type { PendingConfirmation } from '../session/state.js';
 import { fitTo, widthOf, wrapTo } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -33,7 +33,7 @@ const PASTE_LINES_SHOWN_MAX = 4;
 const QUESTION_ROWS_MAX = 3;
 
 /** The question, and for a paste its first lines. */
-export function questionRows(question: OpenQuestion, width: number, look: Look): ScreenRow[] {
+export function questionRows(question: PendingConfirmation, width: number, look: Look): ScreenRow[] {
   const text = wrapTo(span(`${look.glyphs.flag} ${question.text}`).text, width, QUESTION_ROWS_MAX);
   const lines = question.lines.slice(0, PASTE_LINES_SHOWN_MAX).map((line): ScreenRow => [dim('    '), span(line)]);
   const rest = question.lines.length - lines.length;

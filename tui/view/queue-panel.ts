@@ -1,5 +1,5 @@
 /** The queues where most happens: what is in them, how fast they fill and empty, and who works on them. */
-import { type QueueRow, queuesOf } from '../session/queues.js';
+import { type QueueRow, selectQueues } from '../session/queues.js';
 import { formatCompact, formatRate } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
 import { type Column, fittedColumn, listing } from './live-panel.js';
@@ -8,7 +8,7 @@ import { dim, type Span, span } from './row.js';
 export const QUEUES: LivePanel = {
   name: 'queues',
   example: 'enqueue 5',
-  ...listing(queuesOf, columnsOf, (queue) => [
+  ...listing(selectQueues, columnsOf, (queue) => [
     span(` ${queue.name}`, { bold: true }),
     span(` ${formatCompact(queue.ready)} ready`),
     ...(delayedOf(queue) > 0 ? [span(` ${formatCompact(delayedOf(queue))} delayed`)] : []),

@@ -1,6 +1,6 @@
 /** How Raft keeps one group: each node's part in it with every word explained, and the newest entries of its log. */
-import { groupOf } from '../session/groups.js';
-import { focusGroup, nodesInOrder } from '../session/selectors.js';
+import { selectGroup } from '../session/groups.js';
+import { focusedGroup, sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
 import { fitTo } from '../terminal/cells.js';
@@ -57,14 +57,14 @@ export const RAFT: LivePanel = {
 const MEANS_WIDTH = 56;
 
 function isBeside(state: ScreenState, width: number): boolean {
-  return width - LABEL_WIDTH - nodesInOrder(state).length * VALUE_WIDTH >= MEANS_WIDTH;
+  return width - LABEL_WIDTH - sortedNodes(state).length * VALUE_WIDTH >= MEANS_WIDTH;
 }
 
 function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
-  const group = focusGroup(state);
-  const { term = 0, leader = '' } = groupOf(state, group) ?? {};
+  const group = focusedGroup(state);
+  const { term = 0, leader = '' } = selectGroup(state, group) ?? {};
   const fits = Math.floor((width - LABEL_WIDTH) / VALUE_WIDTH);
-  const nodes = nodesInOrder(state)
+  const nodes = sortedNodes(state)
     .slice(0, fits)
     .map((node) => nodeWords(state, node, look));
   const beside = isBeside(state, width);

@@ -1,6 +1,6 @@
 /** The commands that took longest within the last hour, and where their time went. */
 import type { SlowState } from '../../protocol/node-state.js';
-import { slowestOf, waitedFor } from '../session/slowest.js';
+import { describeWaits, takeSlowest } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';
 import { formatLatency } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
@@ -16,12 +16,12 @@ export const SLOWEST: LivePanel = {
       { head: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
       fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(slow.command)),
       { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), from: 80 },
-      { head: 'WAITED FOR', width: 0, cell: (slow) => span(waitedFor(slow)) },
+      { head: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
     ],
     (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
   ),
 };
 
 function slowestOn({ nodes }: ScreenState): SlowState[] {
-  return slowestOf(Object.values(nodes).flatMap(({ told }) => told.slowest ?? []));
+  return takeSlowest(Object.values(nodes).flatMap(({ told }) => told.slowest ?? []));
 }

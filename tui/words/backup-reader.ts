@@ -7,7 +7,7 @@ import type { Cluster, Receipt } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
-import type { Call } from '../session/call.js';
+import type { CommandCall } from '../session/call.js';
 import { Meter } from './meter.js';
 
 /** Bytes a second: commands come first. */
@@ -46,14 +46,14 @@ export class BackupReader {
   /** Nodes whose caches could not be flushed. */
   readonly unflushed: string[] = [];
   readonly #cluster: Cluster;
-  readonly #call: Call;
+  readonly #call: CommandCall;
   readonly #allowsMissingShards: boolean;
   readonly #writer = new BackupWriter();
   readonly #date = Date.now();
   #since = performance.now();
   readonly #meter = new Meter(this.#since);
 
-  constructor(cluster: Cluster, call: Call, allowsMissingShards: boolean) {
+  constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
     this.#cluster = cluster;
     this.#call = call;
     this.#allowsMissingShards = allowsMissingShards;
@@ -94,7 +94,7 @@ export class BackupReader {
 
   /** Has what is only in the memory of a cache written down. */
   async #flush(node: string): Promise<void> {
-    await this.#cluster.admin('cache', { flush: true }, this.#call.asking(node)).catch((error: unknown) => {
+    await this.#cluster.admin('cache', { flush: true }, this.#call.callOptions(node)).catch((error: unknown) => {
       if (!(error instanceof ConcordError) || error.code === 'CANCELLED' || error.code === 'FORBIDDEN') throw error;
       this.unflushed.push(node);
     });
@@ -147,7 +147,7 @@ export class BackupReader {
   async #askLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
     const end = performance.now() + this.#call.timeout_ms;
     for (let left = this.#call.timeout_ms; left > 0; left = Math.floor(end - performance.now())) {
-      const asking = this.#call.asking(this.#cluster.leaderOf(group) || undefined);
+      const asking = this.#call.callOptions(this.#cluster.leaderOf(group) || undefined);
       try {
         return await this.#cluster.admin('backup', argument, { ...asking, timeout_ms: Math.min(left, attempt_ms) });
       } catch (error) {
@@ -174,7 +174,7 @@ export class BackupReader {
   }
 
   async #ask(argument: object, node: string | undefined): Promise<unknown> {
-    return (await this.#cluster.admin('backup', argument, this.#call.asking(node))).value;
+    return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
   /** The same piece, not before its time. */
@@ -183,7 +183,7 @@ export class BackupReader {
     const early = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#since);
     if (early > 1) await sleep(early);
     const text = this.#meter.at(performance.now(), { bytes: this.bytes, total: null });
-    if (text !== null) this.#call.meter(text);
+    if (text !== null) this.#call.updateMeter(text);
     return piece;
   }
 }

@@ -11,14 +11,14 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 import { NODE_PROGRAM } from '../cluster/attach.js';
-import type { Call } from '../session/call.js';
+import type { CommandCall } from '../session/call.js';
 
 /** The child inherits an opened file under this name: a path such as /dev/fd/63 means nothing in another process. */
 const INHERITED = '/dev/fd/3';
 const ERROR_PREFIX = 'concord-node verify-backup: ';
 
 /** @throws ConcordError LOCAL_FILE if the backup does not restore */
-export async function verifyBackup(file: string, call: Call): Promise<BackupContents> {
+export async function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
   const failed = (what: string) => (error: unknown) => {
     throw new ConcordError('LOCAL_FILE', `${what}: ${describeSystemError(error)}`);
   };
@@ -42,7 +42,7 @@ export async function verifyBackup(file: string, call: Call): Promise<BackupCont
   }
 }
 
-function takeInput(call: Call): Readable {
+function takeInput(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null && !('isTTY' in input && input.isTTY)) return input;
   throw new ConcordError(
@@ -55,7 +55,7 @@ async function restoreInChild(
   file: string,
   source: Readable | FileHandle,
   scratch: string,
-  call: Call,
+  call: CommandCall,
 ): Promise<BackupContents> {
   const isStream = 'pipe' in source;
   const child = spawn(process.execPath, [NODE_PROGRAM, 'verify-backup', isStream ? '-' : INHERITED, scratch], {
@@ -75,7 +75,7 @@ async function restoreInChild(
   }
   try {
     const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), ended]);
-    const [json, errors, [code, signal]] = await call.untilAborted(output, true);
+    const [json, errors, [code, signal]] = await call.abortable(output, true);
     if (readError !== undefined)
       throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
     if (code === 0) return JSON.parse(json) as BackupContents;

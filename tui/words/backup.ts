@@ -8,7 +8,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/standard-paths.js';
 import { formatList } from '../names.js';
-import type { Answer, Call } from '../session/call.js';
+import type { CommandCall, CommandOutcome } from '../session/call.js';
 import { formatSize } from '../spelling.js';
 import { BackupReader } from './backup-reader.js';
 import { verifyBackup } from './backup-verify.js';
@@ -70,7 +70,7 @@ export const BACKUP_WORDS = {
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     shown: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
-    async run({ arguments: { file }, flags }, call): Promise<Answer<Written | Verified>> {
+    async run({ arguments: { file }, flags }, call): Promise<CommandOutcome<Written | Verified>> {
       const { force = false, verify = false, 'allow-missing-shards': allowsMissingShards = false } = flags;
       if (verify && (force || allowsMissingShards))
         throw new ConcordError('USAGE', '--verify cannot be combined with --force or --allow-missing-shards');
@@ -91,14 +91,18 @@ export const BACKUP_WORDS = {
   }),
 } as const;
 
-async function backUp(target: Target, allowsMissingShards: boolean, call: Call): Promise<Answer<Written>> {
+async function backUp(
+  target: Target,
+  allowsMissingShards: boolean,
+  call: CommandCall,
+): Promise<CommandOutcome<Written>> {
   const cluster = await call.cluster();
   const reader = new BackupReader(cluster, call, allowsMissingShards);
   await reader.prepare();
   try {
     await target.write(reader.pieces());
   } finally {
-    call.meter('');
+    call.updateMeter('');
   }
   const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushed } = reader;
   const notes = describeMissingShards(missingShards);
@@ -116,9 +120,9 @@ async function backUp(target: Target, allowsMissingShards: boolean, call: Call):
 }
 
 /** Updates the metric of the last backup. The backup is valid even if that fails, so a failure is only a note. */
-async function recordCompletion(cluster: Cluster, call: Call): Promise<string[]> {
+async function recordCompletion(cluster: Cluster, call: CommandCall): Promise<string[]> {
   try {
-    await cluster.command('backup.done', [Date.now()], call.asking(undefined));
+    await cluster.command('backup.done', [Date.now()], call.callOptions(undefined));
     return [];
   } catch (error) {
     // A cluster with nodes of 0.2.0 has no such metric.
@@ -129,7 +133,7 @@ async function recordCompletion(cluster: Cluster, call: Call): Promise<string[]>
   }
 }
 
-async function verified(file: string, call: Call): Promise<Answer<Verified>> {
+async function verified(file: string, call: CommandCall): Promise<CommandOutcome<Verified>> {
   const contents = await verifyBackup(file, call);
   const notes = describeMissingShards(contents.missing_shards);
   if (contents.missing_chunks > 0)
@@ -143,7 +147,7 @@ function describeMissingShards(shards: readonly string[]): string[] {
   return shards.length === 0 ? [] : [`the backup lacks these shards, which are restored empty: ${shards.join(', ')}`];
 }
 
-function outputTarget({ output }: Call): Target {
+function outputTarget({ output }: CommandCall): Target {
   if (output === null)
     throw new ConcordError(
       'USAGE',
@@ -164,11 +168,11 @@ function outputTarget({ output }: Call): Target {
   };
 }
 
-async function fileTarget(file: string, force: boolean, call: Call): Promise<Target> {
+async function fileTarget(file: string, force: boolean, call: CommandCall): Promise<Target> {
   const destination = await destinationOf('concord.backup', file);
   if (destination.there?.isCharacterDevice() && (await isTerminal(file)))
     throw new ConcordError('USAGE', `${file} is a terminal: name a file or a pipe`);
-  const options = { kind: BACKUP_FILE, force, signal: call.asking(undefined).signal };
+  const options = { kind: BACKUP_FILE, force, signal: call.callOptions(undefined).signal };
   return {
     file: destination.file,
     write: (pieces) =>

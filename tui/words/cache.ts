@@ -4,9 +4,9 @@ import { routeOperation } from '../../protocol/groups.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { nodeOfCache } from '../../protocol/services/cache.js';
 import { formatList } from '../names.js';
-import { answerOf, receipted } from '../session/call.js';
-import { clientsBySession } from '../session/sessions.js';
-import { type Asked, askMembers, telling } from '../session/survey.js';
+import { outcomeOf, runWithReceipt } from '../session/call.js';
+import { fetchClientNames } from '../session/sessions.js';
+import { adminQuery, type MemberResponse, queryMembers } from '../session/survey.js';
 import { PARTIAL_HELP, withSilentNodes } from './partial.js';
 import { row } from './row.js';
 
@@ -57,10 +57,12 @@ export const CACHE_WORDS = {
     examples: ['read city', 'read city @n2', 'read city --full'],
     shown: 'value',
     async run({ arguments: { key }, flags }, call) {
-      const { entry, answer } = await receipted(call, (options, cluster) => cluster.cache().entry(key, options));
-      if (entry === undefined) return { ...answer(null), found: false };
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().entry(key, options),
+      );
+      if (entry === undefined) return { ...toOutcome(null), found: false };
       const { value, version, state, source } = entry;
-      return answer(flags.full ? { value, version, state, source } : value);
+      return toOutcome(flags.full ? { value, version, state, source } : value);
     },
     rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
     nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
@@ -93,7 +95,7 @@ export const CACHE_WORDS = {
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     shown: 'record',
     async run({ arguments: { key, value }, flags }, call) {
-      const { entry, answer } = await receipted(call, (options, cluster) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().set(key, value, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
@@ -101,7 +103,7 @@ export const CACHE_WORDS = {
           ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
         }),
       );
-      return answer({ key, ...entry });
+      return toOutcome({ key, ...entry });
     },
     said: writtenText,
   }),
@@ -126,10 +128,10 @@ export const CACHE_WORDS = {
     examples: ['cas seat null 11', 'cas seat 11 12'],
     shown: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
-      const { entry, answer } = await receipted(call, (options, cluster) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().cas(key, old ?? undefined, next, options),
       );
-      return answer({ key, version: entry.version });
+      return toOutcome({ key, version: entry.version });
     },
     said: writtenText,
   }),
@@ -147,16 +149,18 @@ export const CACHE_WORDS = {
     shown: 'record',
     async run({ arguments: { key }, flags }, call) {
       if (!flags['if-version']) {
-        const { entry, answer } = await receipted(call, (options, cluster) => cluster.cache().entry(key, options));
-        if (entry === undefined) return { ...answer({ key, version: 0 }), found: false };
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().entry(key, options),
+        );
+        if (entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
       }
-      const { entry, answer } = await receipted(call, (options, cluster) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().delete(key, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
         }),
       );
-      return answer({ key, version: entry.version });
+      return toOutcome({ key, version: entry.version });
     },
     said: ({ key }) => `deleted key ${key}`,
     nothing: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
@@ -174,8 +178,8 @@ export const CACHE_WORDS = {
     shown: 'record',
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.admin('evict', { key }, call.asking(call.node));
-      return answerOf(receipt, { key, state: receipt.value });
+      const receipt = await cluster.admin('evict', { key }, call.callOptions(call.node));
+      return outcomeOf(receipt, { key, state: receipt.value });
     },
     said: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
   }),
@@ -199,9 +203,9 @@ export const CACHE_WORDS = {
     examples: ['lines', 'lines M'],
     shown: 'rows',
     async run({ arguments: { state } }, call) {
-      const asked = await askMembers(
+      const asked = await queryMembers(
         call,
-        telling('lines', { limit: LINES_MAX, ...(state === undefined ? {} : { state }) }),
+        adminQuery('lines', { limit: LINES_MAX, ...(state === undefined ? {} : { state }) }),
       );
       const cluster = await call.cluster();
       return withSilentNodes({ result: linesOf(asked, cluster.groups.length - 1) }, asked);
@@ -220,18 +224,18 @@ export const CACHE_WORDS = {
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
       const [receipt, asked] = await Promise.all([
-        cluster.read('line.find', [], { ...call.asking(undefined), queue: key }),
-        askMembers(call, telling('lines', { key, limit: 1 })),
+        cluster.read('line.find', [], { ...call.callOptions(undefined), queue: key }),
+        queryMembers(call, adminQuery('lines', { key, limit: 1 })),
       ]);
       const states = statesOf(asked).get(key)?.states ?? {};
-      if (receipt.value === null) return { ...answerOf(receipt, { key, version: 0, states }), found: false };
+      if (receipt.value === null) return { ...outcomeOf(receipt, { key, version: 0, states }), found: false };
       const [version, , owner, backup, sharers, waiting] = receipt.value as NonNullable<ResultOf<'line.find'>>;
-      const clients = await clientsBySession(call);
+      const clients = await fetchClientNames(call);
       const nameOf = (session: number) => {
         const client = clients.get(session) ?? `session ${session}`;
         return nodeOfCache(client) ?? client;
       };
-      return answerOf(receipt, {
+      return outcomeOf(receipt, {
         key,
         group: receipt.group,
         owner: owner === 0 ? null : nameOf(owner),
@@ -285,11 +289,13 @@ export const CACHE_WORDS = {
       const order = orderOf(action, value);
       if (call.namedNode !== undefined) {
         const cluster = await call.cluster();
-        const receipt = await cluster.admin('cache', order, call.asking(call.namedNode));
-        return answerOf(receipt, [countsOf(receipt.node, receipt.value)]);
+        const receipt = await cluster.admin('cache', order, call.callOptions(call.namedNode));
+        return outcomeOf(receipt, [countsOf(receipt.node, receipt.value)]);
       }
-      const asked = await askMembers(call, telling('cache', order));
-      const result = asked.flatMap(({ id, answer }) => (answer instanceof ConcordError ? [] : [countsOf(id, answer)]));
+      const asked = await queryMembers(call, adminQuery('cache', order));
+      const result = asked.flatMap(({ id, response }) =>
+        response instanceof ConcordError ? [] : [countsOf(id, response)],
+      );
       return withSilentNodes({ result }, asked);
     },
   }),
@@ -328,11 +334,11 @@ interface Known {
 }
 
 /** The lines of all nodes, by key. */
-function statesOf(asked: readonly Asked[]): Map<string, Known> {
+function statesOf(asked: readonly MemberResponse[]): Map<string, Known> {
   const lines = new Map<string, Known>();
-  for (const { id, answer } of asked) {
-    if (answer instanceof ConcordError) continue;
-    for (const [name, letter, version] of answer as readonly LineOfNode[]) {
+  for (const { id, response } of asked) {
+    if (response instanceof ConcordError) continue;
+    for (const [name, letter, version] of response as readonly LineOfNode[]) {
       const line = lines.get(name) ?? { version, states: {} };
       line.version = Math.max(line.version, version);
       line.states[id] = letter;
@@ -342,11 +348,11 @@ function statesOf(asked: readonly Asked[]): Map<string, Known> {
   return lines;
 }
 
-function linesOf(asked: readonly Asked[], shards: number): object[] {
+function linesOf(asked: readonly MemberResponse[], shards: number): object[] {
   // A node that told as many lines as it may can have others behind the last. So nothing behind that key is complete.
   const [end] = asked
-    .flatMap(({ answer }) => {
-      const lines = answer instanceof ConcordError ? [] : (answer as readonly LineOfNode[]);
+    .flatMap(({ response }) => {
+      const lines = response instanceof ConcordError ? [] : (response as readonly LineOfNode[]);
       return lines.length < LINES_MAX ? [] : lines.slice(-1).map(([name]) => name);
     })
     .sort();

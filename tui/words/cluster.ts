@@ -2,14 +2,21 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { COUNT_MAX } from '../grammar/limits.js';
 import { escapeHidden } from '../grammar/write.js';
-import { type Answer, answerOf, type Call, groupNamed, groupShown, requireNode } from '../session/call.js';
+import {
+  type CommandCall,
+  type CommandOutcome,
+  outcomeOf,
+  requireNode,
+  resolveGroup,
+  resolveGroupOrFocus,
+} from '../session/call.js';
 import { reachabilityNotes } from '../session/link-problems.js';
-import { problemsOf } from '../session/problems.js';
+import { describeProblems } from '../session/problems.js';
 import { listSessions } from '../session/sessions.js';
-import { settledSurvey } from '../session/settled-survey.js';
-import { leaderIdIn, leaderIn, type Survey, survey } from '../session/survey.js';
-import { groupRows, type NodeRow, nodeRows, quorumOf } from '../session/survey-rows.js';
-import { type Tolerance, toleranceOf } from '../session/tolerance.js';
+import { fetchSettledStatus } from '../session/settled-survey.js';
+import { type ClusterStatus, fetchClusterStatus, findLeader, findLeaderId } from '../session/survey.js';
+import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../session/survey-rows.js';
+import { computeTolerance, type FailureTolerance } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';
 import { add, remove } from './members.js';
 import { metricsOf, metricTable } from './metric-table.js';
@@ -39,14 +46,14 @@ export const CLUSTER_WORDS = {
     examples: ['status', 'status --json'],
     shown: { is: 'a summary line, and tables of nodes and Raft groups', text: statusText },
     async run(_, call) {
-      const found = await settledSurvey(call);
+      const found = await fetchSettledStatus(call);
       const result = {
         cluster: found.cluster,
-        quorum: quorumOf(found),
+        quorum: memberQuorum(found),
         groups: groupRows(found, found.groups),
-        nodes: nodeRows(found, await groupShown(undefined, call)),
-        warnings: problemsOf(found),
-        tolerance: toleranceOf(found),
+        nodes: nodeRows(found, await resolveGroupOrFocus(undefined, call)),
+        warnings: describeProblems(found),
+        tolerance: computeTolerance(found),
       };
       return { result, ...notesOn(found) };
     },
@@ -78,8 +85,8 @@ export const CLUSTER_WORDS = {
     examples: ['health', 'health --json'],
     shown: { is: '`healthy`, or `not healthy` and a line for each problem', text: healthText },
     async run(_, call) {
-      const found = await settledSurvey(call);
-      const problems = problemsOf(found);
+      const found = await fetchSettledStatus(call);
+      const problems = describeProblems(found);
       const healthy = problems.length === 0;
       return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...notesOn(found) };
     },
@@ -99,8 +106,8 @@ export const CLUSTER_WORDS = {
     examples: ['nodes', 'nodes --group c'],
     shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
     async run({ flags }, call) {
-      const group = await groupShown(flags.group, call);
-      return { result: nodeRows(await survey(call), group), group };
+      const group = await resolveGroupOrFocus(flags.group, call);
+      return { result: nodeRows(await fetchClusterStatus(call), group), group };
     },
     screen: (rows: readonly NodeRow[]) => zonesIfAny(rows),
   }),
@@ -116,8 +123,8 @@ export const CLUSTER_WORDS = {
     examples: ['node n2'],
     shown: 'record',
     async run({ arguments: { node }, flags }, call) {
-      const group = await groupShown(flags.group, call);
-      const rows = nodeRows(await survey(call), group);
+      const group = await resolveGroupOrFocus(flags.group, call);
+      const rows = nodeRows(await fetchClusterStatus(call), group);
       requireNode(node, rows);
       return { result: rows.find((row) => row.id === node) ?? null, group };
     },
@@ -142,8 +149,8 @@ export const CLUSTER_WORDS = {
     examples: ['groups', 'groups s0', 'groups jobs'],
     shown: 'rows',
     async run({ arguments: { group } }, call) {
-      const wanted = group === undefined ? null : [await groupNamed(group, call)];
-      const found = await survey(call);
+      const wanted = group === undefined ? null : [await resolveGroup(group, call)];
+      const found = await fetchClusterStatus(call);
       return { result: groupRows(found, wanted ?? found.groups) };
     },
   }),
@@ -167,7 +174,7 @@ export const CLUSTER_WORDS = {
     shown: { is: 'a table; with a queue name, one line', text: ringText },
     async run({ arguments: { name = '' } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.admin('ring', { name }, call.asking(call.node));
+      const receipt = await cluster.admin('ring', { name }, call.callOptions(call.node));
       const told = receipt.value as { readonly group: string } | { readonly nodes: readonly { readonly id: string }[] };
       const shards = cluster.groups.slice(1);
       const leads = (id: string) => shards.filter((group) => cluster.leaderOf(group) === id).length;
@@ -176,7 +183,7 @@ export const CLUSTER_WORDS = {
         'nodes' in told
           ? { nodes: told.nodes.map((row) => ({ ...row, leads: leads(row.id) })) }
           : { ...told, leader: cluster.leaderOf(told.group) || null };
-      return answerOf(receipt, result);
+      return outcomeOf(receipt, result);
     },
   }),
   log: row({
@@ -199,12 +206,12 @@ export const CLUSTER_WORDS = {
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
     shown: 'rows',
     async run({ arguments: { n }, flags }, call) {
-      const group = await groupShown(flags.group, call);
+      const group = await resolveGroupOrFocus(flags.group, call);
       const cluster = await call.cluster();
       const leader = cluster.leaderOf(group);
       const node = call.node ?? (leader === '' ? undefined : leader);
-      const receipt = await cluster.admin('log', { group, count: n, from: flags.from ?? null }, call.asking(node));
-      return { ...answerOf(receipt, receipt.value), group };
+      const receipt = await cluster.admin('log', { group, count: n, from: flags.from ?? null }, call.callOptions(node));
+      return { ...outcomeOf(receipt, receipt.value), group };
     },
   }),
   metrics: row({
@@ -335,12 +342,12 @@ export const CLUSTER_WORDS = {
       if (action === undefined) return { ...listed, result: row };
       const cluster = await call.cluster();
       // The answer is the session as it was before it was ended.
-      return answerOf(await cluster.command('session.close', [id], call.asking(call.node)), row);
+      return outcomeOf(await cluster.command('session.close', [id], call.callOptions(call.node)), row);
     },
   }),
 } as const;
 
-function notesOn(found: Survey): Pick<Answer, 'notes'> {
+function notesOn(found: ClusterStatus): Pick<CommandOutcome, 'notes'> {
   const notes = reachabilityNotes(found);
   return notes.length === 0 ? {} : { notes };
 }
@@ -357,24 +364,24 @@ interface Transferred {
 async function transfer(
   to: string,
   { group: named, all }: { readonly group?: string; readonly all?: true },
-  call: Call,
-): Promise<Answer<Transferred | Transferred[]>> {
+  call: CommandCall,
+): Promise<CommandOutcome<Transferred | Transferred[]>> {
   const cluster = await call.cluster();
   requireNode(to, cluster.members);
-  const found = await settledSurvey(call);
+  const found = await fetchSettledStatus(call);
   const hand = async (group: string) => {
-    const leader = leaderIdIn(found, group);
+    const leader = findLeaderId(found, group);
     if (leader === null) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
-    const receipt = await cluster.admin('transfer', { group, to }, call.asking(leader));
-    return answerOf(receipt, receipt.value as Transferred);
+    const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
+    return outcomeOf(receipt, receipt.value as Transferred);
   };
   if (all !== true) {
-    const group = await groupShown(named, call);
+    const group = await resolveGroupOrFocus(named, call);
     return { ...(await hand(group)), group };
   }
   const results: Transferred[] = [];
   for (const group of found.groups) {
-    const { id = to, state } = leaderIn(found, group) ?? {};
+    const { id = to, state } = findLeader(found, group) ?? {};
     if (id !== to && state?.voters.includes(to)) results.push((await hand(group)).result);
   }
   return { result: results };
@@ -386,7 +393,7 @@ interface Status extends StatusResult {
   readonly quorum: { readonly up: number; readonly needed: number; readonly of: number };
   readonly nodes: readonly NodeRow[];
   readonly warnings: readonly string[];
-  readonly tolerance: Tolerance;
+  readonly tolerance: FailureTolerance;
 }
 
 function statusText(result: Status): string {

@@ -2,8 +2,8 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/node-state.js';
 import { formatList } from '../names.js';
-import { type Answer, type Call, requireNode } from '../session/call.js';
-import { type Survey, type Surveyed, survey } from '../session/survey.js';
+import { type CommandCall, type CommandOutcome, requireNode } from '../session/call.js';
+import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../session/survey.js';
 import { pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { table } from './table.js';
@@ -129,7 +129,7 @@ export const FAULT_WORDS = {
     examples: ['throw queue.produce', 'throw lock.acquire n2'],
     shown: FAULTS,
     async run({ arguments: { operation, node } }, call) {
-      const nodes = node === undefined ? takingFaults(await survey(call)).map(({ id }) => id) : [node];
+      const nodes = node === undefined ? takingFaults(await fetchClusterStatus(call)).map(({ id }) => id) : [node];
       const orders = nodes.map((id) => ({ node: id, argument: { operation } }));
       return breaking('throw', nodes, call, orders);
     },
@@ -167,7 +167,7 @@ export const FAULT_WORDS = {
     examples: ['faults', 'faults n2'],
     shown: FAULTS,
     async run({ arguments: { node } }, call) {
-      const found = await survey(call);
+      const found = await fetchClusterStatus(call);
       if (node === undefined) return { result: { faults: rowsOf(takingFaults(found)) } };
       requireNode(node, found.members);
       const asked = found.members.filter(({ id }) => id === node);
@@ -207,8 +207,8 @@ function inForceText({ faults }: InForce): string {
 }
 
 /** Ends faults, and answers with those that are left. A node that is down has none; a node that is there and does not answer keeps its faults. */
-async function heal(node: string | undefined, call: Call): Promise<Answer<InForce>> {
-  const found = await survey(call);
+async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<InForce>> {
+  const found = await fetchClusterStatus(call);
   if (node !== undefined) requireNode(node, found.members);
   const members = takingFaults(found, node);
   const orders = members.map(({ id }) => ({
@@ -229,7 +229,7 @@ async function heal(node: string | undefined, call: Call): Promise<Answer<InForc
 }
 
 /** The members that are paused or connected, and do not answer. */
-async function silent(found: Survey, call: Call): Promise<string[]> {
+async function silent(found: ClusterStatus, call: CommandCall): Promise<string[]> {
   const { members } = await call.cluster();
   const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
   return found.members
@@ -241,21 +241,26 @@ async function silent(found: Survey, call: Call): Promise<string[]> {
 async function breaking(
   word: string,
   concerned: readonly string[],
-  call: Call,
+  call: CommandCall,
   orders: readonly Order[],
-): Promise<Answer<InForce>> {
-  const found = await survey(call);
+): Promise<CommandOutcome<InForce>> {
+  const found = await fetchClusterStatus(call);
   for (const node of concerned) requireNode(node, found.members);
   for (const member of found.members) if (concerned.includes(member.id)) requireFaults(member);
   return { result: await carryOut(word, orders, found, call) };
 }
 
 /** Sends the orders, and answers with the faults that are in force on all nodes then. */
-async function carryOut(word: string, orders: readonly Order[], found: Survey, call: Call): Promise<InForce> {
+async function carryOut(
+  word: string,
+  orders: readonly Order[],
+  found: ClusterStatus,
+  call: CommandCall,
+): Promise<InForce> {
   const cluster = await call.cluster();
   const now = new Map<string, readonly Fault[]>();
   const order = async ({ node, argument }: Order) => {
-    const { value } = await cluster.admin(word, argument, call.asking(node));
+    const { value } = await cluster.admin(word, argument, call.callOptions(node));
     now.set(node, (value as { readonly faults: readonly Fault[] }).faults);
   };
   await Promise.all(orders.map(order));
@@ -263,7 +268,7 @@ async function carryOut(word: string, orders: readonly Order[], found: Survey, c
 }
 
 /** The members that answered and take faults. @throws ConcordError FAULTS_OFF when no member takes any, or `node` answered and takes none */
-function takingFaults(found: Survey, node?: string): readonly Surveyed[] {
+function takingFaults(found: ClusterStatus, node?: string): readonly MemberStatus[] {
   const members = found.members.filter(({ state }) => state?.faults !== undefined);
   const named = found.members.find(({ id }) => id === node);
   const without = named?.state != null ? named : found.members.find(({ state }) => state !== null);
@@ -272,7 +277,7 @@ function takingFaults(found: Survey, node?: string): readonly Surveyed[] {
 }
 
 /** @throws ConcordError UNREACHABLE, FAULTS_OFF */
-function requireFaults(member: Surveyed | undefined): void {
+function requireFaults(member: MemberStatus | undefined): void {
   if (member === undefined) throw new ConcordError('UNREACHABLE');
   const { id, condition, state } = member;
   const details = { node: id };
@@ -284,7 +289,7 @@ function requireFaults(member: Surveyed | undefined): void {
     throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
 }
 
-function rowsOf(members: readonly Surveyed[], faultsOf = inForce): FaultRow[] {
+function rowsOf(members: readonly MemberStatus[], faultsOf = inForce): FaultRow[] {
   const all = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
   const hasThrow = all.some(({ operation }) => operation !== undefined);
   return all.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
@@ -292,6 +297,6 @@ function rowsOf(members: readonly Surveyed[], faultsOf = inForce): FaultRow[] {
   });
 }
 
-function inForce({ state }: Surveyed): readonly Fault[] {
+function inForce({ state }: MemberStatus): readonly Fault[] {
   return state?.faults ?? [];
 }

@@ -1,8 +1,8 @@
 /** The words that check and repair files on the disks of nodes, and `rot`, which damages one to test them. */
 import { ConcordError } from '../../protocol/errors.js';
 import { compareNames, formatList } from '../names.js';
-import { type Answer, answerOf, type Call, requireNode } from '../session/call.js';
-import { isSilent } from '../session/survey.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, requireNode } from '../session/call.js';
+import { isStoppedOrPaused } from '../session/survey.js';
 import { formatSize } from '../spelling.js';
 import { row } from './row.js';
 
@@ -93,25 +93,25 @@ export const FILE_CARE_WORDS = {
 } as const;
 
 /** Has all nodes, or the one that the command names, check their files, and waits until they are through. */
-async function cared(word: string, argument: object, call: Call): Promise<Answer<object[]>> {
+async function cared(word: string, argument: object, call: CommandCall): Promise<CommandOutcome<object[]>> {
   const cluster = await call.cluster();
   const nodes =
     call.namedNode === undefined ? cluster.members.map(({ id }) => id).sort(compareNames) : [call.namedNode];
   const found = new Map<string, Found>();
   const tell = () => {
     const sum = (of: (one: Found) => number) => [...found.values()].reduce((all, one) => all + of(one), 0);
-    call.meter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
+    call.updateMeter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
   };
   // The keeper knows which local nodes are stopped. Any other node is asked even when it is not connected: the command may be faster than the connection.
-  const local = (await call.keeper())?.nodes ?? [];
-  const stopped = new Set(local.filter(isSilent).map(({ id }) => id));
+  const local = (await call.supervisor())?.nodes ?? [];
+  const stopped = new Set(local.filter(isStoppedOrPaused).map(({ id }) => id));
   try {
     await Promise.all(
       nodes.map(async (node) => {
         if (call.namedNode === undefined && stopped.has(node)) return;
         try {
           do {
-            const { value } = await cluster.admin(word, argument, call.asking(node));
+            const { value } = await cluster.admin(word, argument, call.callOptions(node));
             found.set(node, value as Found);
             tell();
           } while (found.get(node)?.done !== true);
@@ -123,7 +123,7 @@ async function cared(word: string, argument: object, call: Call): Promise<Answer
       }),
     );
   } finally {
-    call.meter('');
+    call.updateMeter('');
   }
   const rows = nodes.map((node) => {
     // null: the node could not be asked.
@@ -146,13 +146,13 @@ function hasGone(error: unknown): boolean {
   return error instanceof ConcordError && ['UNREACHABLE', 'STOPPING', 'TIMEOUT', 'DEADLINE'].includes(error.code);
 }
 
-async function rot(node: string, path: string, call: Call) {
+async function rot(node: string, path: string, call: CommandCall) {
   const cluster = await call.cluster();
   requireNode(node, cluster.members);
-  const { value } = await cluster.admin('locate', { path }, call.asking(node));
+  const { value } = await cluster.admin('locate', { path }, call.callOptions(node));
   const place = value as { readonly file: string; readonly offset: number; readonly bytes: number };
   const offset = place.offset + Math.floor(place.bytes / 2);
-  const receipt = await cluster.admin('flip', { file: place.file, offset, bit: 0 }, call.asking(node));
+  const receipt = await cluster.admin('flip', { file: place.file, offset, bit: 0 }, call.callOptions(node));
   const { before, after } = receipt.value as { readonly before: number; readonly after: number };
-  return answerOf(receipt, { node, path, offset, before, after });
+  return outcomeOf(receipt, { node, path, offset, before, after });
 }

@@ -14,7 +14,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/standard-paths.js';
 import { formatValue } from '../grammar/write.js';
 import { compareNames, formatList } from '../names.js';
-import { type Answer, type Call, receipted } from '../session/call.js';
+import { type CommandCall, type CommandOutcome, runWithReceipt } from '../session/call.js';
 import { formatSize } from '../spelling.js';
 import { destinationOf, save } from './local-file.js';
 import { Meter } from './meter.js';
@@ -189,12 +189,12 @@ export const FILE_WORDS = {
     examples: ['ls', 'ls docs/'],
     shown: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
-      const { entry, answer } = await receipted(call, async (options, { files }) => {
+      const { entry, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
         const rows: ReturnType<typeof rowOf>[] = [];
         for await (const file of files.list(prefix, options)) rows.push(rowOf(file));
         return rows;
       });
-      return answer(entry);
+      return toOutcome(entry);
     },
     // `stat` has the hash.
     screen: (rows) => rows.map(({ sha256: _, ...row }) => row),
@@ -212,12 +212,12 @@ export const FILE_WORDS = {
     examples: ['stat docs/notes.txt'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
-      const { entry, answer } = await receipted(call, (options, { files }) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.stat(path, { ...options, ...versionIn(flags.version) }),
       );
       if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`);
       const { contentType, metadata } = entry;
-      return answer({ ...rowOf(entry), contentType: contentType || null, metadata });
+      return toOutcome({ ...rowOf(entry), contentType: contentType || null, metadata });
     },
   }),
   rm: row({
@@ -232,10 +232,10 @@ export const FILE_WORDS = {
     examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
     shown: 'record',
     async run({ arguments: { path }, flags }, call) {
-      const { entry, answer } = await receipted(call, (options, { files }) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.remove(path, { ...options, ...ifVersionIn(flags['if-version']) }),
       );
-      return answer({ path, version: entry });
+      return toOutcome({ path, version: entry });
     },
     said: ({ path }) =>
       `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${formatValue(path)}\``,
@@ -257,10 +257,10 @@ export const FILE_WORDS = {
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     shown: 'record',
     async run({ arguments: { from, to }, flags }, call) {
-      const { entry, answer } = await receipted(call, (options, { files }) =>
+      const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.move(from, to, { ...options, ...ifVersionIn(flags['if-version']) }),
       );
-      return answer({ path: to, version: entry });
+      return toOutcome({ path: to, version: entry });
     },
     said: ({ path }) => `renamed to ${path}`,
   }),
@@ -276,8 +276,10 @@ export const FILE_WORDS = {
     examples: ['versions docs/notes.txt'],
     shown: 'rows',
     async run({ arguments: { path } }, call) {
-      const { entry, answer } = await receipted(call, (options, { files }) => files.versions(path, options));
-      return answer(entry.map(({ version, size, sha256, age_ms }) => ({ version, size, sha256, at: timeOf(age_ms) })));
+      const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) => files.versions(path, options));
+      return toOutcome(
+        entry.map(({ version, size, sha256, age_ms }) => ({ version, size, sha256, at: timeOf(age_ms) })),
+      );
     },
   }),
   revert: row({
@@ -293,8 +295,10 @@ export const FILE_WORDS = {
     examples: ['revert docs/notes.txt 7'],
     shown: 'record',
     async run({ arguments: { path, version } }, call) {
-      const { entry, answer } = await receipted(call, (options, { files }) => files.revert(path, version, options));
-      return answer(rowOf(entry));
+      const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
+        files.revert(path, version, options),
+      );
+      return toOutcome(rowOf(entry));
     },
     said: storedText,
   }),
@@ -308,18 +312,18 @@ function storedText({ path, size: bytes, on, missing }: Pick<StoredFile, 'path' 
 /** Stores a file of this machine, or the bytes of standard input. */
 async function written(
   local: string,
-  call: Call,
+  call: CommandCall,
   write: (source: FileSource, options: PutOptions) => Promise<StoredFile>,
-): Promise<Answer<StoredFile>> {
+): Promise<CommandOutcome<StoredFile>> {
   const source = isStandardInput(local) ? inputOf(call) : { file: local };
-  return metered(call, (onProgress) => receipted(call, (options) => write(source, { ...options, onProgress })));
+  return metered(call, (onProgress) => runWithReceipt(call, (options) => write(source, { ...options, onProgress })));
 }
 
 /** A warning when an empty file has replaced one with content, as after `false | concord put - backup.sql`; else null. */
-async function emptied({ path, version, size: bytes }: StoredFile, call: Call): Promise<string | null> {
+async function emptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<string | null> {
   if (bytes > 0) return null;
   // The file is stored already: an error of this question must not make the command fail.
-  const versions = await (await call.cluster()).files.versions(path, call.asking(call.node)).catch(() => []);
+  const versions = await (await call.cluster()).files.versions(path, call.callOptions(call.node)).catch(() => []);
   const before = versions.find((one) => one.version < version && (one.size > 0 || one.sha256 === null));
   if (before === undefined || before.sha256 === null) return null;
   const name = formatValue(path);
@@ -328,7 +332,7 @@ async function emptied({ path, version, size: bytes }: StoredFile, call: Call): 
 }
 
 /** @throws ConcordError USAGE */
-function inputOf(call: Call): Readable {
+function inputOf(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null) return input;
   throw new ConcordError(
@@ -351,11 +355,11 @@ async function saved(
   path: string,
   local: string | undefined,
   version: number | undefined,
-  call: Call,
-): Promise<Answer<Got>> {
+  call: CommandCall,
+): Promise<CommandOutcome<Got>> {
   const destination = await destinationOf(path, local);
   return metered(call, (onProgress) =>
-    receipted(call, async (options, { files }) => {
+    runWithReceipt(call, async (options, { files }) => {
       const read = () => files.get(path, { ...options, ...versionIn(version), onProgress });
       const stream = await save(read, destination, options.signal);
       return { ...(await shownOf(stream)), to: destination.file };
@@ -370,9 +374,13 @@ function contentIn(got: Got | null): unknown[] | null {
 }
 
 /** Writes a file to standard output. Where that takes only replies, the content is in the answer. */
-async function printed(path: string, version: number | undefined, call: Call): Promise<Answer<Got | null>> {
+async function printed(
+  path: string,
+  version: number | undefined,
+  call: CommandCall,
+): Promise<CommandOutcome<Got | null>> {
   const { output } = call;
-  const { entry, answer } = await receipted(call, async (options, { files }) => {
+  const { entry, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
     const stream = files.get(path, { ...options, ...versionIn(version) });
     if (output === null) return withContent(stream);
     for await (const bytes of stream) {
@@ -381,7 +389,7 @@ async function printed(path: string, version: number | undefined, call: Call): P
     }
     return null;
   });
-  return answer(entry);
+  return toOutcome(entry);
 }
 
 /** @throws ConcordError TOO_BIG */
@@ -408,20 +416,20 @@ async function shownOf(stream: FileStream): Promise<Got> {
 
 /** Tells people how far a transfer is while it runs. */
 async function metered<R>(
-  call: Call,
-  run: (onProgress: (progress: FileProgress) => void) => ReturnType<typeof receipted<R>>,
-): Promise<Answer<R>> {
+  call: CommandCall,
+  run: (onProgress: (progress: FileProgress) => void) => ReturnType<typeof runWithReceipt<R>>,
+): Promise<CommandOutcome<R>> {
   const meter = new Meter(performance.now());
   try {
-    const { entry, answer } = await run((progress) => {
+    const { entry, toOutcome } = await run((progress) => {
       const text = meter.at(performance.now(), progress);
-      if (text !== null) call.meter(text);
+      if (text !== null) call.updateMeter(text);
     });
     // The time of the receipt is that of the last question only. Without it the reply has the time of the whole command.
-    const { ms: _, ...rest } = answer(entry);
+    const { ms: _, ...rest } = toOutcome(entry);
     return rest;
   } finally {
-    call.meter('');
+    call.updateMeter('');
   }
 }
 

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import type { ComparisonResult } from '../../protocol/node-state.js';
 import { formatList } from '../names.js';
-import { type Answer, answerOf, type Call, groupNamed } from '../session/call.js';
-import { replicasIn, survey } from '../session/survey.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, resolveGroup } from '../session/call.js';
+import { fetchClusterStatus, replicasOf } from '../session/survey.js';
 import { pluralize } from '../spelling.js';
 import { markPartial } from './partial.js';
 import { row } from './row.js';
@@ -36,7 +36,7 @@ export const INTEGRITY_WORDS = {
     examples: ['compare', 'compare s0'],
     shown: { is: 'a table of the groups that need attention, and a summary', text: comparisonText },
     async run({ arguments: { group } }, call) {
-      const groups = group === undefined ? (await call.cluster()).groups : [await groupNamed(group, call)];
+      const groups = group === undefined ? (await call.cluster()).groups : [await resolveGroup(group, call)];
       const result: Compared[] = [];
       const missing: string[] = [];
       for (const one of groups) {
@@ -48,7 +48,7 @@ export const INTEGRITY_WORDS = {
           result.push({ group: one, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
         }
       }
-      const answer: Answer<Compared[]> = {
+      const answer: CommandOutcome<Compared[]> = {
         result,
         ...(result.some((one) => one.result === 'differs') && { unwell: true }),
       };
@@ -90,12 +90,12 @@ interface Compared extends Pick<ComparisonResult, 'index' | 'compared' | 'absent
 }
 
 /** `wait_ms`: how long to wait for a reachable leader. */
-async function compare(group: string, wait_ms: number, call: Call): Promise<Compared> {
+async function compare(group: string, wait_ms: number, call: CommandCall): Promise<Compared> {
   const cluster = await call.cluster();
   const giveUpAt = performance.now() + wait_ms;
   for (;;) {
     const leader = cluster.leaderOf(group);
-    const options = call.asking(leader, call.allowed_ms === undefined ? COMPARE_MS : 0);
+    const options = call.callOptions(leader, call.explicit_timeout_ms === undefined ? COMPARE_MS : 0);
     try {
       // Otherwise the request would wait for a leader during the whole time limit of the comparison.
       if (!cluster.members.some(({ id, connected }) => id === leader && connected))
@@ -107,7 +107,7 @@ async function compare(group: string, wait_ms: number, call: Call): Promise<Comp
     } catch (error) {
       const isElection = error instanceof ConcordError && ['NOT_LEADER', 'NO_LEADER'].includes(error.code);
       if (!isElection || performance.now() > giveUpAt) throw error;
-      await call.untilAborted(sleep(POLL_MS), false);
+      await call.abortable(sleep(POLL_MS), false);
     }
   }
 }
@@ -133,14 +133,16 @@ interface Skipped {
   readonly resumed: readonly string[];
 }
 
-async function skip(group: string, index: number, force: boolean, call: Call): Promise<Answer<Skipped>> {
+async function skip(group: string, index: number, force: boolean, call: CommandCall): Promise<CommandOutcome<Skipped>> {
   // Other commands accept a queue for its group, but a mistyped name must not select what is destroyed.
   const { groups } = await call.groups();
   if (!groups.includes(group))
     throw new ConcordError('NO_SUCH_GROUP', `there is no Raft group ${group}: \`health\` names the stopped groups`, {
       details: { group },
     });
-  const stopped = replicasIn(await survey(call), group).filter(({ state }) => state.stopped?.cause === 'entry');
+  const stopped = replicasOf(await fetchClusterStatus(call), group).filter(
+    ({ state }) => state.stopped?.cause === 'entry',
+  );
   const node = stopped.find(({ state }) => state.stopped?.index === index)?.id;
   if (node === undefined) {
     const at = stopped[0]?.state.stopped?.index;
@@ -150,13 +152,13 @@ async function skip(group: string, index: number, force: boolean, call: Call): P
         : `the group is stopped at entry ${at}`;
     throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
   }
-  const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.asking(node));
+  const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.callOptions(node));
   const giveUpAt = performance.now() + call.timeout_ms;
   for (;;) {
-    const replicas = replicasIn(await survey(call), group);
+    const replicas = replicasOf(await fetchClusterStatus(call), group);
     const resumed = replicas.filter(({ state }) => state.applied >= index).map(({ id }) => id);
     if (resumed.length === replicas.length || performance.now() > giveUpAt)
-      return answerOf(receipt, { ...(receipt.value as Omit<Skipped, 'resumed'>), resumed });
-    await call.untilAborted(sleep(POLL_MS), false);
+      return outcomeOf(receipt, { ...(receipt.value as Omit<Skipped, 'resumed'>), resumed });
+    await call.abortable(sleep(POLL_MS), false);
   }
 }

@@ -1,6 +1,6 @@
 /** The word about many keys of the cache: their names, in order. */
 import { formatValue } from '../grammar/write.js';
-import { receipted } from '../session/call.js';
+import { runWithReceipt } from '../session/call.js';
 import { PARTIAL_HELP, ShardListing } from './partial.js';
 import { row } from './row.js';
 
@@ -33,7 +33,7 @@ export const KEY_WORDS = {
     async run({ arguments: { prefix = '' }, flags: { n = ROWS, after } }, call) {
       const cluster = await call.cluster();
       const listing = new ShardListing(cluster, call);
-      const { entry, answer } = await receipted(call, async (asking) => {
+      const { entry, toOutcome } = await runWithReceipt(call, async (asking) => {
         const options = { ...asking, ...listing.options, onUnavailable: listing.onUnavailable };
         const keys: string[] = [];
         const listed = cluster.cache().keys(prefix, after === undefined ? options : { ...options, after });
@@ -41,7 +41,7 @@ export const KEY_WORDS = {
         for await (const key of listed) if (keys.push(key) > n) break;
         return keys;
       });
-      const told = answer(entry.slice(0, n).map((key) => ({ key })));
+      const told = toOutcome(entry.slice(0, n).map((key) => ({ key })));
       if (entry.length === 0 && prefix.includes('*'))
         return listing.finish({ ...told, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
       if (entry.length <= n) return listing.finish(told);

@@ -6,10 +6,17 @@ import type { ResultOf } from '../../protocol/operations.js';
 import { LOCK_MODES } from '../../protocol/services/locks.js';
 import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
-import { type Answer, answerOf, type Call, withReceipt } from '../session/call.js';
-import { findLock, type LockRow, listLocks, listWaits, modeOf, spelled } from '../session/lock-pages.js';
-import { tellingPlace } from '../session/lock-place.js';
-import { clientsBySession } from '../session/sessions.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, runForOutcome } from '../session/call.js';
+import {
+  decodeLockMode,
+  findLock,
+  type LockListRow,
+  listLocks,
+  listWaits,
+  withModeNames,
+} from '../session/lock-pages.js';
+import { withWaitPosition } from '../session/lock-place.js';
+import { fetchClientNames } from '../session/sessions.js';
 import { formatDuration, pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { record, type TableRow, table } from './table.js';
@@ -96,16 +103,20 @@ export const LOCK_WORDS = {
     async run({ arguments: { lock }, flags: { token } }, call) {
       const cluster = await call.cluster();
       const { owner } = call.locks.owner(cluster);
-      const hold = call.locks.hold(lock);
+      const hold = call.locks.latestHold(lock);
       if (hold === undefined || (token !== undefined && token !== hold.token)) {
         // This terminal has no such hold: the cluster answers with the right error.
-        const receipt = await cluster.command('lock.release', [owner, lock, token ?? 0, 1], call.asking(call.node));
+        const receipt = await cluster.command(
+          'lock.release',
+          [owner, lock, token ?? 0, 1],
+          call.callOptions(call.node),
+        );
         const [, held] = receipt.value as ResultOf<'lock.release'>;
-        return answerOf(receipt, { lock, held });
+        return outcomeOf(receipt, { lock, held });
       }
-      return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
         await hold.release(asking);
-        return { lock, held: call.locks.times(lock) };
+        return { lock, held: call.locks.holdCount(lock) };
       });
     },
     said: ({ lock, held }) =>
@@ -135,16 +146,16 @@ export const LOCK_WORDS = {
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
       const cluster = await call.cluster();
       const { owner } = call.locks.owner(cluster);
-      const hold = call.locks.hold(lock);
+      const hold = call.locks.latestHold(lock);
       if (hold === undefined) {
         const argument = [owner, lock, LOCK_MODES[mode], 0, 0] as const;
-        const receipt = await cluster.command('lock.convert', argument, call.asking(call.node));
+        const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
         const [, now, token] = receipt.value as ResultOf<'lock.convert'>;
-        return answerOf(receipt, { lock, mode: modeOf(now), token, session: cluster.session.id });
+        return outcomeOf(receipt, { lock, mode: decodeLockMode(now), token, session: cluster.session.id });
       }
-      return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
-        const converting = spelled(() => hold.convert(mode, { ...asking, wait_ms }));
-        await (wait_ms === 0 ? converting : tellingPlace([lock], cluster, call, converting));
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
+        const converting = withModeNames(() => hold.convert(mode, { ...asking, wait_ms }));
+        await (wait_ms === 0 ? converting : withWaitPosition([lock], cluster, call, converting));
         return rowOf(hold, cluster);
       });
     },
@@ -168,8 +179,8 @@ export const LOCK_WORDS = {
       const { id } = cluster.session;
       // A terminal without a session holds nothing, and the id 0 would ask for all locks.
       if (id === 0) return { result: [] };
-      const { receipt, value } = await listLocks(cluster, '*', id, call.asking(call.node));
-      return answerOf(receipt, value.map(rowOfLock));
+      const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
+      return outcomeOf(receipt, value.map(rowOfLock));
     },
   }),
   locks: row({
@@ -187,13 +198,13 @@ export const LOCK_WORDS = {
     examples: ['locks', 'locks build*'],
     shown: 'rows',
     async run({ arguments: { glob = '*' } }, call) {
-      const { receipt, value } = await listLocks(await call.cluster(), glob, 0, call.asking(call.node));
-      const clients = value.length === 0 ? new Map<number, string>() : await clientsBySession(call);
+      const { receipt, value } = await listLocks(await call.cluster(), glob, 0, call.callOptions(call.node));
+      const clients = value.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
       const rows = value.map((lock) => {
         const row = rowOfLock(lock);
         return { ...row, clients: row.sessions.map((session) => clients.get(session) ?? null) };
       });
-      return answerOf(receipt, rows);
+      return outcomeOf(receipt, rows);
     },
     // Names tell more than numbers.
     screen: (rows) => rows.map(({ sessions: _, ...row }) => row),
@@ -214,12 +225,12 @@ export const LOCK_WORDS = {
     shown: { is: 'one line, a table of holders and a table of waiters', text: lockText },
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
-      const { receipt, value: found } = await findLock(cluster, lock, call.asking(call.node));
+      const { receipt, value: found } = await findLock(cluster, lock, call.callOptions(call.node));
       const { token: lastToken = null, holders = [], queue = [], delay_ms } = found ?? {};
-      const withLetter = <T extends { mode: number }>(one: T) => ({ ...one, mode: modeOf(one.mode) });
-      const mode = modeOf(Math.max(0, ...holders.map((holder) => holder.mode)));
+      const withLetter = <T extends { mode: number }>(one: T) => ({ ...one, mode: decodeLockMode(one.mode) });
+      const mode = decodeLockMode(Math.max(0, ...holders.map((holder) => holder.mode)));
       const parties = { holders: holders.map(withLetter), queue: queue.map(withLetter) };
-      return answerOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
+      return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
     said({ lock, holders, queue, lastToken }) {
       if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
@@ -242,15 +253,15 @@ export const LOCK_WORDS = {
     shown: { is: 'a drawing', text: waitsText },
     async run(_, call) {
       const cluster = await call.cluster();
-      const { receipt, value: told } = await listWaits(cluster, call.asking(call.node));
-      const clients = told.length === 0 ? new Map<number, string>() : await clientsBySession(call);
+      const { receipt, value: told } = await listWaits(cluster, call.callOptions(call.node));
+      const clients = told.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
       const party = (session: number, owner: number, mode: number): Party => {
-        return { session, client: clients.get(session) ?? null, owner, mode: modeOf(mode) };
+        return { session, client: clients.get(session) ?? null, owner, mode: decodeLockMode(mode) };
       };
       const edges = told.map(([waiting, waiter, asked, holding, holder, lock, held]): Edge => {
         return { waiter: party(waiting, waiter, asked), holder: party(holding, holder, held), lock };
       });
-      return answerOf(receipt, { edges });
+      return outcomeOf(receipt, { edges });
     },
     screen: (result) => ({ text: waitsText(result) }),
   }),
@@ -275,9 +286,9 @@ export const LOCK_WORDS = {
     shown: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.command('lock.revoke', [lock, after], call.asking(call.node));
+      const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
       const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
-      return answerOf(receipt, { lock, burnt: burnt || null, holders });
+      return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
     said({ lock, holders }, { flags: { after } }) {
       if (holders === 0) return `lock ${lock} was not held`;
@@ -301,9 +312,9 @@ export const LOCK_WORDS = {
     async run({ arguments: { fence } }, call) {
       const { lock, token } = fence;
       const cluster = await call.cluster();
-      const receipt = await cluster.read('lock.fence', [lock, token], call.asking(call.node));
+      const receipt = await cluster.read('lock.fence', [lock, token], call.callOptions(call.node));
       const [valid, current] = receipt.value as ResultOf<'lock.fence'>;
-      const answer = answerOf(receipt, { lock, token, valid, current: current || null });
+      const answer = outcomeOf(receipt, { lock, token, valid, current: current || null });
       return valid ? answer : { ...answer, unwell: true };
     },
     said: ({ lock, token, valid }) =>
@@ -325,8 +336,8 @@ async function take(
   locks: readonly string[],
   flags: HoldFlags,
   wait_ms: number,
-  call: Call,
-): Promise<Answer<Held | Held[]>> {
+  call: CommandCall,
+): Promise<CommandOutcome<Held | Held[]>> {
   const { mode: modes = ['x'], hold, delay, note } = flags;
   const [first = 'x'] = modes;
   if (modes.length > 1 && modes.length !== locks.length)
@@ -342,9 +353,9 @@ async function take(
     ...(delay === undefined ? {} : { delay_ms: delay }),
     ...(note === undefined ? {} : { note }),
   };
-  return withReceipt(COORDINATION_GROUP, call.asking(call.node), async (asking) => {
-    const taking = spelled(() => call.locks.owner(cluster).acquire(wanted, { ...asking, ...options }));
-    const held = await (wait_ms === 0 ? taking : tellingPlace(locks, cluster, call, taking));
+  return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
+    const taking = withModeNames(() => call.locks.owner(cluster).acquire(wanted, { ...asking, ...options }));
+    const held = await (wait_ms === 0 ? taking : withWaitPosition(locks, cluster, call, taking));
     const rows = held.map((lock) => rowOf(lock, cluster));
     const [only] = rows;
     return only === undefined || rows.length > 1 ? rows : only;
@@ -376,8 +387,8 @@ function modeText(lock: string, mode: LockMode | null): string {
   return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
 }
 
-function rowOfLock([lock, token, mode, holders, queue, sessions]: LockRow) {
-  return { lock, mode: modeOf(mode), holders, queue, lastToken: token, sessions };
+function rowOfLock([lock, token, mode, holders, queue, sessions]: LockListRow) {
+  return { lock, mode: decodeLockMode(mode), holders, queue, lastToken: token, sessions };
 }
 
 function lockText({ holders, queue, ...rest }: { readonly holders: TableRow[]; readonly queue: TableRow[] }): string {

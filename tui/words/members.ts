@@ -3,29 +3,29 @@
 import { isAddress } from '../../protocol/address.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { Call } from '../session/call.js';
+import type { CommandCall } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { awaitRemoval, explainFailure, readClusterMap, requireRemovable } from './removal.js';
 
 /** Starts a node, and answers when it is a member. `wanted`: its name or its address; '' for the next free ones. */
-export async function add(wanted: string, call: Call) {
-  const [keeper, cluster] = [await call.keeper(), await call.cluster()];
+export async function add(wanted: string, call: CommandCall) {
+  const [keeper, cluster] = [await call.supervisor(), await call.cluster()];
   const address = isAddress(wanted) ? wanted : '';
   const { members } = await readClusterMap(cluster, call);
   const taken = new Set([...members.keys(), ...(keeper?.nodes ?? []).map(({ id }) => id)]);
   const node = address === '' && wanted !== '' ? wanted : nextName(taken);
   if (keeper === null) throw byHand(node, address, cluster);
   refuseKnown(node, members.get(node));
-  call.tell(`starting ${node} and joining it to the cluster`);
-  await call.untilAborted(keeper.add(node, address), false);
+  call.reportProgress(`starting ${node} and joining it to the cluster`);
+  await call.abortable(keeper.add(node, address), false);
   const { shards } = await readClusterMap(cluster, call);
   const moved = shards.filter(({ replicas, isSettled }) => isSettled && replicas.includes(node)).length;
   return { result: { node, state: 'member', moved } };
 }
 
 /** Answers when the node has left and others have all of its data. `force`: remove it although it does not answer. */
-export async function remove(node: string, force: boolean, call: Call) {
-  const [keeper, cluster] = [await call.keeper(), await call.cluster()];
+export async function remove(node: string, force: boolean, call: CommandCall) {
+  const [keeper, cluster] = [await call.supervisor(), await call.cluster()];
   const local = keeper?.nodes.find(({ id }) => id === node);
   await requireRemovable(node, force, call);
   const before = await explainFailure(node, readClusterMap(cluster, call));
@@ -33,17 +33,18 @@ export async function remove(node: string, force: boolean, call: Call) {
   let moved = before.shards.filter(({ replicas }) => replicas.includes(node)).length;
   if (state !== undefined && state !== 'removed') {
     if (!force) await refuseSilent(node, cluster, call);
-    else if (keeper !== null && local?.pid != null) await call.untilAborted(keeper.control('kill', node), false);
-    await explainFailure(node, cluster.command('member.leave', [node], call.asking(undefined)));
+    else if (keeper !== null && local?.pid != null) await call.abortable(keeper.control('kill', node), false);
+    await explainFailure(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
     moved = await awaitRemoval(node, moved, call);
   } else if (local === undefined) {
     // There is no such member: the cluster answers with the right error.
-    await cluster.command('member.leave', [node], call.asking(undefined));
+    await cluster.command('member.leave', [node], call.callOptions(undefined));
   }
-  if (keeper !== null && local !== undefined) await call.untilAborted(keeper.forget(node), false);
-  if (call.view.use === node) call.view.choose({ use: AUTO });
+  if (keeper !== null && local !== undefined) await call.abortable(keeper.forget(node), false);
+  if (call.view.use === node) call.view.select({ use: AUTO });
   // Where nodes are known by a key, a removed one still has it.
-  const key = call.common === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
+  const key =
+    call.secretTemplate === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
   return { result: { node, state: 'removed', moved }, ...key };
 }
 
@@ -76,8 +77,8 @@ function byHand(node: string, address: string, cluster: Cluster): ConcordError {
 const ANSWER_MS_MAX = 2000;
 
 /** Refuses a node that does not answer: it cannot hand over its data, and only a person can know that it is lost for good. @throws ConcordError NOT_RUNNING */
-async function refuseSilent(node: string, cluster: Cluster, call: Call): Promise<void> {
-  const options = call.asking(node);
+async function refuseSilent(node: string, cluster: Cluster, call: CommandCall): Promise<void> {
+  const options = call.callOptions(node);
   const timeout_ms = Math.min(ANSWER_MS_MAX, options.timeout_ms ?? ANSWER_MS_MAX);
   try {
     await cluster.admin('status', null, { ...options, timeout_ms });

@@ -9,7 +9,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../protocol/operations.js';
 import { PRIORITY } from '../../protocol/services/queues.js';
 import type { MessageArgument } from '../grammar/word.js';
-import { type Answer, answerOf, type Call, heard, receipted } from '../session/call.js';
+import { type CommandCall, type CommandOutcome, captureReceipt, outcomeOf, runWithReceipt } from '../session/call.js';
 
 type Consumed = ResultOf<'queue.consume'>;
 type Looked = ResultOf<'queue.peek'>[number];
@@ -22,16 +22,16 @@ interface ConsumeFlags {
 }
 
 /** Takes messages out of a queue, and waits for the first if `flags` say so. */
-export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
+export async function consumed(queue: string, flags: ConsumeFlags, call: CommandCall) {
   const { n = 1, wait = 0, visibility = 0 } = flags;
   const cluster = await call.cluster();
   const taking = flags['auto-ack']
-    ? cluster.command('queue.consume', [n, wait, visibility, true], { ...call.asking(call.node, wait), queue })
-    : heard(call.asking(call.node), (options) =>
+    ? cluster.command('queue.consume', [n, wait, visibility, true], { ...call.callOptions(call.node, wait), queue })
+    : captureReceipt(call.callOptions(call.node), (options) =>
         // Through the library, which gives back unacknowledged messages when the terminal leaves.
         cluster.queue(queue).consume({ ...options, n, wait_ms: wait, visibility_ms: visibility }),
       ).then(({ receipt }) => receipt);
-  const receipt = await call.telling(`waiting for a message in ${queue}`, wait, taking);
+  const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, taking);
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
   const rows = (receipt.value as Consumed).map(([id, body, delivery, failures]) => ({
     id,
@@ -40,15 +40,15 @@ export async function consumed(queue: string, flags: ConsumeFlags, call: Call) {
     deliveries: delivery,
     failures,
   }));
-  return answerOf(receipt, rows);
+  return outcomeOf(receipt, rows);
 }
 
 /** Acknowledges messages, with one command for each queue. */
 export async function acknowledge(
   receipts: readonly DeliveryReceipt[],
   produce: MessageArgument | undefined,
-  call: Call,
-): Promise<Answer<{ readonly receipt: string; readonly late: boolean }[]>> {
+  call: CommandCall,
+): Promise<CommandOutcome<{ readonly receipt: string; readonly late: boolean }[]>> {
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const one of receipts) {
@@ -63,7 +63,7 @@ export async function acknowledge(
   let last: Receipt | undefined;
   for (const [queue, some] of queues) {
     const keys = some.map(({ id, delivery }) => [id, delivery] as const);
-    last = await cluster.command('queue.ack', [keys, effects], { ...call.asking(call.node), queue });
+    last = await cluster.command('queue.ack', [keys, effects], { ...call.callOptions(call.node), queue });
     for (const [i, key] of keys.entries()) {
       const answer = (last.value as AckResults)[i];
       const refusal = toAckError(queue, key, answer);
@@ -73,7 +73,7 @@ export async function acknowledge(
   }
   const [first] = refused;
   if (first !== undefined) throw rows.length === 0 ? first : partly(first, rows);
-  return last === undefined ? { result: rows } : answerOf(last, rows);
+  return last === undefined ? { result: rows } : outcomeOf(last, rows);
 }
 
 /** The error when only some messages were acknowledged: it says which. */
@@ -92,13 +92,13 @@ export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'q
   operation: N,
   delivery: DeliveryReceipt,
   argument: ArgumentOf<N>,
-  call: Call,
+  call: CommandCall,
   shown: (value: ResultOf<N>) => S,
-): Promise<Answer<{ readonly id: number } & S>> {
+): Promise<CommandOutcome<{ readonly id: number } & S>> {
   const cluster = await call.cluster();
   check(delivery, cluster);
-  const receipt = await cluster.command(operation, argument, { ...call.asking(call.node), queue: delivery.queue });
-  return answerOf(receipt, { id: delivery.id, ...shown(receipt.value as ResultOf<N>) });
+  const receipt = await cluster.command(operation, argument, { ...call.callOptions(call.node), queue: delivery.queue });
+  return outcomeOf(receipt, { id: delivery.id, ...shown(receipt.value as ResultOf<N>) });
 }
 
 /** @throws ConcordError INVALID for a receipt of another cluster */
@@ -113,7 +113,7 @@ function check(delivery: DeliveryReceipt, cluster: Cluster): void {
 }
 
 /** The first `n` messages in that state, '' for any state. An answer has limited room, so large messages take several questions. */
-export async function looked(queue: string, state: string, n: number, call: Call) {
+export async function looked(queue: string, state: string, n: number, call: CommandCall) {
   const cluster = await call.cluster();
   const rows: Looked[] = [];
   let receipt: Receipt | undefined;
@@ -121,7 +121,7 @@ export async function looked(queue: string, state: string, n: number, call: Call
     const [id = 0, , , , , , , priority = PRIORITY.highest] = rows.at(-1) ?? [];
     const argument: ArgumentOf<'queue.peek'> = [state as '', priority, id, n - rows.length];
     const more = await peekPage(argument, async (name) => {
-      receipt = await cluster.read(name, argument, { ...call.asking(call.node), queue });
+      receipt = await cluster.read(name, argument, { ...call.callOptions(call.node), queue });
       return receipt.value as Looked[];
     });
     if (more.length === 0) break;
@@ -132,17 +132,18 @@ export async function looked(queue: string, state: string, n: number, call: Call
     until: is === 'delayed' || is === 'taken' ? until : null,
     reason: reason || null,
   }));
-  return receipt === undefined ? { result } : answerOf(receipt, result);
+  return receipt === undefined ? { result } : outcomeOf(receipt, result);
 }
 
 /** The first `n` dead messages, with the stacks of their last errors. */
-export async function deadIn(queue: string, n: number, call: Call) {
+export async function deadIn(queue: string, n: number, call: CommandCall) {
   const answer = await looked(queue, 'dead', n, call);
   const cluster = await call.cluster();
   const letters = answer.result;
   const stacks = await fetchStacks(
     letters.map(({ id }) => id),
-    async (ids) => (await cluster.read('queue.stacks', ids, { ...call.asking(call.node), queue })).value as string[],
+    async (ids) =>
+      (await cluster.read('queue.stacks', ids, { ...call.callOptions(call.node), queue })).value as string[],
   );
   return { ...answer, result: letters.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
 }
@@ -150,10 +151,10 @@ export async function deadIn(queue: string, n: number, call: Call) {
 /** Changes messages of a queue, and answers how many. */
 export async function changed(
   queue: string,
-  call: Call,
+  call: CommandCall,
   run: (queue: Queue, options: CallOptions) => Promise<number>,
-): Promise<Answer<{ readonly queue: string; readonly count: number }>> {
+): Promise<CommandOutcome<{ readonly queue: string; readonly count: number }>> {
   const handle = (await call.cluster()).queue(queue);
-  const { entry, answer } = await receipted(call, (options) => run(handle, options));
-  return answer({ queue, count: entry });
+  const { entry, toOutcome } = await runWithReceipt(call, (options) => run(handle, options));
+  return toOutcome({ queue, count: entry });
 }

@@ -2,8 +2,8 @@
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, METRICS, type MetricPage, type MetricRow } from '../../protocol/metrics.js';
-import { type Answer, answerOf, type Call } from '../session/call.js';
-import { askMembers, SPOKEN } from '../session/survey.js';
+import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/call.js';
+import { NODE_RESPONSE_CODES, queryMembers } from '../session/survey.js';
 
 /** One value of a metric on one node. */
 export interface MetricOfNode {
@@ -93,13 +93,13 @@ function digits(value: number): number {
 }
 
 /** A row for each value of all nodes, or of the node that the command names. */
-export async function metricsOf(pattern: string, call: Call): Promise<Answer<MetricOfNode[]>> {
+export async function metricsOf(pattern: string, call: CommandCall): Promise<CommandOutcome<MetricOfNode[]>> {
   if (call.namedNode !== undefined) {
-    const { receipt, rows } = await allOf(await call.cluster(), pattern, call.asking(call.namedNode));
-    return answerOf(receipt, rowsOf(receipt.node, rows));
+    const { receipt, rows } = await allOf(await call.cluster(), pattern, call.callOptions(call.namedNode));
+    return outcomeOf(receipt, rowsOf(receipt.node, rows));
   }
-  const asked = await askMembers(call, async (cluster, options) => (await allOf(cluster, pattern, options)).rows);
-  return { result: asked.flatMap(({ id, answer }) => rowsOf(id, answer)) };
+  const asked = await queryMembers(call, async (cluster, options) => (await allOf(cluster, pattern, options)).rows);
+  return { result: asked.flatMap(({ id, response }) => rowsOf(id, response)) };
 }
 
 /** All rows of one node, which come in pages. @throws ConcordError */
@@ -117,7 +117,7 @@ async function allOf(cluster: Cluster, pattern: string, options: CallOptions) {
 
 function rowsOf(node: string, answer: unknown): MetricOfNode[] {
   // A node that does not answer has one row, by which people see that it is missing.
-  if (answer instanceof ConcordError && !SPOKEN.has(answer.code))
+  if (answer instanceof ConcordError && !NODE_RESPONSE_CODES.has(answer.code))
     return [{ node, name: `${METRIC_PREFIX}up`, labels: {}, value: 0 }];
   if (answer instanceof ConcordError) throw answer;
   return (answer as readonly MetricRow[]).map(([name, labels, value]) => ({ node, name, labels, value }));

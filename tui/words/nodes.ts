@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { NodeAction } from '../cluster/types.js';
 import { withTimeout } from '../control-flow.js';
 import type { CommandSpec } from '../grammar/word.js';
-import { type Call, requireNode } from '../session/call.js';
+import { type CommandCall, requireNode } from '../session/call.js';
 import { row } from './row.js';
 
 export const NODE_WORDS = {
@@ -83,16 +83,18 @@ function elsewhere(verb: NodeAction, node: string): ConcordError {
 const TAKES_AWAY: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
 /** Gives the order, and waits as long as the keeper does, or as --timeout says. */
-async function order(verb: NodeAction, node: string, call: Call) {
-  const keeper = await call.keeper();
+async function order(verb: NodeAction, node: string, call: CommandCall) {
+  const keeper = await call.supervisor();
   if (keeper === null) throw elsewhere(verb, node);
   requireNode(node, keeper.nodes);
-  if (TAKES_AWAY.has(verb)) await call.firstStart();
-  const ordered = call.untilAborted(keeper.control(verb, node), false);
-  const { allowed_ms } = call;
+  if (TAKES_AWAY.has(verb)) await call.awaitBootstrap();
+  const ordered = call.abortable(keeper.control(verb, node), false);
+  const { explicit_timeout_ms } = call;
   const fail = () => {
     throw new ConcordError('TIMEOUT');
   };
-  const { id, state, pid } = await (allowed_ms === undefined ? ordered : withTimeout(ordered, allowed_ms, fail));
+  const { id, state, pid } = await (explicit_timeout_ms === undefined
+    ? ordered
+    : withTimeout(ordered, explicit_timeout_ms, fail));
   return { result: { node: id, state, pid } };
 }

@@ -2,8 +2,8 @@
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { compareNames, formatNames } from '../names.js';
-import type { Answer, Call, Unavailable } from '../session/call.js';
-import type { Asked } from '../session/survey.js';
+import type { CommandCall, CommandOutcome, UnavailableParts } from '../session/call.js';
+import type { MemberResponse } from '../session/survey.js';
 
 /** Longer than an election, so that a listing during a failover is still complete. */
 const LEADERLESS_MS = 3000;
@@ -18,11 +18,11 @@ export class ShardListing {
   readonly #shards: number;
   readonly #errors = new Map<string, ConcordError>();
 
-  constructor(cluster: Cluster, call: Call) {
+  constructor(cluster: Cluster, call: CommandCall) {
     const shards = cluster.groups.slice(1);
-    const isDegraded = call.allowed_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
+    const isDegraded = call.explicit_timeout_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
     const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_MS) } : {};
-    this.options = { ...call.asking(call.node), ...timeout };
+    this.options = { ...call.callOptions(call.node), ...timeout };
     this.#cluster = cluster;
     this.#shards = shards.length;
   }
@@ -32,7 +32,7 @@ export class ShardListing {
   };
 
   /** Marks the answer if it is partial. @throws ConcordError if no shard returned anything */
-  finish<R>(answer: Answer<R[]>): Answer<R[]> {
+  finish<R>(answer: CommandOutcome<R[]>): CommandOutcome<R[]> {
     const [error] = this.#errors.values();
     if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0)
       throw this.#explain(error);
@@ -50,12 +50,12 @@ export class ShardListing {
 }
 
 /** Marks the answer as partial if one of the nodes that were asked did not return its part. */
-export function withSilentNodes<R>(answer: Answer<R>, asked: readonly Asked[]): Answer<R> {
-  const nodes = asked.filter((one) => one.answer instanceof ConcordError).map(({ id }) => id);
+export function withSilentNodes<R>(answer: CommandOutcome<R>, asked: readonly MemberResponse[]): CommandOutcome<R> {
+  const nodes = asked.filter((one) => one.response instanceof ConcordError).map(({ id }) => id);
   return markPartial(answer, { groups: [], nodes });
 }
 
-export function markPartial<R>(answer: Answer<R>, unavailable: Unavailable): Answer<R> {
+export function markPartial<R>(answer: CommandOutcome<R>, unavailable: UnavailableParts): CommandOutcome<R> {
   const names = [...unavailable.groups, ...unavailable.nodes];
   if (names.length === 0) return answer;
   const note = `partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see \`health\``;

@@ -17,7 +17,7 @@ import {
 } from '../../protocol/services/queue-settings.js';
 import { DURATION_MS_MAX } from '../grammar/limits.js';
 import { parseDuration } from '../grammar/value.js';
-import { type Answer, type Call, withReceipt } from '../session/call.js';
+import { type CommandCall, type CommandOutcome, runForOutcome } from '../session/call.js';
 import { ShardListing } from './partial.js';
 import { deleteSchedules } from './schedules.js';
 
@@ -27,7 +27,7 @@ type Listed = ResultOf<'queue.list'>[number];
 const PAGE = 1000;
 
 /** All queues whose names match the pattern, in all shards. */
-export async function queueRows(glob: string, call: Call): Promise<Answer<QueueRow[]>> {
+export async function queueRows(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
   const cluster = await call.cluster();
   const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
   const listing = new ShardListing(cluster, call);
@@ -85,10 +85,10 @@ export async function changeQueue(
   queue: string,
   action: string | undefined,
   what: readonly string[],
-  call: Call,
-): Promise<Answer<QueueRow & { readonly deletedSchedules?: number }>> {
+  call: CommandCall,
+): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
-  const options = call.asking(call.node);
+  const options = call.callOptions(call.node);
   const handle = cluster.queue(queue);
   if (action !== 'set' && action !== 'remove' && what.length > 0)
     throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no further arguments`);
@@ -115,19 +115,19 @@ export async function changeQueue(
       // Nodes of an earlier release reject a newer setting, even with its default value.
       const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
       await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
-      const answer = await shown(queue, cluster, call.asking(call.node));
+      const answer = await shown(queue, cluster, call.callOptions(call.node));
       return { ...answer, result: { ...answer.result, deletedSchedules } };
     }
     default:
   }
-  return await shown(queue, cluster, call.asking(call.node));
+  return await shown(queue, cluster, call.callOptions(call.node));
 }
 
 /** A queue as it is now, with what the list of all queues leaves out. */
-async function shown(queue: string, cluster: Cluster, options: CallOptions): Promise<Answer<QueueRow>> {
+async function shown(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
   const handle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
-  return await withReceipt(group, options, async (asking) => {
+  return await runForOutcome(group, options, async (asking) => {
     const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
     const values = await handle.settings(undefined, asking);
     const settings = showSettings(values, ({ off }, value) => off !== undefined && value === 0);

@@ -7,7 +7,7 @@ import { type ArgumentOf, DEFAULT_QUEUE } from '../../protocol/operations.js';
 import { type MessageState, PRIORITY } from '../../protocol/services/queues.js';
 import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
-import { answerOf } from '../session/call.js';
+import { outcomeOf } from '../session/call.js';
 import { formatDuration, pluralize } from '../spelling.js';
 import { bytesOfFile, tooBig } from './file.js';
 import { acknowledge, changed, changeMessage, consumed, deadIn, looked } from './messages.js';
@@ -53,8 +53,8 @@ export const QUEUE_WORDS = {
     async run({ arguments: { x }, flags }, call) {
       const body = await bodyOf(x, flags.file);
       const cluster = await call.cluster();
-      const receipt = await cluster.command('queue.enqueue', [body], call.asking(call.node));
-      return answerOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
+      const receipt = await cluster.command('queue.enqueue', [body], call.callOptions(call.node));
+      return outcomeOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
     },
     said: ({ queue, id }) => `added message ${id} to queue ${queue}`,
   }),
@@ -74,11 +74,11 @@ export const QUEUE_WORDS = {
     shown: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
-      const taking = cluster.command('queue.dequeue', [wait], call.asking(call.node, wait));
-      const receipt = await call.telling('waiting for a message', wait, taking);
-      if (receipt.value === null) return { ...answerOf(receipt, null), found: false };
+      const taking = cluster.command('queue.dequeue', [wait], call.callOptions(call.node, wait));
+      const receipt = await call.withWaitNotice('waiting for a message', wait, taking);
+      if (receipt.value === null) return { ...outcomeOf(receipt, null), found: false };
       const [, body] = receipt.value as [number, Buffer];
-      return answerOf(receipt, decodePlainBody(body));
+      return outcomeOf(receipt, decodePlainBody(body));
     },
     rawValues: (value) => [value],
     nothing: () => 'queue default is empty',
@@ -101,8 +101,8 @@ export const QUEUE_WORDS = {
     shown: 'value',
     async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.read('queue.size', [], { ...call.asking(call.node), queue });
-      return answerOf(receipt, receipt.value);
+      const receipt = await cluster.read('queue.size', [], { ...call.callOptions(call.node), queue });
+      return outcomeOf(receipt, receipt.value);
     },
     rawValues: (size) => [size],
   }),
@@ -161,13 +161,13 @@ export const QUEUE_WORDS = {
         );
       const messages: ArgumentOf<'queue.line'>[1] = [[await bodyOf(body, flags.file), delay, priority, dedup, expire]];
       const cluster = await call.cluster();
-      const options = { ...call.asking(call.node), queue };
+      const options = { ...call.callOptions(call.node), queue };
       const receipt =
         group === undefined
           ? await cluster.command('queue.produce', [messages, every], options)
           : await cluster.command('queue.line', [group, messages], options);
       const [[id, duplicate]] = receipt.value as [[number, boolean]];
-      return answerOf(receipt, { queue, id, duplicate });
+      return outcomeOf(receipt, { queue, id, duplicate });
     },
     said: ({ queue, id, duplicate }) =>
       duplicate

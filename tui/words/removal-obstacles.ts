@@ -2,7 +2,7 @@
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { fileQuorumOf, isFileQuorum, majorityOf, REPLICAS_DEFAULT } from '../../protocol/replication.js';
 import { formatList, formatNames } from '../names.js';
-import { clusterMapIn, isUp, type Survey } from '../session/survey.js';
+import { type ClusterStatus, clusterMapOf, isUp } from '../session/survey.js';
 import { type GroupRow, groupRows, isLeaving } from '../session/survey-rows.js';
 
 export interface RemovalObstacle {
@@ -28,7 +28,7 @@ interface Remaining {
 const COORDINATION_VOTERS_MIN = 3;
 
 /** `isKilled`: the command kills the node's process first. Returns null if the Raft groups can do without the node. */
-export function findGroupObstacle(found: Survey, node: string, isKilled: boolean): RemovalObstacle | null {
+export function findGroupObstacle(found: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
   const remaining = remainingAfter(found, node);
   if (remaining.all.length === 0)
     return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: '', groups: [] };
@@ -37,7 +37,7 @@ export function findGroupObstacle(found: Survey, node: string, isKilled: boolean
   const down = found.members.filter((member) => !isUp(member)).map(({ id }) => id);
   // The voters of a group are unknown if all of them are among the nodes that did not answer. There can be just one.
   const unchecked = idsOf(rows, (voters) => voters.length === 0);
-  const unreachable = found.members.filter(({ isVouchedFor }) => isVouchedFor).map(({ id }) => id);
+  const unreachable = found.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
   const lost = idsOf(rows, (voters) => (voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up)));
   if (lost.length > 0 && down.length > 0)
     return {
@@ -81,7 +81,7 @@ function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: R
 }
 
 /** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
-export function canFilesBlock(found: Survey, node: string): boolean {
+export function canFilesBlock(found: ClusterStatus, node: string): boolean {
   const remaining = remainingAfter(found, node);
   // The cluster does not wait for the files of a member that is down.
   return (
@@ -92,7 +92,7 @@ export function canFilesBlock(found: Survey, node: string): boolean {
 
 /** `on`: the members that have the file. Returns null if enough other members have the file or can fetch it. */
 export function findFileObstacle(
-  found: Survey,
+  found: ClusterStatus,
   node: string,
   { path, on }: { readonly path: string; readonly on: readonly string[] },
 ): RemovalObstacle | null {
@@ -103,12 +103,12 @@ export function findFileObstacle(
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: [] };
 }
 
-function areEnoughCopies(found: Survey, { all }: Remaining, holders: readonly string[]): boolean {
-  const { replicas, zoneOf } = clusterMapIn(found);
+function areEnoughCopies(found: ClusterStatus, { all }: Remaining, holders: readonly string[]): boolean {
+  const { replicas, zoneOf } = clusterMapOf(found);
   return isFileQuorum(holders, zoneOf, fileQuorumOf(all, zoneOf, replicas ?? REPLICAS_DEFAULT));
 }
 
-function remainingAfter(found: Survey, node: string): Remaining {
+function remainingAfter(found: ClusterStatus, node: string): Remaining {
   const all = found.members.filter(({ id }) => id !== node && !isLeaving(found, id));
   const up = all.filter(isUp);
   const writable = up.filter(({ state }) => state?.space !== 'full');

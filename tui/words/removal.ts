@@ -5,8 +5,8 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { formatList } from '../names.js';
-import type { Call } from '../session/call.js';
-import { askMembers, replicasIn, type Survey, surveyNow, telling } from '../session/survey.js';
+import type { CommandCall } from '../session/call.js';
+import { adminQuery, type ClusterStatus, fetchStatusOnce, queryMembers, replicasOf } from '../session/survey.js';
 import { isLeaving } from '../session/survey-rows.js';
 import { canFilesBlock, findFileObstacle, findGroupObstacle, type RemovalObstacle } from './removal-obstacles.js';
 
@@ -24,11 +24,11 @@ export interface RemovalTiming {
 const TIMING: RemovalTiming = { poll_ms: 200, survey_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
 
 /** Changes nothing. @throws ConcordError if the removal could not finish */
-export async function requireRemovable(node: string, isForced: boolean, call: Call): Promise<void> {
-  const found = await surveyNow(call, isForced ? [node] : []).catch((error: unknown) => {
+export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
+  const found = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
     // The node that was skipped can be the only one that answers.
     if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
-    return surveyNow(call);
+    return fetchStatusOnce(call);
   });
   const member = found.members.find(({ id }) => id === node);
   // The caller handles a name that is not a member.
@@ -52,7 +52,7 @@ export async function requireRemovable(node: string, isForced: boolean, call: Ca
   );
 }
 
-function isMember({ members }: Survey, node: string): boolean {
+function isMember({ members }: ClusterStatus, node: string): boolean {
   return members.some(({ state }) => state?.members.some(({ id }) => id === node));
 }
 
@@ -74,7 +74,7 @@ export async function explainFailure<T>(node: string, step: Promise<T>): Promise
  * Waits until a leaving member is removed, for as long as data moves. `shards`: the number that it had. Returns the
  * number of shards that moved. @throws ConcordError TIMEOUT, CANCELLED
  */
-export async function awaitRemoval(node: string, shards: number, call: Call, timing = TIMING): Promise<number> {
+export async function awaitRemoval(node: string, shards: number, call: CommandCall, timing = TIMING): Promise<number> {
   try {
     return await pollUntilRemoved(node, shards, call, timing);
   } catch (error) {
@@ -83,7 +83,12 @@ export async function awaitRemoval(node: string, shards: number, call: Call, tim
   }
 }
 
-async function pollUntilRemoved(node: string, shards: number, call: Call, timing: RemovalTiming): Promise<number> {
+async function pollUntilRemoved(
+  node: string,
+  shards: number,
+  call: CommandCall,
+  timing: RemovalTiming,
+): Promise<number> {
   const cluster = await call.cluster();
   const startedAt = performance.now();
   let total = shards;
@@ -111,7 +116,7 @@ async function pollUntilRemoved(node: string, shards: number, call: Call, timing
     const moved =
       pending > 0 ? `${total - pending} of ${total} shards have moved` : 'other nodes are copying its files';
     const status = moved + describeDown(cluster, node);
-    call.tell(`removing ${node}: ${status}`);
+    call.reportProgress(`removing ${node}: ${status}`);
 
     // Progress is known only as of the last survey.
     const idle_ms = (observed === null ? performance.now() : surveyedAt) - progressAt;
@@ -119,9 +124,9 @@ async function pollUntilRemoved(node: string, shards: number, call: Call, timing
     if (obstacle !== null && idle_ms > timing.blocked_ms) throw stillLeaving(node, obstacle.reason, obstacle.nextStep);
     if (idle_ms > timing.stalled_ms)
       throw stillLeaving(node, `no progress for ${timing.stalled_ms / 1000} s (${status})`, INSPECT);
-    if (performance.now() - startedAt > (call.allowed_ms ?? Number.POSITIVE_INFINITY))
+    if (performance.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
       throw stillLeaving(node, status, 'To wait longer, run the command again');
-    await call.untilAborted(sleep(timing.poll_ms), false);
+    await call.abortable(sleep(timing.poll_ms), false);
   }
 }
 
@@ -141,7 +146,7 @@ interface ShardCounts {
   readonly moving: number;
 }
 
-async function countShards(node: string, cluster: Cluster, call: Call): Promise<ShardCounts | 'removed'> {
+async function countShards(node: string, cluster: Cluster, call: CommandCall): Promise<ShardCounts | 'removed'> {
   const { members, shards } = await readClusterMap(cluster, call);
   if (members.get(node) === 'removed') return 'removed';
   const others = shards.filter(({ replicas }) => !replicas.includes(node));
@@ -156,10 +161,10 @@ interface Observation {
   readonly position: string;
 }
 
-async function observe(node: string, isWaitingForFiles: boolean, call: Call): Promise<Observation> {
-  const found = await surveyNow(call);
+async function observe(node: string, isWaitingForFiles: boolean, call: CommandCall): Promise<Observation> {
+  const found = await fetchStatusOnce(call);
   const obstacle = findGroupObstacle(found, node, false) ?? (await findBlockingFile(found, node, call));
-  const replicas = found.groups.flatMap((group) => replicasIn(found, group));
+  const replicas = found.groups.flatMap((group) => replicasOf(found, group));
   const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>
     role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
   );
@@ -169,15 +174,19 @@ async function observe(node: string, isWaitingForFiles: boolean, call: Call): Pr
   return { obstacle, isTransferring, position: JSON.stringify([positions, fetched]) };
 }
 
-async function fetchedBytes(call: Call): Promise<unknown[]> {
+async function fetchedBytes(call: CommandCall): Promise<unknown[]> {
   const argument = { pattern: 'file_fetched_bytes_total', from: 0 };
-  const asked = await askMembers(call, telling('metrics', argument));
-  return asked.map(({ answer }) => (answer instanceof ConcordError ? null : answer));
+  const asked = await queryMembers(call, adminQuery('metrics', argument));
+  return asked.map(({ response }) => (response instanceof ConcordError ? null : response));
 }
 
-async function findBlockingFile(found: Survey, node: string, call: Call): Promise<RemovalObstacle | null> {
+async function findBlockingFile(
+  found: ClusterStatus,
+  node: string,
+  call: CommandCall,
+): Promise<RemovalObstacle | null> {
   if (!canFilesBlock(found, node)) return null;
-  for await (const file of (await call.cluster()).files.list('', call.asking(undefined))) {
+  for await (const file of (await call.cluster()).files.list('', call.callOptions(undefined))) {
     const obstacle = findFileObstacle(found, node, file);
     if (obstacle !== null) return obstacle;
   }
@@ -200,8 +209,8 @@ async function orNull<T>(attempt: Promise<T>): Promise<T | null> {
 }
 
 /** The state of every member by name, removed members included, and the placement of each shard. */
-export async function readClusterMap(cluster: Cluster, call: Call) {
-  const options = call.asking(undefined);
+export async function readClusterMap(cluster: Cluster, call: CommandCall) {
+  const options = call.callOptions(undefined);
   const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
   return {
     members: new Map(members.rows.map(([id, , , state]) => [id, state])),

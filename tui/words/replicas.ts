@@ -2,9 +2,9 @@
 import { ConcordError, isUnknownCommand } from '../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../protocol/replication.js';
 import { formatList } from '../names.js';
-import type { Call } from '../session/call.js';
-import { clusterMapIn, isUp, survey } from '../session/survey.js';
-import { placedShards, stayingIn, type Tolerance, toleranceOf } from '../session/tolerance.js';
+import type { CommandCall } from '../session/call.js';
+import { clusterMapOf, fetchClusterStatus, isUp } from '../session/survey.js';
+import { computeTolerance, countPlacedShards, type FailureTolerance, stayingMembers } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';
 import { row } from './row.js';
 import { type PlacedNode, toleranceLines } from './tolerance-text.js';
@@ -18,7 +18,7 @@ interface ReplicasResult {
   readonly placed: number;
   /** The members that are not leaving. */
   readonly nodes: readonly (PlacedNode & { readonly up: boolean })[];
-  readonly tolerance: Tolerance;
+  readonly tolerance: FailureTolerance;
 }
 
 export const REPLICAS_WORDS = {
@@ -48,19 +48,19 @@ export const REPLICAS_WORDS = {
     },
     async run({ arguments: { n } }, call) {
       const previous = n === undefined ? null : await setReplicas(n, call);
-      const found = await survey(call);
-      const map = clusterMapIn(found);
+      const found = await fetchClusterStatus(call);
+      const map = clusterMapOf(found);
       const replicas = n ?? map.replicas;
       if (replicas === null) throw unsupported('no node reports the replication factor');
       const up = found.members.filter(isUp).map(({ id }) => id);
-      const nodes = stayingIn(found).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
+      const nodes = stayingMembers(found).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
       const result: ReplicasResult = {
         replicas,
         previous,
         shards: found.groups.length - 1,
-        placed: placedShards(found, replicas),
+        placed: countPlacedShards(found, replicas),
         nodes,
-        tolerance: { ...toleranceOf(found), replicas },
+        tolerance: { ...computeTolerance(found), replicas },
       };
       return { result, ...(n === undefined ? {} : { notes: warningsFor(n) }) };
     },
@@ -69,10 +69,10 @@ export const REPLICAS_WORDS = {
 } as const;
 
 /** Returns the previous factor. */
-async function setReplicas(replicas: number, call: Call): Promise<number> {
+async function setReplicas(replicas: number, call: CommandCall): Promise<number> {
   const cluster = await call.cluster();
   try {
-    return Number((await cluster.command('shard.replicas', [replicas], call.asking(undefined))).value);
+    return Number((await cluster.command('shard.replicas', [replicas], call.callOptions(undefined))).value);
   } catch (error) {
     throw isUnknownCommand(error) ? unsupported('cannot change the replication factor') : error;
   }

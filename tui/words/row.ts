@@ -1,7 +1,7 @@
 /** The row of a word has everything about it: how it is typed, what it does, and how its answer is shown. */
 import type { DeliveryReceipt } from '../../protocol/delivery.js';
 import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../grammar/word.js';
-import type { Answer, Call } from '../session/call.js';
+import type { CommandCall, CommandOutcome } from '../session/call.js';
 
 /**
  * How the result is shown as text: `value` as it is; `record` as one line of fields, or a table of several results; `rows` as a table; `text` by its key
@@ -28,7 +28,7 @@ export interface WordRow<A extends readonly ArgumentSpec[], F extends readonly F
   readonly shown: Shown<NoInfer<R>>;
   /** As `Word` says, with the types of this row. */
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
-  run(command: Command<A, F>, call: Call): Promise<Answer<R>>;
+  run(command: Command<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
   /** The sentence on the screen when the command went well. Commands to type stand in backquotes. '' when the result speaks for itself. */
   said?(result: NonNullable<R>, command: Command<A, F>, node: string | null): string;
   /** The sentence when nothing was found. */

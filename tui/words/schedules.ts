@@ -2,7 +2,7 @@
 
 import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { receipted } from '../session/call.js';
+import { runWithReceipt } from '../session/call.js';
 import { formatDuration } from '../spelling.js';
 import { bytesOfFile } from './file.js';
 import { row } from './row.js';
@@ -27,8 +27,8 @@ export const SCHEDULE_WORDS = {
     shown: 'rows',
     async run({ arguments: { queue } }, call) {
       const cluster = await call.cluster();
-      const { entry, answer } = await receipted(call, (options) => cluster.queue(queue).schedules(options));
-      return answer(entry.map(rowOf));
+      const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
+      return toOutcome(entry.map(rowOf));
     },
     screen: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
     rawValues: (schedules) => schedules.map(({ body }) => body),
@@ -96,16 +96,16 @@ export const SCHEDULE_WORDS = {
         ...(priority === undefined ? {} : { priority }),
       };
       const cluster = await call.cluster();
-      const { answer } = await receipted(call, (options) =>
+      const { toOutcome } = await runWithReceipt(call, (options) =>
         cluster.queue(queue).schedule(schedule, value, { ...options, ...times }),
       );
       // Loaded here, so that other commands do not load the cron parser.
       const { cronRuns, intervalRuns } = await import('./next-runs.js');
       const next =
         cron === undefined
-          ? await intervalRuns(cluster, { ...call.asking(call.node), queue }, schedule)
+          ? await intervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule)
           : cronRuns(cron, timezone ?? '');
-      return answer({ queue, schedule, next });
+      return toOutcome({ queue, schedule, next });
     },
     said: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
       `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
@@ -124,8 +124,10 @@ export const SCHEDULE_WORDS = {
     shown: 'record',
     async run({ arguments: { queue, schedule } }, call) {
       const cluster = await call.cluster();
-      const { entry, answer } = await receipted(call, (options) => cluster.queue(queue).unschedule(schedule, options));
-      const ended = answer({ queue, schedule });
+      const { entry, toOutcome } = await runWithReceipt(call, (options) =>
+        cluster.queue(queue).unschedule(schedule, options),
+      );
+      const ended = toOutcome({ queue, schedule });
       return entry ? ended : { ...ended, found: false };
     },
     said: ({ queue, schedule }) => `deleted schedule ${schedule} from queue ${queue}`,

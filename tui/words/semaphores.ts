@@ -2,7 +2,7 @@
 import { type Receipt, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
-import { answerOf } from '../session/call.js';
+import { outcomeOf } from '../session/call.js';
 import { row } from './row.js';
 
 export const SEMAPHORE_WORDS = {
@@ -43,7 +43,7 @@ export const SEMAPHORE_WORDS = {
       if (flags.wait !== undefined && action !== 'acquire')
         throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
       const cluster = await call.cluster();
-      const asking = call.asking(call.node, wait_ms);
+      const asking = call.callOptions(call.node, wait_ms);
       const { owner } = call.locks.owner(cluster);
       switch (action) {
         case 'set':
@@ -52,7 +52,7 @@ export const SEMAPHORE_WORDS = {
           return counted(await cluster.command('sem.set', [name, n], asking), name);
         case 'acquire': {
           const taking = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], asking);
-          return counted(await call.telling(`waiting for permits of semaphore ${name}`, wait_ms, taking), name);
+          return counted(await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, taking), name);
         }
         case 'release':
           return counted(await cluster.command('sem.release', [owner, name, n ?? 1], asking), name);
@@ -67,7 +67,7 @@ export const SEMAPHORE_WORDS = {
 
 function counted(receipt: Receipt, name: string) {
   const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
-  return answerOf(receipt, { name, limit, free, held });
+  return outcomeOf(receipt, { name, limit, free, held });
 }
 
 function found(receipt: Receipt, name: string) {
@@ -77,5 +77,5 @@ function found(receipt: Receipt, name: string) {
   const [limit, free, holders] = semaphore;
   // After the limit was lowered more permits may be held than it allows; and the answer may not list all holders. So take the greater number.
   const told = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
-  return answerOf(receipt, { name, limit, free, held: Math.max(told, limit - free) });
+  return outcomeOf(receipt, { name, limit, free, held: Math.max(told, limit - free) });
 }

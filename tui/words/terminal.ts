@@ -1,6 +1,6 @@
 /** The words about the terminal itself. */
 import { Readable } from 'node:stream';
-import { groupNamed, groupShown, requireNode } from '../session/call.js';
+import { requireNode, resolveGroup, resolveGroupOrFocus } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { formatSize } from '../spelling.js';
 import { destinationOf } from './local-file.js';
@@ -28,7 +28,7 @@ export const TERMINAL_WORDS = {
     shown: 'record',
     async run({ arguments: { node } }, call) {
       if (node !== AUTO) requireNode(node, (await call.cluster()).members);
-      call.view.choose({ use: node });
+      call.view.select({ use: node });
       return { result: { node } };
     },
     said: ({ node }) => (node === AUTO ? 'commands now go to the current leader' : `commands now go to ${node}`),
@@ -52,8 +52,8 @@ export const TERMINAL_WORDS = {
     examples: ['focus c', 'focus auto'],
     shown: 'record',
     async run({ arguments: { group } }, call) {
-      call.view.choose({ focus: group === AUTO ? AUTO : await groupNamed(group, call) });
-      return { result: { group: await groupShown(undefined, call) } };
+      call.view.select({ focus: group === AUTO ? AUTO : await resolveGroup(group, call) });
+      return { result: { group: await resolveGroupOrFocus(undefined, call) } };
     },
     said: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,
   }),
@@ -70,9 +70,9 @@ export const TERMINAL_WORDS = {
     examples: ['save outage.recording'],
     shown: 'record',
     async run({ arguments: { file }, flags }, call) {
-      const bytes = call.recorded();
+      const bytes = call.exportRecording();
       const destination = await destinationOf('concord.recording', file);
-      const options = { kind: RECORDING_FILE, force: flags.force === true, signal: call.asking(undefined).signal };
+      const options = { kind: RECORDING_FILE, force: flags.force === true, signal: call.callOptions(undefined).signal };
       await savePrivate(() => Readable.from([bytes]), destination, options);
       return { result: { file: destination.file, bytes: bytes.length } };
     },
@@ -98,7 +98,7 @@ export const TERMINAL_WORDS = {
     details: '',
     examples: ['help', 'help log'],
     shown: 'text',
-    run: async ({ arguments: { word } }, call) => ({ result: call.explain(word) }),
+    run: async ({ arguments: { word } }, call) => ({ result: call.getHelp(word) }),
   }),
   exit: row({
     section: 'terminal',

@@ -1,7 +1,7 @@
 /** States in words which failures the cluster survives, and how to survive more. */
 import { domainFailureTolerance, domainSizes, REPLICAS_MAX, spreadEvenly } from '../../protocol/replication.js';
 import { formatList, formatNames } from '../names.js';
-import type { Tolerance } from '../session/tolerance.js';
+import type { FailureTolerance } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';
 
 export interface PlacedNode {
@@ -10,7 +10,7 @@ export interface PlacedNode {
 }
 
 /** One sentence per line. */
-export function toleranceLines(tolerance: Tolerance, nodes: readonly PlacedNode[]): string[] {
+export function toleranceLines(tolerance: FailureTolerance, nodes: readonly PlacedNode[]): string[] {
   // During an outage, the tolerance with all nodes up would read as reassurance.
   if (tolerance.node_failures_left === null)
     return ['too many nodes are down now: some or all commands fail until they return'];
@@ -23,13 +23,18 @@ export function toleranceLines(tolerance: Tolerance, nodes: readonly PlacedNode[
 }
 
 /** Empty while no failure has used up any tolerance. */
-function currentLine({ node_failures, node_failures_left, zone_failures, zone_failures_left }: Tolerance): string[] {
+function currentLine({
+  node_failures,
+  node_failures_left,
+  zone_failures,
+  zone_failures_left,
+}: FailureTolerance): string[] {
   if (node_failures_left === node_failures && zone_failures_left === zone_failures) return [];
   const zones = zone_failures_left === null ? '' : ` and ${failures(zone_failures_left, 'further zone')}`;
   return [`with the nodes that are up now, survives ${failures(node_failures_left ?? 0, 'further node')}${zones}`];
 }
 
-function nodeLine({ replicas, node_failures }: Tolerance, members: number): string {
+function nodeLine({ replicas, node_failures }: FailureTolerance, members: number): string {
   const factor = replicas === null ? '' : `, replication factor ${replicas}`;
   const fact = `survives ${failures(node_failures, 'node')} (${pluralize(members, 'node')}${factor})`;
   if (replicas === null) return fact;
@@ -43,7 +48,7 @@ function nodeLine({ replicas, node_failures }: Tolerance, members: number): stri
   return fact;
 }
 
-function zoneLine({ replicas, zone_failures }: Tolerance, nodes: readonly PlacedNode[]): string {
+function zoneLine({ replicas, zone_failures }: FailureTolerance, nodes: readonly PlacedNode[]): string {
   if (zone_failures === null) return 'zone failures are not covered: no node has the `zone` setting';
   const zones = [...new Set(nodes.flatMap(({ zone }) => zone ?? []))].sort();
   const unzoned = nodes.filter(({ zone }) => zone === null).map(({ id }) => id);

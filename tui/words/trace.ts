@@ -5,8 +5,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState, SlowState } from '../../protocol/node-state.js';
 import { redactSecrets } from '../../protocol/secret-text.js';
 import { formatList } from '../names.js';
-import { slowestOf, waitedFor } from '../session/slowest.js';
-import { askMembers, telling } from '../session/survey.js';
+import { describeWaits, takeSlowest } from '../session/slowest.js';
+import { adminQuery, queryMembers } from '../session/survey.js';
 import { formatLatency } from '../spelling.js';
 import { otlpOf } from './otlp.js';
 import { row } from './row.js';
@@ -35,10 +35,10 @@ export const TRACE_WORDS = {
       } finally {
         const ended_at = Date.now();
         const report = await call.trace?.report();
-        call.traced = report;
+        call.traceReport = report;
         if (file !== undefined && report !== undefined) {
           const why = await written(file, otlpOf(call.line, report, { ended_at, id: hexOf }));
-          if (why !== '') call.traced = { ...report, text: `${report.text}; not written to ${otlp}: ${why}` };
+          if (why !== '') call.traceReport = { ...report, text: `${report.text}; not written to ${otlp}: ${why}` };
         }
         await file?.close();
       }
@@ -59,20 +59,20 @@ export const TRACE_WORDS = {
     listed: true,
     async run(_, call) {
       const { namedNode } = call;
-      const asked = await askMembers(call, telling('status', {}));
+      const asked = await queryMembers(call, adminQuery('status', {}));
       const meant = asked.filter(({ id }) => namedNode === undefined || id === namedNode);
       const rows: (SlowState & { readonly node: string })[] = [];
       const silent: string[] = [];
-      for (const { id: node, answer } of meant) {
-        if (answer instanceof ConcordError && answer.code === 'FORBIDDEN') throw answer;
-        const slowest = answer instanceof ConcordError ? undefined : (answer as NodeState).slowest;
+      for (const { id: node, response } of meant) {
+        if (response instanceof ConcordError && response.code === 'FORBIDDEN') throw response;
+        const slowest = response instanceof ConcordError ? undefined : (response as NodeState).slowest;
         if (slowest === undefined) silent.push(node);
         else rows.push(...slowest.map((slow) => ({ ...slow, node })));
       }
       return {
-        result: slowestOf(rows).map((slow) => {
+        result: takeSlowest(rows).map((slow) => {
           const { ms, command, client, node, group, index, since_ms: age } = slow;
-          return { ms, command, client, waits: waitedFor(slow), node, group, index, age };
+          return { ms, command, client, waits: describeWaits(slow), node, group, index, age };
         }),
         ...(silent.length === 0
           ? {}

@@ -8,13 +8,13 @@ import type { ResultOf } from '../../protocol/operations.js';
 import { formatPermissions, type Permission, parsePermissions } from '../../protocol/rights.js';
 import { generateSecret } from '../../protocol/secret.js';
 import { packPermissions, USER_SERVICE, unpackPermissions } from '../../protocol/services/users.js';
-import { type Answer, answerOf, type Call } from '../session/call.js';
+import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/call.js';
 import {
-  type AuthoritySurvey,
+  type AuthorityStatus,
   describeAuthority,
+  fetchAuthorityStatus,
   findAuthority,
   shortId,
-  surveyAuthorities,
 } from '../session/roots.js';
 import { row } from './row.js';
 
@@ -35,9 +35,9 @@ export const USER_WORDS = {
     shown: 'rows',
     async run(_, call) {
       const cluster = await call.cluster();
-      const { rows, response } = await listUsers(cluster, '', call.asking(call.node));
-      const authorities = new Map((await listSecrets(cluster, call.asking(call.node))).users);
-      return answerOf<UserRow[]>(
+      const { rows, response } = await listUsers(cluster, '', call.callOptions(call.node));
+      const authorities = new Map((await listSecrets(cluster, call.callOptions(call.node))).users);
+      return outcomeOf<UserRow[]>(
         response,
         rows.map(([user, may, secrets, left]) => ({
           user,
@@ -142,11 +142,11 @@ async function changeUser(
   action: string,
   what: readonly string[],
   authority: string | undefined,
-  call: Call,
-): Promise<Answer<UserAnswer>> {
-  const { common } = call;
-  const asking = call.asking(call.node);
-  if (common === null)
+  call: CommandCall,
+): Promise<CommandOutcome<UserAnswer>> {
+  const { secretTemplate } = call;
+  const asking = call.callOptions(call.node);
+  if (secretTemplate === null)
     throw new ConcordError(
       'INVALID',
       'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
@@ -161,17 +161,17 @@ async function changeUser(
     return { user: name, may: mayText(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
   const issue = async (isFirst: boolean) => {
-    const survey = await surveyAuthorities(cluster, asking);
+    const survey = await fetchAuthorityStatus(cluster, asking);
     const { current, next, nodes } = survey;
     const wanted = authority === undefined ? (next ?? current) : findAuthority(survey, authority);
     const draw = (id: string) =>
-      generateSecret(name, { tls_name: common.tls_name, authorityId: Buffer.from(id, 'hex') });
+      generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the change.
     const before = isFirst && wanted !== current ? [draw(current)] : [];
     for (const one of before) await addSecret(cluster, one, false, asking);
     const secret = draw(wanted);
     const receipt = await addSecret(cluster, secret, wanted !== current || next !== null, asking);
-    return answerOf(receipt, {
+    return outcomeOf(receipt, {
       ...rowOf(receipt),
       secret: [...before, secret].map(({ text }) => text).join('\n'),
       authority: nodes.some(({ trusted }) => trusted.length > 1) ? describeAuthority(survey, wanted) : null,
@@ -180,10 +180,10 @@ async function changeUser(
   if (action === 'remove') {
     const receipt = await cluster.command('user.remove', [name], asking);
     if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `user ${name} does not exist`);
-    return answerOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
+    return outcomeOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
   }
   if (action === 'secret') return issue(false);
-  if (action === 'forget') refuseLockout(name, await surveyAuthorities(cluster, asking));
+  if (action === 'forget') refuseLockout(name, await fetchAuthorityStatus(cluster, asking));
   const rights = action === 'forget' ? null : parsePermissions([action, ...what]);
   if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
   const stay = action === 'forget' ? BOTH - 1 : BOTH;
@@ -193,7 +193,7 @@ async function changeUser(
       throw explainUnknownPermission(error, rights ?? []);
     });
   const row = rowOf(receipt);
-  return row.secrets === 0 && action !== 'forget' ? issue(true) : answerOf(receipt, row);
+  return row.secrets === 0 && action !== 'forget' ? issue(true) : outcomeOf(receipt, row);
 }
 
 /** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
@@ -204,7 +204,7 @@ function explainUnknownPermission(error: unknown, rights: readonly Permission[])
 }
 
 /** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */
-function refuseLockout(name: string, { users, nodes }: AuthoritySurvey): void {
+function refuseLockout(name: string, { users, nodes }: AuthorityStatus): void {
   const [newer, older] = new Map(users).get(name) ?? [];
   if (newer == null || older === undefined) return;
   const node = nodes.find(({ served }) => !served.includes(newer) && (older === null || served.includes(older)));
