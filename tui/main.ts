@@ -20,8 +20,8 @@ async function runInteractive(options: GlobalOptions): Promise<number> {
   onLoginWarning(() => {});
   // Not before: a program that `with-lock` starts would have it too, and npm install less there.
   await import('./env.js');
-  const { runOnScreen } = await import('./shell/screen-mode.js');
-  return runOnScreen(options);
+  const { runTui } = await import('./shell/screen-mode.js');
+  return runTui(options);
 }
 
 async function runUpOrDown(verb: 'up' | 'down', options: GlobalOptions): Promise<number> {
@@ -58,14 +58,14 @@ async function main(): Promise<number> {
       up: (options) => runUpOrDown('up', options),
       down: (options) => runUpOrDown('down', options),
       invite: (options) => import('./shell/machines-mode.js').then(({ runInvite }) => runInvite(options)),
-      certs: (directory, options) =>
+      createCerts: (directory, options) =>
         import('./shell/machines-mode.js').then(({ runCerts }) => runCerts(directory, options)),
-      renew: (options) => import('./shell/renew-mode.js').then(({ runRenew }) => runRenew(options)),
+      renewCerts: (options) => import('./shell/renew-mode.js').then(({ runRenew }) => runRenew(options)),
       doctor: (options) => import('./shell/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
       dashboard: async (options) => {
         onLoginWarning(() => {});
-        const { runOnDashboard } = await import('./shell/dashboard-mode.js');
-        return runOnDashboard(options);
+        const { runDashboardCommand } = await import('./shell/dashboard-mode.js');
+        return runDashboardCommand(options);
       },
       replay: async (file, options) => {
         await import('./env.js');
@@ -76,7 +76,8 @@ async function main(): Promise<number> {
       withLock: (lock, program, options) =>
         import('./shell/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
       drill: (files, options) => import('./shell/drill-mode.js').then(({ runDrills }) => runDrills(files, options)),
-      batch: (files, options) => import('./shell/batch-mode.js').then(({ runFiles }) => runFiles(files, options)),
+      batch: (files, options) =>
+        import('./shell/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
     });
   } catch (error) {
     // Commander has said what is wrong already.

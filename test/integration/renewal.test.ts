@@ -16,7 +16,7 @@ import { TlsNetwork } from '../../protocol/tls/network.js';
 import { applyRenewalStep, findNewestCertificate } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import { fetchTrustRoots } from '../../tui/session/roots.js';
-import { keepSecret, renew } from '../../tui/shell/renew-mode.js';
+import { renewCertificate, renewOwnSecret } from '../../tui/shell/renew-mode.js';
 import { TestCluster } from './cluster.js';
 import { refusal } from './local-cluster.js';
 import { until } from './until.js';
@@ -76,9 +76,14 @@ describe('concord certs renew', () => {
     })();
 
     // Once all trust the new certificate, programs get secrets for it.
-    const trusted = () => keepSecret(operator, join(folder, 'ann'));
-    expect(await renew(operator, NAME, false, trusted)).to.deep.equal({ members: ['n1', 'n2'], step: 'trust' });
-    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('certificate: worker.');
+    const trusted = () => renewOwnSecret(operator, join(folder, 'ann'));
+    expect(await renewCertificate(operator, NAME, false, trusted)).to.deep.equal({
+      members: ['n1', 'n2'],
+      step: 'trust',
+    });
+    expect((await refusal(renewCertificate(operator, NAME, true, trusted), 'INVALID')).message).to.contain(
+      'certificate: worker.',
+    );
     expect((await filesOf(operator, 'n1')).cert).to.equal(old.cert);
     await giveSecret('worker', 'write queue=jobs');
 
@@ -91,9 +96,11 @@ describe('concord certs renew', () => {
     const later = await client('worker');
     await later.queue('jobs').produce('with either secret');
 
-    expect(await renew(operator, NAME, true, trusted)).to.have.property('step', 'forget');
+    expect(await renewCertificate(operator, NAME, true, trusted)).to.have.property('step', 'forget');
     // Said once more, it changes nothing, and does not report a renewal.
-    expect((await refusal(renew(operator, NAME, true, trusted), 'INVALID')).message).to.contain('key was not changed');
+    expect((await refusal(renewCertificate(operator, NAME, true, trusted), 'INVALID')).message).to.contain(
+      'key was not changed',
+    );
     for (const node of ['n1', 'n2']) expect(await filesOf(operator, node)).to.deep.equal({ ...next, ca: next.cert });
     isOver = true;
     const jobs = (await load) + 1;
@@ -106,9 +113,9 @@ describe('concord certs renew', () => {
 
   it('completes with force even if a user has no secret for the new certificate', async () => {
     const operator = await client('ann');
-    const trusted = () => keepSecret(operator, join(folder, 'ann'));
-    await renew(operator, NAME, false, trusted);
-    expect(await renew(operator, NAME, true, trusted, true)).to.have.property('step', 'forget');
+    const trusted = () => renewOwnSecret(operator, join(folder, 'ann'));
+    await renewCertificate(operator, NAME, false, trusted);
+    expect(await renewCertificate(operator, NAME, true, trusted, true)).to.have.property('step', 'forget');
   });
 
   it('changes nothing if a node cannot write its certificate files', async () => {
@@ -116,7 +123,7 @@ describe('concord certs renew', () => {
     const before = await filesOf(operator, 'n1');
     rmSync(join(folder, 'n2'), { recursive: true });
     const error = await refusal(
-      renew(operator, NAME, false, async () => {}),
+      renewCertificate(operator, NAME, false, async () => {}),
       'BAD_CONFIG',
     );
     expect(error.message).to.match(/^n2: this node cannot replace the files in .*n2: no such file or directory/);

@@ -4,16 +4,16 @@ import { FOREIGN_COMMANDS } from '../../tui/grammar/habits.js';
 import { help, parseCommand } from '../../tui/grammar/index.js';
 import { HELP_TOPICS, SHELL_ONLY_COMMANDS } from '../../tui/grammar/topics.js';
 import { listCommands, resolveCommandName } from '../../tui/grammar/words.js';
-import { type Actions, createProgram, runProgram } from '../../tui/shell/program.js';
+import { createProgram, type ProgramActions, runProgram } from '../../tui/shell/program.js';
 import { failureOf } from './failure.js';
 
-const { program } = createProgram(String, {} as Actions, String);
+const { program } = createProgram(String, {} as ProgramActions, String);
 
 /** The command line that `concord` runs for these shell arguments. */
 async function lineFromShell(args: readonly string[]): Promise<string> {
   const lines: string[] = [];
-  const run: Actions['run'] = async (given) => lines.push(...given);
-  await runProgram(args, String, { run } as Actions);
+  const run: ProgramActions['run'] = async (given) => lines.push(...given);
+  await runProgram(args, String, { run } as ProgramActions);
   return lines.join('\n');
 }
 

@@ -4,7 +4,7 @@ import { isPrefixCommand } from '../../tui/grammar/ahead.js';
 import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
 import { listCommands } from '../../tui/grammar/words.js';
 import { executeLine } from '../../tui/session/execute.js';
-import { linesIn } from '../../tui/shell/program.js';
+import { toExecLines } from '../../tui/shell/program.js';
 import { play, queueCluster } from './batch-world.js';
 import { failureOf } from './failure.js';
 import { type Asked, contextOf, type FakeCluster } from './terminal-fakes.js';
@@ -88,7 +88,7 @@ describe('--fence flag', () => {
       expect(flags).to.deep.equal({
         fence: { lock: words.at(-1)?.startsWith('my') ? 'my lock' : 'build', token: 118 },
       });
-      expect(linesIn(words)).to.deep.equal([joinShellArguments(words)]);
+      expect(toExecLines(words)).to.deep.equal([joinShellArguments(words)]);
     }
   });
 

@@ -4,20 +4,20 @@ import { expect } from 'chai';
 import { Command } from 'commander';
 import { createDrillCommand } from '../../tui/drill/options.js';
 import { addGlobalOptions } from '../../tui/options.js';
-import { completionScript, SHELLS } from '../../tui/shell/completion.js';
-import { WordCommand } from '../../tui/shell/program.js';
+import { generateCompletionScript, SHELLS } from '../../tui/shell/completion.js';
+import { PassthroughCommand } from '../../tui/shell/program.js';
 
 describe('shell completion script', () => {
   const program = addGlobalOptions(new Command('concord'));
   for (const word of ['enqueue', 'queue', 'remove', 'exit'])
-    program.addCommand(new WordCommand(word, `${word}!`, () => ''));
+    program.addCommand(new PassthroughCommand(word, `${word}!`, () => ''));
   program.addCommand(createDrillCommand());
 
   /** What bash makes of these words, the last of them being typed. */
   function completed(...words: string[]): string[] {
     const typed = words.map((word) => `'${word}'`).join(' ');
     const line = `COMP_WORDS=(concord ${typed}); COMP_CWORD=${words.length}; _concord; echo "\${COMPREPLY[@]}"`;
-    const script = `${completionScript('bash', program)}\n${line}`;
+    const script = `${generateCompletionScript('bash', program)}\n${line}`;
     return execFileSync('bash', ['-c', script], { encoding: 'utf8' }).trim().split(' ');
   }
 
@@ -42,7 +42,7 @@ describe('shell completion script', () => {
 
   it('is generated for every supported shell, with descriptions quoted', () => {
     program.addCommand(new Command('odd').description("it's"));
-    for (const shell of SHELLS) expect(completionScript(shell, program)).to.include('enqueue');
-    expect(completionScript('fish', program)).to.include(`-a odd -d 'it'\\''s'`);
+    for (const shell of SHELLS) expect(generateCompletionScript(shell, program)).to.include('enqueue');
+    expect(generateCompletionScript('fish', program)).to.include(`-a odd -d 'it'\\''s'`);
   });
 });

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { CommanderError } from 'commander';
 import { parseCommand } from '../../tui/grammar/index.js';
 import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/options.js';
-import { linesIn, runProgram } from '../../tui/shell/program.js';
+import { runProgram, toExecLines } from '../../tui/shell/program.js';
 import { WITH_LOCK_DEFAULTS } from '../../tui/with-lock/options.js';
 
 interface Done {
@@ -31,8 +31,8 @@ async function concord(...words: string[]): Promise<Done> {
     up: act('up'),
     down: act('down'),
     invite: act('invite'),
-    certs: (folder: string, options: GlobalOptions) => act('certs')([folder], options),
-    renew: act('renew'),
+    createCerts: (folder: string, options: GlobalOptions) => act('certs')([folder], options),
+    renewCerts: act('renew'),
     doctor: act('doctor'),
     dashboard: act('dashboard'),
     bench: (kind: string, options: GlobalOptions) => act('bench')([kind], options),
@@ -121,12 +121,12 @@ describe('concord command line', () => {
   });
 
   it('parses the arguments of `exec` as several commands or as one split command', () => {
-    expect(linesIn(['enqueue(5)', 'dequeue --wait 5s'])).to.deep.equal(['enqueue(5)', 'dequeue --wait 5s']);
-    expect(linesIn(['status', 'nodes'])).to.deep.equal(['status', 'nodes']);
-    expect(linesIn(['enqueue', '5'])).to.deep.equal(['enqueue 5']);
-    expect(linesIn(['dequeue', '--wait', '5s'])).to.deep.equal(['dequeue --wait 5s']);
-    expect(linesIn(['enqueue', 'hello world'])).to.deep.equal(['enqueue "hello world"']);
-    expect(linesIn(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
+    expect(toExecLines(['enqueue(5)', 'dequeue --wait 5s'])).to.deep.equal(['enqueue(5)', 'dequeue --wait 5s']);
+    expect(toExecLines(['status', 'nodes'])).to.deep.equal(['status', 'nodes']);
+    expect(toExecLines(['enqueue', '5'])).to.deep.equal(['enqueue 5']);
+    expect(toExecLines(['dequeue', '--wait', '5s'])).to.deep.equal(['dequeue --wait 5s']);
+    expect(toExecLines(['enqueue', 'hello world'])).to.deep.equal(['enqueue "hello world"']);
+    expect(toExecLines(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
   });
 
   it('accepts global options for `exec`, `up` and `down`', async () => {

@@ -10,7 +10,7 @@ import { describeParameters, formatFlag, formatUsage } from '../../tui/grammar/h
 import { HELP_TOPICS, isShellOnly, type ShellOnlyName, type SubcommandName } from '../../tui/grammar/topics.js';
 import type { CommandSpec } from '../../tui/grammar/word.js';
 import { type CommandName, GLOBAL_FLAGS, getCommandDefinition } from '../../tui/grammar/words.js';
-import { type Actions, createProgram } from '../../tui/shell/program.js';
+import { createProgram, type ProgramActions } from '../../tui/shell/program.js';
 import { formatExamples, SHELL_EXAMPLES } from '../../tui/shell/shell-help.js';
 import type { Shown } from '../../tui/words/row.js';
 import { projectRoot } from '../mutations/source.js';
@@ -248,7 +248,7 @@ function table(head: readonly string[], rows: readonly (readonly string[])[]): s
 
 describe(PAGE, () => {
   it('matches the declarations of the commands', () => {
-    const { program } = createProgram(String, {} as Actions, String);
+    const { program } = createProgram(String, {} as ProgramActions, String);
     const file = join(projectRoot(), PAGE);
     const expected = page(program);
     if (process.env['UPDATE'] === '1') writeFileSync(file, expected);

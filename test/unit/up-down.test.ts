@@ -5,7 +5,7 @@ import type { LocalNode } from '../../tui/cluster/types.js';
 import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/options.js';
 import { OutputWriter } from '../../tui/plain/output.js';
 import type { ReplyError } from '../../tui/session/reply.js';
-import { down, refuseFailed, settled, up } from '../../tui/shell/up-down.js';
+import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../tui/shell/up-down.js';
 import { FakeKeeper } from './terminal-fakes.js';
 
 /** A file that is not there: nothing is ever started or stopped here. */
@@ -56,17 +56,17 @@ describe('concord up and down', () => {
     it('restarts the node on the next `up`, because the cause may have been fixed', async () => {
       const keeper = new FakeKeeper();
       keeper.nodes = [node('n1', 'running'), node('n2', 'killed'), node('n3', 'failed', 'no space left')];
-      await settled(keeper);
+      await awaitNodesStarted(keeper);
       expect(keeper.orders).to.deep.equal([['start', 'n3']]);
     });
 
     it('reports the failure together with the nodes that are still running', () => {
       const [n1, n2, n3] = [node('n1', 'running'), node('n2', 'running'), node('n3', 'failed', 'no space left')];
-      expect(() => refuseFailed([n1, n2])).to.not.throw();
-      expect(() => refuseFailed([n1, n2, n3])).to.throw(
+      expect(() => throwIfNodeFailed([n1, n2])).to.not.throw();
+      expect(() => throwIfNodeFailed([n1, n2, n3])).to.throw(
         'n3: no space left; n1 and n2 keep running until `concord down`',
       );
-      expect(() => refuseFailed([n3])).to.throw(/^n3: no space left$/);
+      expect(() => throwIfNodeFailed([n3])).to.throw(/^n3: no space left$/);
     });
   });
 });

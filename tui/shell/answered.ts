@@ -7,13 +7,13 @@ import { standardError } from '../plain/standard-streams.js';
 import { errorReply, successReply } from '../session/execute.js';
 
 /** Returns the exit code. `text`: the answer for people. `codeOf`: the exit code of an answer, 0 when left out. */
-export async function answered<T>(
+export async function runAndReport<T>(
   command: string,
   { json }: Pick<GlobalOptions, 'json'>,
   out: OutputWriter,
   run: () => Promise<T>,
-  text: (result: T) => string,
-  codeOf: (result: T) => number = () => EXIT.ok,
+  format: (result: T) => string,
+  exitCodeFor: (result: T) => number = () => EXIT.ok,
 ): Promise<number> {
   let result: T;
   try {
@@ -21,8 +21,8 @@ export async function answered<T>(
   } catch (error) {
     return reportFailure(command, error, { json }, out);
   }
-  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : text(result));
-  return codeOf(result);
+  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : format(result));
+  return exitCodeFor(result);
 }
 
 /** Prints an error as one line on stderr, or as one JSON object on `out`. Returns the exit code. */
@@ -38,6 +38,6 @@ export async function reportFailure(
 }
 
 /** Says to people why there is nothing to see. Returns the exit code. */
-export function complained(error: unknown): Promise<number> {
+export function reportFailureAsText(error: unknown): Promise<number> {
   return reportFailure('', error, { json: false }, standardError());
 }

@@ -29,99 +29,103 @@ import { errorReply } from '../session/execute.js';
 import { hasColour, hasUnicode } from '../terminal/environment.js';
 
 /** Letters of a line where nobody says how many there are. */
-const COLUMNS = 100;
+const NON_TTY_COLUMNS = 100;
 
 /** Time as it passes. */
-export const clock: BatchClock = { now: () => performance.now(), sleep: delay };
+export const realClock: BatchClock = { now: () => performance.now(), sleep: delay };
 
 /** Reads batches and runs them one after the other. Resolves with the exit code. */
-export async function runFiles(
+export async function runBatchFiles(
   files: readonly string[],
   options: GlobalOptions & Partial<BatchOptions>,
 ): Promise<number> {
   const { set, check } = { ...BATCH_DEFAULTS, ...options };
-  const [out, notes] = [standardOutput(), standardError()];
-  const told = async <T>(file: string, act: () => T | Promise<T>): Promise<T | number> => {
+  const [out, stderr] = [standardOutput(), standardError()];
+  const withErrorReport = async <T>(file: string, action: () => T | Promise<T>): Promise<T | number> => {
     const started = performance.now();
     try {
-      return await act();
+      return await action();
     } catch (error) {
       const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started));
-      await (options.json ? out.writeLine(formatSummaryJson(reply, null)) : notes.writeLine(errorText(error, file)));
+      await (options.json
+        ? out.writeLine(formatSummaryJson(reply, null))
+        : stderr.writeLine(formatBatchError(error, file)));
       return exitCodeOf(reply);
     }
   };
   const batches: Batch[] = [];
   let code: number = EXIT.ok;
   for (const file of files) {
-    const read = await told(file, () => readBatch(file, { set }));
-    if (typeof read === 'number') code = Math.max(code, read);
-    else batches.push(read);
+    const batchOrCode = await withErrorReport(file, () => readBatch(file, { set }));
+    if (typeof batchOrCode === 'number') code = Math.max(code, batchOrCode);
+    else batches.push(batchOrCode);
   }
   // Nothing is run when one of them has a mistake.
   if (code !== EXIT.ok && !check) return code;
   for (const batch of batches) {
-    const act = () => (check ? tellChecked(batch, options) : run(batch, options));
-    code = Math.max(code, await told(batch.file, act));
+    const action = () => (check ? reportValidBatch(batch, options) : runOneBatch(batch, options));
+    code = Math.max(code, await withErrorReport(batch.file, action));
     if (code === EXIT.interrupted || out.closed || (options.stopOnError && code !== EXIT.ok)) break;
   }
   return code;
 }
 
-async function tellChecked(batch: Batch, options: GlobalOptions): Promise<number> {
-  const [out, notes] = [standardOutput(), standardError()];
+async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+  const [out, stderr] = [standardOutput(), standardError()];
   const clients = batch.clients.length;
   const steps = countSteps(batch);
   const reply = { ...createSyntheticReply(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
-  const who = clients === 1 ? '' : ` in ${clients} clients`;
+  const clientsSuffix = clients === 1 ? '' : ` in ${clients} clients`;
   await out.writeLine(
-    options.json ? formatSummaryJson(reply, null) : `${batch.file}: ${formatCountOf(steps, 'step')}${who}, no errors`,
+    options.json
+      ? formatSummaryJson(reply, null)
+      : `${batch.file}: ${formatCountOf(steps, 'step')}${clientsSuffix}, no errors`,
   );
-  for (const note of batch.notes ?? []) await notes.writeLine(note);
+  for (const note of batch.notes ?? []) await stderr.writeLine(note);
   return EXIT.ok;
 }
 
-async function run(batch: Batch, options: GlobalOptions): Promise<number> {
-  const [out, notes] = [standardOutput(), standardError()];
+async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+  const [out, stderr] = [standardOutput(), standardError()];
   const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
-  const style = styleOf(process.stdout, options.ascii);
-  const { interrupt, hurry: forceStop, stopListening } = interruptions();
-  const sessions = sessionsOf(batch, target, options);
+  const style = detectStyle(process.stdout, options.ascii);
+  const { interrupt, hurry: forceStop, stopListening } = listenForInterrupts();
+  const sessions = createSessions(batch, target, options);
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
-  for (const note of batch.notes ?? []) await notes.writeLine(note);
+  for (const note of batch.notes ?? []) await stderr.writeLine(note);
   let code: number;
   try {
-    await opened(sessions, target, interrupt);
+    await openSessions(sessions, target, interrupt);
     const totals = await runBatch(batch, {
       context: (client) => sessions.context(client),
       vanish: (client) => sessions.vanish(client),
-      report: (ended) => {
-        void out.writeLine(options.json ? formatStepJson(ended, batch) : formatStep(ended, batch, style));
-        for (const note of formatStepNotes(ended, batch)) void notes.writeLine(note);
+      report: (stepResult) => {
+        void out.writeLine(options.json ? formatStepJson(stepResult, batch) : formatStep(stepResult, batch, style));
+        for (const note of formatStepNotes(stepResult, batch)) void stderr.writeLine(note);
         // Where nobody reads any more, nobody would see the rest.
-        return !out.closed && !(options.stopOnError && ended.outcome === 'missed');
+        return !out.closed && !(options.stopOnError && stepResult.outcome === 'missed');
       },
-      clock,
+      clock: realClock,
       interrupt,
       forceStop,
     });
     await out.writeLine(
       options.json
-        ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), rounded(totals))
+        ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), roundTotals(totals))
         : formatBatchSummary(batch, totals, style),
     );
     code = totals.code;
   } finally {
     await sessions
       .close()
-      .catch((error: unknown) => notes.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
+      .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
   }
   return code;
 }
 
 /** Signals for who interrupts: the first time what stands in `finally` is still run, the second not even that, the third does not wait for the nodes. */
-export function interruptions(): { interrupt: AbortSignal; hurry: AbortSignal; stopListening: () => void } {
+export function listenForInterrupts(): { interrupt: AbortSignal; hurry: AbortSignal; stopListening: () => void } {
   const [interrupt, hurry] = [new AbortController(), new AbortController()];
   const stopListening = onInterrupt(() => {
     if (hurry.signal.aborted) process.exit(EXIT.interrupted);
@@ -132,32 +136,32 @@ export function interruptions(): { interrupt: AbortSignal; hurry: AbortSignal; s
 }
 
 /** Sessions for the clients of a batch, and for others. */
-export function sessionsOf(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
+export function createSessions(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
   const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
   return new BatchSessions(target, options, (client) => ttls.get(client) ?? null);
 }
 
 /** Opens the sessions' cluster, or leaves it when interrupted meanwhile. @throws ConcordError */
-export async function opened(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
+export async function openSessions(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
   await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
 }
 
-function rounded(totals: BatchTotals): BatchTotals {
+function roundTotals(totals: BatchTotals): BatchTotals {
   return { ...totals, ms: Math.round(totals.ms) };
 }
 
 /** What is wrong, for people: all mistakes of a file, or the error. */
-export function errorText(error: unknown, file: string): string {
+export function formatBatchError(error: unknown, file: string): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
     return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
   return renderText(errorReply('', error, null), null);
 }
 
-export function styleOf(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
-  const isTerminal = stream.isTTY === true;
+export function detectStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
+  const isTty = stream.isTTY === true;
   return {
-    colour: isTerminal && hasColour(process.env),
-    glyphs: isTerminal && !ascii && hasUnicode(process.env),
-    columns: isTerminal ? stream.columns : COLUMNS,
+    colour: isTty && hasColour(process.env),
+    glyphs: isTty && !ascii && hasUnicode(process.env),
+    columns: isTty ? stream.columns : NON_TTY_COLUMNS,
   };
 }

@@ -9,12 +9,12 @@ import { standardError, standardOutput } from '../plain/standard-streams.js';
 /** Runs a bench. The first interruption ends it cleanly, the next one at once. */
 export async function runBench(kind: BenchKind, options: GlobalOptions): Promise<number> {
   const interruption = new AbortController();
-  const stop = onInterrupt(() => {
+  const stopListening = onInterrupt(() => {
     if (interruption.signal.aborted) process.exit(EXIT.interrupted);
     interruption.abort();
   });
   const outputs = { out: standardOutput(), notes: standardError() };
   const code = await bench(kind, options, interruption.signal, outputs);
-  stop();
+  stopListening();
   return interruption.signal.aborted ? EXIT.interrupted : code;
 }

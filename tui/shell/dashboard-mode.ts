@@ -5,27 +5,27 @@ import { EXIT } from '../plain/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
 import { clock, hasUnicode } from '../terminal/environment.js';
-import { complained } from './answered.js';
+import { reportFailureAsText } from './answered.js';
 
 /** Shows the dashboard until it is left. Resolves with the exit code. */
-export async function runOnDashboard(options: GlobalOptions): Promise<number> {
+export async function runDashboardCommand(options: GlobalOptions): Promise<number> {
   if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
     await standardError().writeLine(
       'error: the dashboard requires an interactive terminal; for plain text, use `concord status` and `concord metrics`',
     );
     return EXIT.usage;
   }
-  const terminal = createClusterHandle(options);
+  const handle = createClusterHandle(options);
   try {
-    const keeper = await terminal.context.supervisor();
-    const cluster = await terminal.context.cluster();
-    const title = keeper?.cluster ?? (options.cluster || options.connect.join(', '));
+    const supervisor = await handle.context.supervisor();
+    const cluster = await handle.context.cluster();
+    const title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
     const ascii = options.ascii || !hasUnicode(process.env);
-    await runDashboard({ title, ascii, cluster, supervisor: keeper, clock, onInterrupt }, process.stdout);
+    await runDashboard({ title, ascii, cluster, supervisor, clock, onInterrupt }, process.stdout);
     return EXIT.ok;
   } catch (error) {
-    return complained(error);
+    return reportFailureAsText(error);
   } finally {
-    await terminal.close();
+    await handle.close();
   }
 }

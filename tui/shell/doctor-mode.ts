@@ -33,10 +33,10 @@ import { fetchAuthorityStatus } from '../session/roots.js';
 import { fetchSettledStatus } from '../session/settled-survey.js';
 import type { ClusterStatus } from '../session/survey.js';
 import { metricsOf } from '../words/metric-table.js';
-import { answered } from './answered.js';
+import { runAndReport } from './answered.js';
 
 /** Of fewer syncs a slow one says nothing. */
-const SYNCS_MIN = 1000;
+const SYNC_SAMPLES_MIN = 1000;
 
 /** What was found, and what was looked at. */
 interface Diagnosis {
@@ -49,10 +49,10 @@ interface Diagnosis {
 
 /** Says what is wrong and how to mend it. Resolves with 0 when all is well, 1 when something should be looked at, 3 when something does not work. */
 export function runDoctor(options: GlobalOptions): Promise<number> {
-  return answered('doctor', options, standardOutput(), () => diagnose(options), textOf, codeOf);
+  return runAndReport('doctor', options, standardOutput(), () => diagnose(options), formatDiagnosis, exitCodeFor);
 }
 
-function codeOf({ healthy, findings }: Diagnosis): number {
+function exitCodeFor({ healthy, findings }: Diagnosis): number {
   if (findings.some(({ severity }) => severity === 'error')) return EXIT.unreachable;
   return healthy ? EXIT.ok : EXIT.failed;
 }
@@ -61,18 +61,18 @@ function codeOf({ healthy, findings }: Diagnosis): number {
 async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   const { connect, temp, config, data } = options;
   if (temp) throw new ConcordError('USAGE', 'doctor checks an existing cluster, so it does not accept --temp');
-  const isOwn = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
-  const node = isOwn ? findOwnNode() : null;
-  const isClosed =
+  const targetsOwnNode = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
+  const node = targetsOwnNode ? findOwnNode() : null;
+  const isUnreadable =
     node === null ? existsSync(NODE_CONFIG_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
-  if (isOwn && isClosed)
+  if (targetsOwnNode && isUnreadable)
     throw new ConcordError(
       'USAGE',
       "the current user cannot read the files of this machine's node: run `sudo concord doctor`",
     );
 
   if (node !== null) {
-    const own = {
+    const ownProcess = {
       node,
       isRunning: await hasNodeProcess(node.data),
       lacksData: lacksIdentity(node.data),
@@ -80,65 +80,67 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
     };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
     // Without addresses, a terminal would start the local cluster.
-    const asked = addresses.length === 0 ? NOT_ASKED : await askCluster({ ...options, connect: addresses }, own);
-    return diagnosis(asked, await inspectOwnMachine(node.file, asked.running));
+    const clusterCheck =
+      addresses.length === 0 ? CLUSTER_NOT_CHECKED : await checkCluster({ ...options, connect: addresses }, ownProcess);
+    return buildDiagnosis(clusterCheck, await inspectOwnMachine(node.file, clusterCheck.running));
   }
-  if (connect.length > 0) return diagnosis(await askCluster(options), null);
+  if (connect.length > 0) return buildDiagnosis(await checkCluster(options), null);
   // One that does not run is not started: that it does not may be the question.
-  const keeper = await findSupervisor(options);
-  if (keeper === null) return diagnosis(null, await inspectLocalMachine(options, new Map()));
+  const supervisor = await findSupervisor(options);
+  if (supervisor === null) return buildDiagnosis(null, await inspectLocalMachine(options, new Map()));
   try {
-    const asked = await askCluster(options);
-    return diagnosis(asked, await inspectLocalMachine(options, asked.running));
+    const clusterCheck = await checkCluster(options);
+    return buildDiagnosis(clusterCheck, await inspectLocalMachine(options, clusterCheck.running));
   } finally {
-    await keeper.detach();
+    await supervisor.detach();
   }
 }
 
 /** What a cluster has answered. */
-interface Asked {
+interface ClusterCheck {
   readonly findings: readonly DoctorFinding[];
   readonly notes?: readonly string[];
   readonly running: PidsByNode;
 }
 
-const NOT_ASKED: Asked = {
+const CLUSTER_NOT_CHECKED: ClusterCheck = {
   findings: [],
   notes: ['the cluster was not checked: the settings have no valid address'],
   running: new Map(),
 };
 
-async function askCluster(options: GlobalOptions, own: OwnNodeProcess | null = null): Promise<Asked> {
-  const terminal = createClusterHandle(options);
+async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess | null = null): Promise<ClusterCheck> {
+  const handle = createClusterHandle(options);
   try {
     const call = new CommandCall(
       { node: null, line: 'doctor', flags: {} },
-      terminal.context,
+      handle.context,
       new AbortController().signal,
       () => ({}),
     );
     // Each of these waits for the nodes that do not answer.
-    const [found, { findings, notes }, syncs] = await Promise.all([
+    const [status, { findings, notes }, syncLatencies] = await Promise.all([
       fetchSettledStatus(call),
       checkAuthorities(call),
-      syncsOf(call),
+      fetchSyncLatencies(call),
     ]);
     return {
       findings: [
-        ...diagnoseCluster(own === null ? found : withOwnProcess(found, own), syncs),
-        ...(own === null ? [] : checkMembership(found, own)),
+        ...diagnoseCluster(ownProcess === null ? status : withOwnProcess(status, ownProcess), syncLatencies),
+        ...(ownProcess === null ? [] : checkMembership(status, ownProcess)),
         ...findings,
       ],
-      notes: [...reachabilityNotes(found), ...notes],
-      running: runningIn(found),
+      notes: [...reachabilityNotes(status), ...notes],
+      running: getRunningPids(status),
     };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     const { code, message } = thrown;
-    const finding = code === 'UNREACHABLE' ? unreachableFinding(message, own) : errorFinding(message, cliHint(thrown));
+    const finding =
+      code === 'UNREACHABLE' ? unreachableFinding(message, ownProcess) : errorFinding(message, cliHint(thrown));
     return { findings: [finding], running: new Map() };
   } finally {
-    await terminal.close();
+    await handle.close();
   }
 }
 
@@ -154,22 +156,22 @@ async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
 }
 
 /** How long one sync in a hundred takes each node at least, s; without those that have not done enough of them yet. */
-async function syncsOf(call: CommandCall): Promise<ReadonlyMap<string, number>> {
+async function fetchSyncLatencies(call: CommandCall): Promise<ReadonlyMap<string, number>> {
   const { result } = await metricsOf('concord_disk_sync_seconds', call);
-  const told = result.filter(({ name }) => name.endsWith('_count'));
-  const enough = new Set(told.flatMap(({ node, value }) => (value >= SYNCS_MIN ? [node] : [])));
+  const counts = result.filter(({ name }) => name.endsWith('_count'));
+  const sampledNodes = new Set(counts.flatMap(({ node, value }) => (value >= SYNC_SAMPLES_MIN ? [node] : [])));
   return new Map(
     result.flatMap(({ node, labels, value }) =>
-      labels['quantile'] === '0.99' && enough.has(node) ? [[node, value] as const] : [],
+      labels['quantile'] === '0.99' && sampledNodes.has(node) ? [[node, value] as const] : [],
     ),
   );
 }
 
-function runningIn({ members }: ClusterStatus): PidsByNode {
+function getRunningPids({ members }: ClusterStatus): PidsByNode {
   return new Map(members.flatMap(({ id, state }) => (state === null ? [] : [[id, state.pid] as const])));
 }
 
-function diagnosis(cluster: Asked | null, machine: MachineFacts | null): Diagnosis {
+function buildDiagnosis(cluster: ClusterCheck | null, machine: MachineFacts | null): Diagnosis {
   const findings = [
     ...(cluster?.findings ?? []),
     ...(machine === null ? [] : diagnoseMachine(machine, Date.now())),
@@ -181,14 +183,16 @@ function diagnosis(cluster: Asked | null, machine: MachineFacts | null): Diagnos
   return { healthy: findings.length === 0, looked_at, findings, notes: cluster?.notes ?? [] };
 }
 
-function textOf({ looked_at, findings, notes }: Diagnosis): string {
-  const places = { cluster: 'the cluster', machine: 'this machine' };
-  const where = looked_at.map((place) => places[place]).join(' and ');
-  const idle = looked_at.includes('cluster') ? '' : '; the local cluster is not running: start it with `concord up`';
-  const noted = notes.map((note) => `note: ${escapeHidden(note)}`);
-  if (findings.length === 0) return [...noted, `no problems found with ${where}${idle}`].join('\n');
+function formatDiagnosis({ looked_at, findings, notes }: Diagnosis): string {
+  const labels = { cluster: 'the cluster', machine: 'this machine' };
+  const checked = looked_at.map((target) => labels[target]).join(' and ');
+  const stoppedHint = looked_at.includes('cluster')
+    ? ''
+    : '; the local cluster is not running: start it with `concord up`';
+  const noteLines = notes.map((note) => `note: ${escapeHidden(note)}`);
+  if (findings.length === 0) return [...noteLines, `no problems found with ${checked}${stoppedHint}`].join('\n');
   const lines = findings.map(
     ({ severity, what, mend }) => `${severity}: ${escapeHidden(what)}\n  ${escapeHidden(mend)}`,
   );
-  return [...lines, ...noted, `checked ${where}${idle}`].join('\n');
+  return [...lines, ...noteLines, `checked ${checked}${stoppedHint}`].join('\n');
 }

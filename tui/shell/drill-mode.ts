@@ -30,20 +30,27 @@ import type { Recording } from '../session/recording.js';
 import { encodeRecording } from '../session/recording-file.js';
 import { destinationOf } from '../words/local-file.js';
 import { RECORDING_FILE, savePrivate } from '../words/private-file.js';
-import { clock, errorText, interruptions, opened, sessionsOf, styleOf } from './batch-mode.js';
+import {
+  createSessions,
+  detectStyle,
+  formatBatchError,
+  listenForInterrupts,
+  openSessions,
+  realClock,
+} from './batch-mode.js';
 
 /** The name under which the cluster knows who makes the recording. */
-const WITNESS = 'witness';
+const RECORDER_CLIENT_NAME = 'witness';
 
 /** Letters before a step: when it ended. */
-const TIME_WIDTH = 8;
+const TIME_COLUMN_WIDTH = 8;
 
 /** Plays drills one after the other. Resolves with the exit code. */
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
-  const [out, notes] = [standardOutput(), standardError()];
-  const tell = async (error: unknown, file: string): Promise<number> => {
+  const [out, stderr] = [standardOutput(), standardError()];
+  const reportError = async (error: unknown, file: string): Promise<number> => {
     const reply = errorReply(`drill ${file}`, error, null);
-    await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(errorText(error, file)));
+    await (options.json ? out.writeLine(renderJson(reply)) : stderr.writeLine(formatBatchError(error, file)));
     return exitCodeOf(reply);
   };
   // All files first: nothing is broken when one of them has a mistake.
@@ -53,24 +60,24 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
     try {
       batches.push(readBatch(file, { set: new Map() }));
     } catch (error) {
-      code = Math.max(code, await tell(error, file));
+      code = Math.max(code, await reportError(error, file));
     }
   }
   // Nor when the verdicts could not be kept.
-  if (code === EXIT.ok && options.junit !== null) code = await written(options.junit, formatJunit([]), tell);
+  if (code === EXIT.ok && options.junit !== null) code = await writeReport(options.junit, formatJunit([]), reportError);
   if (code !== EXIT.ok) return code;
 
   const results: (DrillResult | DrillError)[] = [];
-  const { interrupt, hurry, stopListening } = interruptions();
+  const { interrupt, hurry, stopListening } = listenForInterrupts();
   for (const batch of batches) {
     if (interrupt.aborted) break;
     try {
-      const played = await play(batch, options, interrupt, hurry);
-      if (played === null) break;
-      const { result, recording } = played;
+      const outcome = await runOneDrill(batch, options, interrupt, hurry);
+      if (outcome === null) break;
+      const { result, recording } = outcome;
       results.push(result);
-      const file = await kept(recording, join(options.recordings, `${fileNameOf(batch.name)}.recording`));
-      if (file instanceof Error) await notes.writeLine(`cannot save the recording of the drill: ${file.message}`);
+      const file = await saveRecording(recording, join(options.recordings, `${toFileName(batch.name)}.recording`));
+      if (file instanceof Error) await stderr.writeLine(`cannot save the recording of the drill: ${file.message}`);
       await out.writeLine(
         redactSecrets(
           options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
@@ -78,21 +85,22 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
       );
       if (!hasPassed(result)) code = Math.max(code, EXIT.failed);
     } catch (error) {
-      code = Math.max(code, await tell(error, batch.file));
+      code = Math.max(code, await reportError(error, batch.file));
       results.push({ drill: batch.name, file: batch.file, error: (error as Error).message });
     }
   }
   stopListening();
-  if (options.junit !== null) code = Math.max(code, await written(options.junit, formatJunit(results), tell));
+  if (options.junit !== null)
+    code = Math.max(code, await writeReport(options.junit, formatJunit(results), reportError));
   if (!options.json && batches.length > 1) {
-    const passed = results.filter((one) => !('error' in one) && hasPassed(one)).length;
+    const passed = results.filter((drill) => !('error' in drill) && hasPassed(drill)).length;
     await out.writeLine(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
   }
   return interrupt.aborted ? EXIT.interrupted : code;
 }
 
 /** Plays a drill on its cluster; null when it was interrupted. @throws ConcordError */
-async function play(
+async function runOneDrill(
   batch: Batch,
   options: GlobalOptions,
   interrupt: AbortSignal,
@@ -100,33 +108,33 @@ async function play(
 ): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
   const out = standardOutput();
   const target = chooseTarget(batch.target, options);
-  const style = styleOf(process.stdout, options.ascii);
-  const narrow = { ...style, columns: style.columns - TIME_WIDTH - 1 };
-  const sessions = sessionsOf(batch, target, options);
-  const witness = new DrillRecorder();
+  const style = detectStyle(process.stdout, options.ascii);
+  const stepStyle = { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 };
+  const sessions = createSessions(batch, target, options);
+  const recorder = new DrillRecorder();
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   try {
-    await opened(sessions, target, interrupt);
+    await openSessions(sessions, target, interrupt);
     if (interrupt.aborted) return null;
-    await witness.start(sessions.context(WITNESS));
+    await recorder.start(sessions.context(RECORDER_CLIENT_NAME));
     const result = await runDrill(batch, {
       sessions,
-      clock,
+      clock: realClock,
       interrupt,
       forceStop,
-      onStepsStart: witness.markStepsStart,
-      report: (ended, at_ms) => {
-        if (ended.step.kind === 'sleep' && ended.outcome === 'held') return;
-        witness.recordStep(ended.reply.command, ended.outcome === 'missed');
+      onStepsStart: recorder.markStepsStart,
+      report: (stepResult, at_ms) => {
+        if (stepResult.step.kind === 'sleep' && stepResult.outcome === 'held') return;
+        recorder.recordStep(stepResult.reply.command, stepResult.outcome === 'missed');
         if (options.json) return;
         void out.writeLine(
-          `${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_WIDTH)} ${formatStep(ended, batch, narrow)}`,
+          `${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_COLUMN_WIDTH)} ${formatStep(stepResult, batch, stepStyle)}`,
         );
       },
     });
-    return result && { result, recording: witness.finish(batch.name, listFailures(result)) };
+    return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
   } finally {
-    witness.close();
+    recorder.close();
     await sessions
       .close()
       .catch((error: unknown) =>
@@ -136,7 +144,7 @@ async function play(
 }
 
 /** The file that a recording was written to, or why it was not: a verdict is one without it, too. */
-async function kept(recording: Recording, file: string): Promise<string | Error> {
+async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
   try {
     const options = {
       kind: RECORDING_FILE,
@@ -150,19 +158,19 @@ async function kept(recording: Recording, file: string): Promise<string | Error>
   }
 }
 
-function fileNameOf(name: string): string {
+function toFileName(name: string): string {
   return name.replace(/[^\w.-]+/g, '-');
 }
 
-async function written(
+async function writeReport(
   file: string,
   text: string,
-  tell: (error: unknown, file: string) => Promise<number>,
+  reportError: (error: unknown, file: string) => Promise<number>,
 ): Promise<number> {
   try {
     writeFileSync(file, redactSecrets(text));
     return EXIT.ok;
   } catch (error) {
-    return tell(new ConcordError('USAGE', `cannot write ${file}: ${describeSystemError(error)}`), file);
+    return reportError(new ConcordError('USAGE', `cannot write ${file}: ${describeSystemError(error)}`), file);
   }
 }

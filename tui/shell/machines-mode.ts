@@ -9,47 +9,47 @@ import type { GlobalOptions } from '../options.js';
 import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { fetchTrustRoots } from '../session/roots.js';
-import { answered } from './answered.js';
+import { runAndReport } from './answered.js';
 
 /** Prints an invitation, good for an hour. */
 export async function runInvite(options: GlobalOptions): Promise<number> {
-  const terminal = createClusterHandle(options);
+  const handle = createClusterHandle(options);
   const run = async () => {
-    const { secretTemplate } = terminal.context;
+    const { secretTemplate } = handle.context;
     if (secretTemplate == null)
       throw new ConcordError(
         'INVALID',
         'cannot create an invitation: this cluster has no TLS certificate; create a cluster that has one with `concord-node setup`',
       );
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'invite is not allowed with --readonly');
-    const cluster = await terminal.context.cluster();
+    const cluster = await handle.context.cluster();
     const { current: authorityId } = await fetchTrustRoots(cluster);
     return {
       invitation: formatInvitation(await createInvitation(cluster, { tls_name: secretTemplate.tls_name, authorityId })),
     };
   };
-  const answer = answered('invite', options, standardOutput(), run, ({ invitation }) =>
+  const exitCode = runAndReport('invite', options, standardOutput(), run, ({ invitation }) =>
     formatJoinInstructions(invitation),
   );
-  return answer.finally(() => terminal.close());
+  return exitCode.finally(() => handle.close());
 }
 
 /** Writes the certificate of a new cluster and its key into a folder, for nodes that are told where they are. */
-export function runCerts(folder: string, options: GlobalOptions): Promise<number> {
+export function runCerts(directory: string, options: GlobalOptions): Promise<number> {
   const run = async () => {
-    const paths = pemPathsIn(folder);
-    const there = Object.values(paths).find((path) => existsSync(path));
-    if (there !== undefined)
+    const paths = pemPathsIn(directory);
+    const existing = Object.values(paths).find((path) => existsSync(path));
+    if (existing !== undefined)
       throw new ConcordError(
         'ALREADY',
-        `${there} already exists and was not replaced, because nodes with different certificates cannot connect to each other; choose an empty directory`,
+        `${existing} already exists and was not replaced, because nodes with different certificates cannot connect to each other; choose an empty directory`,
       );
-    mkdirSync(folder, { recursive: true });
+    mkdirSync(directory, { recursive: true });
     writePemFiles(paths, createSelfSigned(options.cluster || 'concord'));
     return paths;
   };
-  return answered('certs', options, standardOutput(), run, (paths) => {
+  return runAndReport('certs', options, standardOutput(), run, (paths) => {
     const flags = Object.entries(paths).map(([name, path]) => `--${name} ${path}`);
-    return `start every node with: ${flags.join(' ')}\nkeep ${join(folder, 'key.pem')} secret: anyone who has it can act as a node`;
+    return `start every node with: ${flags.join(' ')}\nkeep ${join(directory, 'key.pem')} secret: anyone who has it can act as a node`;
   });
 }

@@ -13,17 +13,17 @@ import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
 import { reportFailure } from './answered.js';
-import { completionScript, SHELLS, type Shell } from './completion.js';
+import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
 import { formatExamples, formatProgramHelp } from './shell-help.js';
 
 /** A subcommand that takes the shell's own options wherever they stand and leaves all other words, untouched, to the grammar. */
-export class WordCommand extends Command {
-  readonly #explain: () => string;
+export class PassthroughCommand extends Command {
+  readonly #getHelpText: () => string;
 
   /** `help` is its line in the list of subcommands, `explain` what its --help says. */
-  constructor(name: string, help: string, explain: () => string) {
+  constructor(name: string, help: string, getHelpText: () => string) {
     super(name);
-    this.#explain = explain;
+    this.#getHelpText = getHelpText;
     this.description(help).argument('[arguments...]').allowUnknownOption().helpOption('--help');
   }
 
@@ -31,21 +31,21 @@ export class WordCommand extends Command {
     // Not before: a command line names one word of a hundred, and waits for all of them to be made.
     if (this.options.length === 0) addGlobalOptions(this);
     // Commander would drop the first `--`, behind which nothing is a flag.
-    const dashes = argv.indexOf('--');
-    const open = dashes === -1 ? argv : argv.slice(0, dashes);
-    const { operands, unknown } = super.parseOptions(open);
-    const words = [...operands, ...unknown, ...argv.slice(open.length)];
+    const dashesIndex = argv.indexOf('--');
+    const beforeDashes = dashesIndex === -1 ? argv : argv.slice(0, dashesIndex);
+    const { operands, unknown } = super.parseOptions(beforeDashes);
+    const args = [...operands, ...unknown, ...argv.slice(beforeDashes.length)];
     // Commander looks for --help among what is unknown.
-    return unknown.includes('--help') ? { operands: [], unknown: ['--help'] } : { operands: words, unknown: [] };
+    return unknown.includes('--help') ? { operands: [], unknown: ['--help'] } : { operands: args, unknown: [] };
   }
 
   override helpInformation(): string {
-    return `${this.#explain()}\n`;
+    return `${this.#getHelpText()}\n`;
   }
 }
 
 /** What `concord` can be asked to do; each resolves with the exit code. */
-export interface Actions {
+export interface ProgramActions {
   /** Without a word: the screen, or line mode where there is no screen. */
   interact(options: GlobalOptions): Promise<number>;
   /** Runs lines and ends. */
@@ -57,9 +57,9 @@ export interface Actions {
   /** Lets another machine become a node, for an hour. */
   invite(options: GlobalOptions): Promise<number>;
   /** Writes certificate and key of a new cluster into a folder. */
-  certs(folder: string, options: GlobalOptions): Promise<number>;
+  createCerts(directory: string, options: GlobalOptions): Promise<number>;
   /** Gives all members a new certificate. */
-  renew(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
+  renewCerts(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   /** Says what is wrong with cluster and machine, and how to mend it. */
   doctor(options: GlobalOptions): Promise<number>;
   /** Shows what all nodes do. */
@@ -78,20 +78,20 @@ export interface Actions {
 
 /** Runs `concord` with the words of the shell; `complain` hears what is wrong with them. Resolves with the exit code. @throws CommanderError */
 export async function runProgram(
-  words: readonly string[],
+  args: readonly string[],
   version: () => string,
-  actions: Actions,
-  complain: (text: string) => void = (text) => void standardError().write(text),
+  actions: ProgramActions,
+  writeError: (text: string) => void = (text) => void standardError().write(text),
 ): Promise<number> {
-  const { program, exitCode } = createProgram(version, actions, complain);
-  await program.parseAsync([...words], { from: 'user' });
+  const { program, exitCode } = createProgram(version, actions, writeError);
+  await program.parseAsync([...args], { from: 'user' });
   return exitCode();
 }
 
 /** Runs a subcommand with its arguments. Resolves with the exit code. */
-type Action = (words: string[], options: GlobalOptions) => Promise<number>;
+type SubcommandAction = (args: string[], options: GlobalOptions) => Promise<number>;
 
-class Program extends Command {
+class RootCommand extends Command {
   override helpInformation(): string {
     return formatProgramHelp(this);
   }
@@ -100,11 +100,11 @@ class Program extends Command {
 /** Declares all subcommands and options. `exitCode` returns the code of the action that has run. */
 export function createProgram(
   version: () => string,
-  actions: Actions,
-  complain: (text: string) => void,
+  actions: ProgramActions,
+  writeError: (text: string) => void,
 ): { program: Command; exitCode: () => number } {
   let code = 0;
-  const program: Command = new Program('concord')
+  const program: Command = new RootCommand('concord')
     .description(
       'Run a command on a Concord cluster. Without a command, open the interactive screen, or read commands from standard input.',
     )
@@ -114,80 +114,96 @@ export function createProgram(
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void standardOutput().write(text),
-      writeErr: (text) => complain(redactSecrets(text)),
+      writeErr: (text) => writeError(redactSecrets(text)),
     })
     .argument('[command...]', 'the command to run, with its arguments')
     .option('--version', 'print the version')
     .option('--raw', 'print only the value, for commands that return one');
   addGlobalOptions(program);
 
-  const act =
-    (act: Action, usual: boolean) =>
-    async (...given: unknown[]): Promise<void> => {
-      const command = given.at(-1) as Command;
-      const options = await optionsOf(usual, program, command);
+  const wrapAction =
+    (action: SubcommandAction, useDefault: boolean) =>
+    async (...args: unknown[]): Promise<void> => {
+      const command = args.at(-1) as Command;
+      const options = await resolveOptions(useDefault, program, command);
       try {
-        code = await act(command.args, options);
+        code = await action(command.args, options);
       } catch (error) {
         // A mode can fail before it reports errors itself, for example on an unreadable secret.
         if (!(error instanceof ConcordError)) throw error;
-        const line = joinShellArguments(command === program ? command.args : [...namesOf(command), ...command.args]);
+        const line = joinShellArguments(
+          command === program ? command.args : [...getCommandPath(command), ...command.args],
+        );
         code = await reportFailure(line, error, options, standardOutput());
       }
     };
-  const add = (command: Command, action: Action, usual = true, parent = program) => {
-    parent.addCommand(command.copyInheritedSettings(program).action(act(action, usual)));
+  const addSubcommand = (command: Command, action: SubcommandAction, useDefault = true, parent = program) => {
+    parent.addCommand(command.copyInheritedSettings(program).action(wrapAction(action, useDefault)));
   };
 
   program.action(
-    act(async (given, options) => {
+    wrapAction(async (args, options) => {
       if (program.opts()['version'] === true) return print(version());
-      return given.length === 0 ? actions.interact(options) : actions.run([joinShellArguments(given)], options);
+      return args.length === 0 ? actions.interact(options) : actions.run([joinShellArguments(args)], options);
     }, true),
   );
-  for (const [name, word] of listCommands()) {
-    const command = new WordCommand(name, word.help, () => help(name));
-    const aliases = (word.aliases ?? []).filter((alias) => !alias.startsWith('-'));
-    add(command.aliases(aliases), (given, options) => {
+  for (const [name, spec] of listCommands()) {
+    const command = new PassthroughCommand(name, spec.help, () => help(name));
+    const aliases = (spec.aliases ?? []).filter((alias) => !alias.startsWith('-'));
+    addSubcommand(command.aliases(aliases), (args, options) => {
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
-      const timed = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
-      return actions.run([joinShellArguments([name, ...given])], timed);
+      const timedOptions = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
+      return actions.run([joinShellArguments([name, ...args])], timedOptions);
     });
   }
-  add(
-    new WordCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
-    (given, options) => actions.run(linesIn(given), options),
+  addSubcommand(
+    new PassthroughCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
+    (args, options) => actions.run(toExecLines(args), options),
   );
-  const subcommand = (name: string, description: string) =>
+  const createSubcommand = (name: string, description: string) =>
     addGlobalOptions(new Command(name).description(description));
-  add(subcommand('up', 'start the local cluster in the background'), (_, options) => actions.up(options), false);
-  add(subcommand('down', 'stop the local cluster'), (_, options) => actions.down(options), false);
-  const invite = subcommand('invite', 'create a one-hour invitation for another machine to join');
-  add(invite, (_, options) => actions.invite(options));
-  const certs = subcommand('certs', 'create the TLS certificate of a new cluster, or rotate it');
+  addSubcommand(
+    createSubcommand('up', 'start the local cluster in the background'),
+    (_, options) => actions.up(options),
+    false,
+  );
+  addSubcommand(createSubcommand('down', 'stop the local cluster'), (_, options) => actions.down(options), false);
+  const invite = createSubcommand('invite', 'create a one-hour invitation for another machine to join');
+  addSubcommand(invite, (_, options) => actions.invite(options));
+  const certs = createSubcommand('certs', 'create the TLS certificate of a new cluster, or rotate it');
   certs.argument('<directory>', 'the directory to write the certificate and key to');
-  add(certs, ([folder = '.'], options) => actions.certs(folder, options), false);
-  const renew = subcommand('renew', 'rotate the TLS certificate of all nodes')
+  addSubcommand(certs, ([directory = '.'], options) => actions.createCerts(directory, options), false);
+  const renew = createSubcommand('renew', 'rotate the TLS certificate of all nodes')
     .option(
       '--yes',
       'finish the rotation once clients have their new secrets: serve the new certificate and stop trusting the old one',
     )
     .option('--force', 'with --yes: finish the rotation even if some users have no secret for the new certificate');
-  add(renew, (_, options) => actions.renew({ yes: false, force: false, ...options }), true, certs);
-  const doctor = subcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
+  addSubcommand(renew, (_, options) => actions.renewCerts({ yes: false, force: false, ...options }), true, certs);
+  const doctor = createSubcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
-  add(doctor, (_, options) => actions.doctor(options));
-  add(subcommand('dashboard', 'show live charts and logs of all nodes'), (_, options) => actions.dashboard(options));
-  const replay = subcommand('replay', 'play back a recording made by `save` or by a drill');
-  add(replay.argument('<file>', 'the recording file'), ([file = ''], options) => actions.replay(file, options), false);
+  addSubcommand(doctor, (_, options) => actions.doctor(options));
+  addSubcommand(createSubcommand('dashboard', 'show live charts and logs of all nodes'), (_, options) =>
+    actions.dashboard(options),
+  );
+  const replay = createSubcommand('replay', 'play back a recording made by `save` or by a drill');
+  addSubcommand(
+    replay.argument('<file>', 'the recording file'),
+    ([file = ''], options) => actions.replay(file, options),
+    false,
+  );
   const bench = new Command('bench').description(BENCH_DESCRIPTION).copyInheritedSettings(program).helpCommand(false);
   for (const [kind, command] of createBenchCommands())
-    add(command, (_, options) => actions.bench(kind, options), false, bench);
+    addSubcommand(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
-  add(createRunCommand(), (files, options) => actions.batch(files, options), false);
-  add(createDrillCommand(), (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
-  add(withLockCommand(), ([lock = '', ...words], options) =>
-    actions.withLock(lock, words, { ...WITH_LOCK_DEFAULTS, ...options }),
+  addSubcommand(createRunCommand(), (files, options) => actions.batch(files, options), false);
+  addSubcommand(
+    createDrillCommand(),
+    (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }),
+    false,
+  );
+  addSubcommand(withLockCommand(), ([lock = '', ...args], options) =>
+    actions.withLock(lock, args, { ...WITH_LOCK_DEFAULTS, ...options }),
   );
   program.addCommand(
     new Command('completion')
@@ -195,7 +211,7 @@ export function createProgram(
       .addArgument(new Argument('<shell>', 'the shell to print the script for').choices(SHELLS))
       .copyInheritedSettings(program)
       .action(async (shell: Shell) => {
-        code = await print(completionScript(shell, program));
+        code = await print(generateCompletionScript(shell, program));
       }),
   );
   for (const command of program.commands) {
@@ -206,8 +222,8 @@ export function createProgram(
 }
 
 /** The words that select a subcommand, as in `certs renew`. */
-function namesOf(command: Command): string[] {
-  return command.parent === null ? [] : [...namesOf(command.parent), command.name()];
+function getCommandPath(command: Command): string[] {
+  return command.parent === null ? [] : [...getCommandPath(command.parent), command.name()];
 }
 
 const EXEC_HELP = [
@@ -220,22 +236,22 @@ const EXEC_HELP = [
 ].join('\n');
 
 /** The commands in the words of `exec`: each one by itself where all of them are commands, else all of them as one. */
-export function linesIn(words: readonly string[]): string[] {
+export function toExecLines(args: readonly string[]): string[] {
   const isCommand = (line: string) => tryParseCommand(line) !== null;
-  const whole = joinShellArguments(words);
-  return words.length > 1 && !words.every(isCommand) && isCommand(whole) ? [whole] : [...words];
+  const joined = joinShellArguments(args);
+  return args.length > 1 && !args.every(isCommand) && isCommand(joined) ? [joined] : [...args];
 }
 
 /** The options given, the later command's over the earlier one's; `usual` as `withAddresses` has it. */
-async function optionsOf(usual: boolean, ...commands: readonly Command[]): Promise<GlobalOptions> {
-  const given = commands.flatMap((command) =>
+async function resolveOptions(useDefault: boolean, ...commands: readonly Command[]): Promise<GlobalOptions> {
+  const explicit = commands.flatMap((command) =>
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) !== 'default'),
   );
-  const options: GlobalOptions = { ...DEFAULT_OPTIONS, ...Object.fromEntries(given) };
+  const options: GlobalOptions = { ...DEFAULT_OPTIONS, ...Object.fromEntries(explicit) };
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
     commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
-    return await resolveAddresses(options, usual);
+    return await resolveAddresses(options, useDefault);
   } catch (error) {
     if (options.json) {
       const exitCode = await reportFailure(

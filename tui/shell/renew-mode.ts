@@ -25,17 +25,23 @@ import type { GlobalOptions } from '../options.js';
 import { createClusterHandle } from '../plain/line-mode.js';
 import { standardOutput } from '../plain/standard-streams.js';
 import { fetchTrustRoots, usersNeedingSecret } from '../session/roots.js';
-import { answered } from './answered.js';
+import { runAndReport } from './answered.js';
 
 /** Only one renewal at a time: two would make the nodes trust neither certificate in the end. */
-const LOCK = 'concord certs renew';
+const RENEWAL_LOCK = 'concord certs renew';
 /** For so long a member may be out of reach in the middle of a step, ms. */
-const AWAY_MS_MAX = 15_000;
-const AGAIN_MS = 200;
+const UNREACHABLE_MS_MAX = 15_000;
+const RETRY_DELAY_MS = 200;
 /** The member was not reached, or lost the connection before it could answer. */
-const AWAY: ReadonlySet<ErrorCode> = new Set(['UNREACHABLE', 'TIMEOUT', 'DEADLINE', 'STOPPING', 'UNKNOWN_NODE']);
+const UNREACHABLE_CODES: ReadonlySet<ErrorCode> = new Set([
+  'UNREACHABLE',
+  'TIMEOUT',
+  'DEADLINE',
+  'STOPPING',
+  'UNKNOWN_NODE',
+]);
 
-export interface Renewed {
+export interface RenewalResult {
   readonly members: readonly string[];
   /** `trust`: programs need new secrets now. `forget`: all is done. */
   readonly step: 'trust' | 'forget';
@@ -44,19 +50,19 @@ export interface Renewed {
 export async function runRenew(
   options: GlobalOptions & { readonly yes: boolean; readonly force?: boolean },
 ): Promise<number> {
-  const terminal = createClusterHandle(options);
+  const handle = createClusterHandle(options);
   const { login } = options;
   const run = async () => {
-    const { secretTemplate } = terminal.context;
+    const { secretTemplate } = handle.context;
     if (secretTemplate == null)
       throw new ConcordError('INVALID', 'nothing to renew: this cluster has no TLS certificate');
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'certs renew is not allowed with --readonly');
     if (options.force && !options.yes) throw new ConcordError('USAGE', '--force applies only to `certs renew --yes`');
-    const cluster = await terminal.context.cluster();
-    const trusted = () => (login.by === 'secret' ? keepSecret(cluster, login.file) : Promise.resolve());
-    return renew(cluster, secretTemplate.tls_name, options.yes, trusted, options.force);
+    const cluster = await handle.context.cluster();
+    const onTrusted = () => (login.by === 'secret' ? renewOwnSecret(cluster, login.file) : Promise.resolve());
+    return renewCertificate(cluster, secretTemplate.tls_name, options.yes, onTrusted, options.force);
   };
-  return answered('certs renew', options, standardOutput(), run, textOf).finally(() => terminal.close());
+  return runAndReport('certs renew', options, standardOutput(), run, formatRenewal).finally(() => handle.close());
 }
 
 /**
@@ -64,40 +70,40 @@ export async function runRenew(
  * `trusted` is called once all members trust it, and before any shows it. `isForced`: finish even if users would be locked out.
  * @throws ConcordError
  */
-export async function renew(
+export async function renewCertificate(
   cluster: Cluster,
   name: string,
   isReady: boolean,
-  trusted: () => Promise<void>,
+  onTrusted: () => Promise<void>,
   isForced = false,
-): Promise<Renewed> {
+): Promise<RenewalResult> {
   return cluster.withLock(
-    LOCK,
+    RENEWAL_LOCK,
     async ({ signal }) => {
-      const members = new Members(cluster, signal);
-      const found = await members.files();
-      const newest = findNewestCertificate([...found.values()]);
+      const members = new MemberCertificates(cluster, signal);
+      const filesByNode = await members.readFiles();
+      const newest = findNewestCertificate([...filesByNode.values()]);
       if (newest === null)
         throw new ConcordError(
           'INVALID',
           'this certificate was issued by an external CA and must be renewed there: see node/docs/certificates.md',
         );
-      const isUnderWay = [...found.values()].some((files) => !isStepApplied('forget', files, newest));
+      const isInProgress = [...filesByNode.values()].some((files) => !isStepApplied('forget', files, newest));
       // Whoever repeats the last line to be sure must not begin anew: no program has a secret for yet another certificate.
-      if (!isUnderWay && isReady)
+      if (!isInProgress && isReady)
         throw new ConcordError(
           'INVALID',
           'no renewal is in progress, so the key was not changed: start one with `concord certs renew`, without --yes',
         );
       // Who cannot replace the files says so now, while nothing has changed yet.
-      if (!isUnderWay) for (const [id, files] of found) await members.replace(id, files);
-      const next = isUnderWay ? newest : createSelfSigned(name);
-      await members.take('trust', next);
-      await trusted();
+      if (!isInProgress) for (const [id, files] of filesByNode) await members.replaceFiles(id, files);
+      const next = isInProgress ? newest : createSelfSigned(name);
+      await members.applyStep('trust', next);
+      await onTrusted();
       if (!isReady) return { members: members.ids, step: 'trust' };
       if (!isForced) await requireSecrets(cluster, next);
-      await members.take('show', next);
-      await members.take('forget', next);
+      await members.applyStep('show', next);
+      await members.applyStep('forget', next);
       return { members: members.ids, step: 'forget' };
     },
     { wait_ms: 0 },
@@ -114,7 +120,7 @@ async function requireSecrets(cluster: Cluster, { cert }: CertificateWithKey): P
   );
 }
 
-class Members {
+class MemberCertificates {
   readonly #cluster: Cluster;
   readonly #signal: AbortSignal;
 
@@ -128,40 +134,42 @@ class Members {
   }
 
   /** What each has. */
-  async files(): Promise<ReadonlyMap<string, PemFiles>> {
+  async readFiles(): Promise<ReadonlyMap<string, PemFiles>> {
     const files = new Map<string, PemFiles>();
-    for (const id of this.ids) files.set(id, (await this.#ask(id, {})) as PemFiles);
+    for (const id of this.ids) files.set(id, (await this.#callNode(id, {})) as PemFiles);
     return files;
   }
 
-  async replace(id: string, files: PemFiles): Promise<void> {
-    await this.#ask(id, files);
+  async replaceFiles(id: string, files: PemFiles): Promise<void> {
+    await this.#callNode(id, files);
   }
 
   /** Resolves when all have this step behind them. They are asked again after it: a machine may have joined meanwhile with the files of before. */
-  async take(step: RenewalStep, newest: CertificateWithKey): Promise<void> {
+  async applyStep(step: RenewalStep, newest: CertificateWithKey): Promise<void> {
     for (;;) {
-      const late = [...(await this.files())].filter(([, files]) => !isStepApplied(step, files, newest));
-      if (late.length === 0) return;
-      for (const [id, files] of late) await this.replace(id, applyRenewalStep(step, files, newest));
+      const pending = [...(await this.readFiles())].filter(([, files]) => !isStepApplied(step, files, newest));
+      if (pending.length === 0) return;
+      for (const [id, files] of pending) await this.replaceFiles(id, applyRenewalStep(step, files, newest));
     }
   }
 
   /** Whatever was asked may be asked again: files are replaced by the same ones. */
-  async #ask(node: string, argument: object): Promise<unknown> {
-    const end = performance.now() + AWAY_MS_MAX;
+  async #callNode(node: string, argument: object): Promise<unknown> {
+    const deadline = performance.now() + UNREACHABLE_MS_MAX;
     for (;;) {
       this.#signal.throwIfAborted();
       try {
         return (await this.#cluster.admin('certificate', argument, { node })).value;
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
-        const isAway = AWAY.has(error.code);
-        if (isAway && performance.now() < end) {
-          await sleep(AGAIN_MS);
+        const isUnreachable = UNREACHABLE_CODES.has(error.code);
+        if (isUnreachable && performance.now() < deadline) {
+          await sleep(RETRY_DELAY_MS);
           continue;
         }
-        const advice = isAway ? `every member must be reachable: see \`concord doctor\`, then` : 'fix this error, then';
+        const advice = isUnreachable
+          ? `every member must be reachable: see \`concord doctor\`, then`
+          : 'fix this error, then';
         throw new ConcordError(
           error.code,
           `${node}: ${error.message}; ${advice} run the command again to resume the renewal`,
@@ -175,7 +183,7 @@ class Members {
 }
 
 /** The terminal itself needs a secret for the new certificate, as programs do. It writes it below the one that is in the file. */
-export async function keepSecret(cluster: Cluster, file: string): Promise<void> {
+export async function renewOwnSecret(cluster: Cluster, file: string): Promise<void> {
   // A pipe was consumed at the login, and cannot store anything. Its user is then listed like any other.
   if (!statSync(file).isFile()) return;
   const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
@@ -190,17 +198,17 @@ export async function keepSecret(cluster: Cluster, file: string): Promise<void> 
   writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
 }
 
-function textOf({ members, step }: Renewed): string {
-  const all = formatList(members);
+function formatRenewal({ members, step }: RenewalResult): string {
+  const memberList = formatList(members);
   const lines =
     step === 'trust'
       ? [
-          `✓ a new certificate is trusted by ${all}, in addition to the old one`,
+          `✓ a new certificate is trusted by ${memberList}, in addition to the old one`,
           'next, create a second secret for each user with `concord user NAME secret`, and append it to their secret file',
           'when every user has one, finish with:  concord certs renew --yes',
         ]
       : [
-          `✓ the new certificate is in use on ${all}, and the old one is no longer trusted`,
+          `✓ the new certificate is in use on ${memberList}, and the old one is no longer trusted`,
           "next, revoke each user's old secret, in case it was stolen: `concord user NAME forget`",
         ];
   return lines.join('\n  ');

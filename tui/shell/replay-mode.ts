@@ -9,15 +9,15 @@ import type { Recording } from '../session/recording.js';
 import { decodeRecording } from '../session/recording-file.js';
 import { createReplayContext } from '../session/replay-context.js';
 import { hasScreen } from '../terminal/environment.js';
-import { complained } from './answered.js';
+import { reportFailureAsText } from './answered.js';
 
 /** Shows the recording in `file` until that is left. Resolves with the exit code. */
 export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
   let recording: Recording;
   try {
-    recording = decodeRecording(bytesOf(file), file);
+    recording = decodeRecording(readRecordingFile(file), file);
   } catch (error) {
-    return complained(error);
+    return reportFailureAsText(error);
   }
   if (!process.stdin.isTTY || !process.stdout.isTTY || !hasScreen(process.env)) {
     await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');
@@ -33,7 +33,7 @@ export async function showRecording(recording: Recording, ascii: boolean): Promi
 }
 
 /** @throws ConcordError LOCAL_FILE */
-function bytesOf(file: string): Buffer {
+function readRecordingFile(file: string): Buffer {
   try {
     return readFileSync(file);
   } catch (error) {

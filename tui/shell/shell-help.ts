@@ -4,10 +4,10 @@ import { formatTerms, wrapParagraph } from '../grammar/columns.js';
 import { HELP_TOPICS, type ShellOnlyName, type SubcommandName } from '../grammar/topics.js';
 import { getCommandDefinition } from '../grammar/words.js';
 
-const WIDTH = 80;
+const HELP_WIDTH = 80;
 
 /** With the lines around them, these must fit in a terminal of 24 rows. */
-const COMMON: readonly SubcommandName[] = [
+const COMMON_COMMANDS: readonly SubcommandName[] = [
   'up',
   'down',
   'status',
@@ -48,9 +48,9 @@ export function formatExamples(name: ShellOnlyName): string {
 export function formatProgramHelp(program: Command): string {
   const descriptions = new Map(program.commands.map((command) => [command.name(), command.description()]));
   const nameWidth = Math.max(...[...descriptions.keys()].map((name) => name.length));
-  const list = (title: string, names: readonly string[]) => {
+  const formatSection = (title: string, names: readonly string[]) => {
     const rows = names.map((name) => [name, descriptions.get(name) ?? ''] as const);
-    return `${title}:\n${formatTerms(rows, WIDTH, nameWidth)}`;
+    return `${title}:\n${formatTerms(rows, HELP_WIDTH, nameWidth)}`;
   };
   const options = program
     .createHelp()
@@ -58,16 +58,16 @@ export function formatProgramHelp(program: Command): string {
     .map(({ flags, description }) => [flags, description] as const);
   const sections = [
     'Usage: concord [options] [command] [arguments]',
-    paragraph(program.description()),
-    list('Common commands', COMMON),
+    wrapText(program.description()),
+    formatSection('Common commands', COMMON_COMMANDS),
     'All commands and options follow. For details, run `concord <command> --help`.',
-    ...Object.entries(HELP_TOPICS).map(([title, names]) => list(title, names)),
-    `Options:\n${formatTerms(options, WIDTH)}`,
-    paragraph(getCommandDefinition('exit').details),
+    ...Object.entries(HELP_TOPICS).map(([title, names]) => formatSection(title, names)),
+    `Options:\n${formatTerms(options, HELP_WIDTH)}`,
+    wrapText(getCommandDefinition('exit').details),
   ];
   return `${sections.join('\n\n')}\n`;
 }
 
-function paragraph(text: string): string {
-  return wrapParagraph(text, WIDTH).join('\n');
+function wrapText(text: string): string {
+  return wrapParagraph(text, HELP_WIDTH).join('\n');
 }

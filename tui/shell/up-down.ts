@@ -6,73 +6,73 @@ import { formatList } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { OutputWriter } from '../plain/output.js';
 import { table } from '../words/table.js';
-import { answered } from './answered.js';
+import { runAndReport } from './answered.js';
 
 /** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
 export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
-    refuseOthers('up', options);
-    const keeper = await attachOrStartSupervisor({
+    requireLocalTarget('up', options);
+    const supervisor = await attachOrStartSupervisor({
       config,
       data,
       temp,
       stay: true,
       faults: faultModeOf(options) ?? 'off',
     });
-    const nodes = await settled(keeper);
-    await keeper.detach();
-    refuseFailed(nodes);
+    const nodes = await awaitNodesStarted(supervisor);
+    await supervisor.detach();
+    throwIfNodeFailed(nodes);
     return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
   };
-  return answered('up', options, out, start, table);
+  return runAndReport('up', options, out, start, table);
 }
 
 /** The nodes once none of them is starting any more. Those that had failed are tried again: what was wrong may be mended. */
-export async function settled(keeper: Supervisor): Promise<readonly LocalNode[]> {
-  const failed = keeper.nodes.filter((node) => node.state === 'failed');
+export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonly LocalNode[]> {
+  const failed = supervisor.nodes.filter((node) => node.state === 'failed');
   // Why one fails again stands in its state.
-  await Promise.all(failed.map(({ id }) => keeper.control('start', id).catch(() => {})));
+  await Promise.all(failed.map(({ id }) => supervisor.control('start', id).catch(() => {})));
   return new Promise((resolve) => {
-    const look = (now: readonly LocalNode[]) => {
-      if (now.every((node) => node.state !== 'starting')) resolve(now);
+    const check = (nodes: readonly LocalNode[]) => {
+      if (nodes.every((node) => node.state !== 'starting')) resolve(nodes);
     };
-    keeper.watch(look);
-    look(keeper.nodes);
+    supervisor.watch(check);
+    check(supervisor.nodes);
   });
 }
 
 /** @throws ConcordError when a node has failed, with what became of the others */
-export function refuseFailed(nodes: readonly LocalNode[]): void {
+export function throwIfNodeFailed(nodes: readonly LocalNode[]): void {
   const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
   if (failures.length === 0) return;
   const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
-  const others = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
-  throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : others}`);
+  const runningNote = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
+  throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : runningNote}`);
 }
 
 /** Stops the local cluster, whoever uses it. */
 export function down(options: GlobalOptions, out: OutputWriter): Promise<number> {
-  const text = ({ stopped }: { stopped: boolean }) =>
+  const format = ({ stopped }: { stopped: boolean }) =>
     stopped ? 'the local cluster has stopped' : 'no local cluster was running';
   const stop = async () => {
-    refuseOthers('down', options);
+    requireLocalTarget('down', options);
     return { stopped: await stopLocalCluster(options) };
   };
-  return answered('down', options, out, stop, text);
+  return runAndReport('down', options, out, stop, format);
 }
 
 /** @throws ConcordError when the options are about something else than the local cluster, which would be started or stopped unasked */
-function refuseOthers(word: string, { connect, temp, readonly }: GlobalOptions): void {
+function requireLocalTarget(command: string, { connect, temp, readonly }: GlobalOptions): void {
   if (connect.length > 0)
     throw new ConcordError(
       'USAGE',
-      `\`concord ${word}\` applies only to the local cluster, so it does not accept --connect`,
+      `\`concord ${command}\` applies only to the local cluster, so it does not accept --connect`,
     );
   if (temp)
     throw new ConcordError(
       'USAGE',
-      `\`concord ${word}\` does not accept --temp: a temporary cluster exists only while the command that created it runs`,
+      `\`concord ${command}\` does not accept --temp: a temporary cluster exists only while the command that created it runs`,
     );
-  if (readonly) throw new ConcordError('NOT_ALLOWED', `\`concord ${word}\` is not allowed with --readonly`);
+  if (readonly) throw new ConcordError('NOT_ALLOWED', `\`concord ${command}\` is not allowed with --readonly`);
 }

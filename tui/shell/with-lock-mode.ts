@@ -23,73 +23,73 @@ export async function runWithLock(
   program: readonly string[],
   options: GlobalOptions & WithLockOptions,
 ): Promise<number> {
-  const notes = standardError();
-  let terminal: ClusterHandle | undefined;
-  const tell = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, notes);
+  const stderr = standardError();
+  let handle: ClusterHandle | undefined;
+  const reportError = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, stderr);
   // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
   const stopIgnoring = outliveSignals();
   try {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
-    terminal = createClusterHandle(options);
-    const held = await acquired(name, terminal, options);
-    return held === null ? EXIT.interrupted : await guarded(held, program, options, { notes, tell });
+    handle = createClusterHandle(options);
+    const held = await acquireLock(name, handle, options);
+    return held === null ? EXIT.interrupted : await runUnderLock(held, program, options, { stderr, reportError });
   } catch (error) {
-    const code = await tell(error);
+    const code = await reportError(error);
     // The program was not started: that is sure, whatever became of the lock.
     return code === EXIT.unknown ? EXIT.failed : code;
   } finally {
-    await terminal?.close().catch(tell);
+    await handle?.close().catch(reportError);
     stopIgnoring();
   }
 }
 
 /** What is held, and where. */
-interface Held {
+interface AcquiredLock {
   readonly lock: Lock;
   readonly cluster: Cluster;
 }
 
 /** The lock, or null when this process was interrupted meanwhile. @throws ConcordError */
-async function acquired(
+async function acquireLock(
   name: string,
-  terminal: ClusterHandle,
+  handle: ClusterHandle,
   options: GlobalOptions & WithLockOptions,
-): Promise<Held | null> {
+): Promise<AcquiredLock | null> {
   const { mode, wait, hold, delay, note, timeout } = options;
-  const giveUp = new AbortController();
-  const stopListening = onInterrupt(() => giveUp.abort());
-  const given = new Promise<null>((resolve) => giveUp.signal.addEventListener('abort', () => resolve(null)));
-  const acquiring = async (): Promise<Held> => {
-    const cluster = await terminal.context.cluster();
-    const asked = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
-    const stored = await findStoredName('lock', name, cluster, { timeout_ms: timeout, signal: giveUp.signal });
-    const lock = await cluster.lock(stored).acquire({ ...asked, signal: giveUp.signal });
+  const cancellation = new AbortController();
+  const stopListening = onInterrupt(() => cancellation.abort());
+  const cancelled = new Promise<null>((resolve) => cancellation.signal.addEventListener('abort', () => resolve(null)));
+  const acquire = async (): Promise<AcquiredLock> => {
+    const cluster = await handle.context.cluster();
+    const lockOptions = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
+    const lockName = await findStoredName('lock', name, cluster, { timeout_ms: timeout, signal: cancellation.signal });
+    const lock = await cluster.lock(lockName).acquire({ ...lockOptions, signal: cancellation.signal });
     return { lock, cluster };
   };
   try {
-    return await Promise.race([acquiring(), given]);
+    return await Promise.race([acquire(), cancelled]);
   } catch (error) {
-    if (giveUp.signal.aborted) return null;
+    if (cancellation.signal.aborted) return null;
     throw error;
   } finally {
     stopListening();
   }
 }
 
-interface Telling {
-  readonly notes: OutputWriter;
+interface ErrorReporter {
+  readonly stderr: OutputWriter;
   /** Tells an error; its exit code. */
-  tell(error: unknown): Promise<number>;
+  reportError(error: unknown): Promise<number>;
 }
 
-async function guarded(
-  { lock, cluster }: Held,
+async function runUnderLock(
+  { lock, cluster }: AcquiredLock,
   program: readonly string[],
   { killAfter, timeout, hold, delay }: GlobalOptions & WithLockOptions,
-  { notes, tell }: Telling,
+  { stderr, reportError }: ErrorReporter,
 ): Promise<number> {
-  const stopNews = cluster.onLockNews((news) => {
-    if (news.lock === lock.name && news.kind === 'asked') void notes.writeLine(describeLockEvent(news));
+  const stopLockEvents = cluster.onLockNews((event) => {
+    if (event.lock === lock.name && event.kind === 'asked') void stderr.writeLine(describeLockEvent(event));
   });
   const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
   const safeFor_ms = () => {
@@ -103,22 +103,26 @@ async function guarded(
     outlivesTerminal: outlivesTerminal(),
     onSignal: onOwnSignals,
   });
-  stopNews();
-  if (failure !== null) await notes.writeLine(failure);
-  const lost = await releasedOrLost(lock, timeout, tell);
-  if (lost === null) return code;
-  await tell(lost);
+  stopLockEvents();
+  if (failure !== null) await stderr.writeLine(failure);
+  const lostError = await releaseLock(lock, timeout, reportError);
+  if (lostError === null) return code;
+  await reportError(lostError);
   return EXIT.failed;
 }
 
 /** Gives the lock back: null, or the error that tells how it had been lost before. */
-async function releasedOrLost(lock: Lock, timeout_ms: number, tell: Telling['tell']): Promise<ConcordError | null> {
+async function releaseLock(
+  lock: Lock,
+  timeout_ms: number,
+  reportError: ErrorReporter['reportError'],
+): Promise<ConcordError | null> {
   try {
     await lock.release({ timeout_ms });
   } catch (error) {
     if (error instanceof ConcordError && error.code === 'LOCK_LOST') return error;
     // It goes with the session, which ends next.
-    await tell(error);
+    await reportError(error);
   }
   return null;
 }
