@@ -11,9 +11,9 @@ import { reduceScreen } from './session/reducer.js';
 import { memoizeDisplayedState } from './session/shown.js';
 import { initialScreenState } from './session/state.js';
 import { ReducerStore } from './session/store.js';
-import { clock, hasColour, hasUnicode } from './terminal/environment.js';
-import { FrameOut } from './terminal/frame-out.js';
-import { codeOfSignal, type EndSignal, TerminalSession } from './terminal/session.js';
+import { supportsColour, supportsUnicode, systemClock } from './terminal/environment.js';
+import { FrameWriter } from './terminal/frame-out.js';
+import { signalExitCode, type TerminationSignal, TtyMode } from './terminal/session.js';
 import { scrollRange, scrollToText } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
 import { lookOf } from './view/look.js';
@@ -31,20 +31,23 @@ const SHUTDOWN_TIMEOUT_MS = 10_000;
  * `context.leave` done. Needs a terminal on stdin and stdout.
  */
 export async function runScreen(context: ScreenContext): Promise<number> {
-  const theme = lookOf({ ascii: context.options.ascii || !hasUnicode(process.env), colour: hasColour(process.env) });
+  const theme = lookOf({
+    ascii: context.options.ascii || !supportsUnicode(process.env),
+    colour: supportsColour(process.env),
+  });
   const { recording, isReplay = false } = context;
   const initialState = isReplay
     ? recording.stateAt(recording.endTime)
-    : initialScreenState(context.title, context.options.readonly, clock.now());
+    : initialScreenState(context.title, context.options.readonly, systemClock.now());
   const store: ScreenStore = new ReducerStore(
     initialState,
     reduceScreen,
-    clock,
+    systemClock,
     isReplay ? undefined : recording.onAction,
   );
   if (isReplay) store.dispatch({ kind: 'stand', at: recording.opensAt ?? recording.endTime });
   const getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
-  const out = new FrameOut(process.stdout, clock);
+  const out = new FrameWriter(process.stdout, systemClock);
   const exit = createDeferred<number>();
   const onReply = (id: number) => {
     if (scrollToText(store.get(), id, theme) === 0) return;
@@ -68,15 +71,15 @@ export async function runScreen(context: ScreenContext): Promise<number> {
       return { page: Math.max(1, rows - 3), max: helpScrollMax(commands, columns, rows, theme) };
     },
   });
-  const tty = new TerminalSession(
+  const tty = new TtyMode(
     {
-      keys: input.onKeys,
-      ended: (signal: EndSignal) => exit.resolve(codeOfSignal(signal)),
+      onKeys: input.onKeys,
+      onTerminate: (signal: TerminationSignal) => exit.resolve(signalExitCode(signal)),
       repaint: () => out.repaint(),
       // What a recording says is for the screen that shows it.
-      farewell: () => outputLines(isReplay ? [] : store.get().output, out.columns, theme, clock.now()),
+      exitLines: () => outputLines(isReplay ? [] : store.get().output, out.columns, theme, systemClock.now()),
     },
-    clock,
+    systemClock,
   );
 
   store.dispatch({ kind: 'edit', command: { do: 'load', history: await context.history.load() } });
@@ -85,7 +88,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   tty.open();
   out.on('resize', onResize);
   const cleanups = [watchContext(context, store)];
-  if (!isReplay) cleanups.push(startTicker(store, context), pollRaftLog(context, store, clock, getDisplayed));
+  if (!isReplay) cleanups.push(startTicker(store, context), pollRaftLog(context, store, systemClock, getDisplayed));
   const source = { get: getDisplayed, subscribe: store.subscribe };
   const unmount = mountScreen({ source, out, look: theme, grammar: context.grammar }, exit.reject);
   try {
@@ -137,19 +140,19 @@ function syncSession(context: ScreenContext, store: ScreenStore, when: 'now' | '
 /** Moves the ages on. Returns the way to stop. */
 function startTicker(store: ScreenStore, context: ScreenContext): () => void {
   const isRunning = () => store.get().output.some((entry) => entry.form === 'running');
-  let timer = clock.after(TICK_MS, onTick);
+  let timer = systemClock.after(TICK_MS, onTick);
   let isFast = false;
   function onTick(): void {
     isFast = isRunning();
     store.dispatch({ kind: 'tick' }, 'soon');
     syncSession(context, store, 'soon');
-    timer = clock.after(isFast ? FAST_TICK_MS : TICK_MS, onTick);
+    timer = systemClock.after(isFast ? FAST_TICK_MS : TICK_MS, onTick);
   }
   const unsubscribe = store.subscribe(() => {
     if (isFast || !isRunning()) return;
     isFast = true;
     timer.cancel();
-    timer = clock.after(FAST_TICK_MS, onTick);
+    timer = systemClock.after(FAST_TICK_MS, onTick);
   });
   return () => {
     timer.cancel();

@@ -44,7 +44,7 @@ export class InputHandler {
 
   #onKey(event: KeyEvent): void {
     if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#interruptCount = 0;
-    if (event.kind === 'paste') this.#onPaste(event.text, event.cut);
+    if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
     else if (event.kind === 'text') this.#onText(event.text);
     else this.#perform(findKeyAction(event.name, activeKeyScopes(this.#state)), event.name);
   }

@@ -10,12 +10,12 @@ import { runCommandLines, runStdin } from './plain/line-mode.js';
 import { finishOutput, standardError, standardOutput } from './plain/standard-streams.js';
 import { onLoginWarning } from './session/login.js';
 import { runProgram } from './shell/program.js';
-import { hasScreen } from './terminal/environment.js';
+import { supportsFullScreen } from './terminal/environment.js';
 
 /** The screen needs a terminal on both sides. */
 async function runInteractive(options: GlobalOptions): Promise<number> {
   const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
-  if (!isTty || options.plain || options.json || !hasScreen(process.env)) return runStdin(options);
+  if (!isTty || options.plain || options.json || !supportsFullScreen(process.env)) return runStdin(options);
   // A line on stderr would damage the screen.
   onLoginWarning(() => {});
   // Not before: a program that `with-lock` starts would have it too, and npm install less there.

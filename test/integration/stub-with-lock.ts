@@ -1,5 +1,5 @@
 /** `concord with-lock` without a cluster: a lock that is never lost, and the program in the arguments. Prints its own pid first. */
-import { outlivesTerminal } from '../../tui/terminal/nohup.js';
+import { shouldOutliveTerminal } from '../../tui/terminal/nohup.js';
 import { runGuarded } from '../../tui/with-lock/guarded.js';
 import { onOwnSignals, outliveSignals } from '../../tui/with-lock/signals.js';
 
@@ -10,7 +10,7 @@ const around = {
   environment: process.env,
   killAfter_ms: 5000,
   safeFor_ms: () => Number(process.env['SAFE_FOR_MS'] ?? Number.POSITIVE_INFINITY),
-  outlivesTerminal: outlivesTerminal(),
+  outlivesTerminal: shouldOutliveTerminal(),
   onSignal: onOwnSignals,
 };
 const { code } = await runGuarded(lock, process.argv.slice(2), around);

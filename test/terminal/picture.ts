@@ -14,8 +14,8 @@ import type { Reply } from '../../tui/session/reply.js';
 import { memoizeDisplayedState } from '../../tui/session/shown.js';
 import { initialScreenState, type PendingConfirmation } from '../../tui/session/state.js';
 import { ReducerStore } from '../../tui/session/store.js';
-import { widthOf } from '../../tui/terminal/cells.js';
-import type { CursorPlace, FrameSink } from '../../tui/terminal/frame-out.js';
+import { displayWidth } from '../../tui/terminal/cells.js';
+import type { CursorPosition, FrameSink } from '../../tui/terminal/frame-out.js';
 import { lookOf } from '../../tui/view/look.js';
 import { mountScreen } from '../../tui/view/mount.js';
 import { FakeClock } from './fake-clock.js';
@@ -25,7 +25,7 @@ import { grammar } from './screen-world.js';
 class Capture extends EventEmitter implements FrameSink {
   frame = '';
   frames = 0;
-  cursor: CursorPlace | null = null;
+  cursor: CursorPosition | null = null;
   readonly columns: number;
   readonly rows: number;
 
@@ -41,7 +41,7 @@ class Capture extends EventEmitter implements FrameSink {
     return true;
   }
 
-  setCursor(place: CursorPlace | null): void {
+  setCursor(place: CursorPosition | null): void {
     this.cursor = place;
   }
 }
@@ -134,7 +134,7 @@ export class Picture {
     for (const line of lines) {
       const text = withoutColours(line);
       expect(text, 'control characters').not.to.match(/\p{Cc}/u);
-      expect(widthOf(text), `width of "${text}"`).to.be.at.most(columns);
+      expect(displayWidth(text), `width of "${text}"`).to.be.at.most(columns);
     }
     return this.#out.frame;
   }
@@ -145,7 +145,7 @@ export class Picture {
   }
 
   /** Where the cursor stands. */
-  get cursor(): CursorPlace | null {
+  get cursor(): CursorPosition | null {
     return this.#out.cursor;
   }
 

@@ -3,11 +3,11 @@ import { EventEmitter } from 'node:events';
 import xterm from '@xterm/headless';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { FrameOut, type TerminalOut } from '../../tui/terminal/frame-out.js';
+import { FrameWriter, type TerminalOutput } from '../../tui/terminal/frame-out.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 
 /** A terminal that remembers what was written to it. */
-class FakeTerminal extends EventEmitter implements TerminalOut {
+class FakeTerminal extends EventEmitter implements TerminalOutput {
   columns: number;
   rows: number;
   readonly writes: string[] = [];
@@ -34,7 +34,7 @@ class FakeTerminal extends EventEmitter implements TerminalOut {
 function started(columns?: number, rows?: number) {
   const terminal = new FakeTerminal(columns, rows);
   const clock = new FakeClock();
-  const out = new FrameOut(terminal, clock);
+  const out = new FrameWriter(terminal, clock);
   const paint = (frame: string) => {
     out.write(frame);
     clock.advance(100);

@@ -75,16 +75,16 @@ describe('keyboard input tokenizer', () => {
   it('waits for the rest of an escape sequence, and emits the Escape key on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(ESC))).to.deep.equal([]);
-    expect(reader.waiting).to.equal('sequence');
+    expect(reader.pending).to.equal('sequence');
     expect(short(reader.flush())).to.equal('<escape>');
-    expect(reader.waiting).to.equal(null);
+    expect(reader.pending).to.equal(null);
     expect(short(reader.push(Buffer.from('[A')))).to.equal('[A');
   });
 
   it('ends an unterminated paste on flush', () => {
     const reader = new KeyReader();
     expect(reader.push(Buffer.from(`${ESC}[200~half`))).to.deep.equal([]);
-    expect(reader.waiting).to.equal('paste');
+    expect(reader.pending).to.equal('paste');
     expect(short(reader.flush())).to.equal('{half}');
     expect(short(reader.push(Buffer.from('x')))).to.equal('x');
   });
@@ -95,7 +95,7 @@ describe('keyboard input tokenizer', () => {
       (chunk) => reader.push(Buffer.from(chunk)),
     );
     const [paste, after] = events;
-    expect(paste).to.include({ kind: 'paste', cut: true });
+    expect(paste).to.include({ kind: 'paste', isTruncated: true });
     expect(paste?.kind === 'paste' && paste.text.length).to.equal(PASTE_BYTES_MAX);
     expect(after).to.deep.equal({ kind: 'text', text: 'z' });
   });
@@ -106,7 +106,7 @@ describe('keyboard input tokenizer', () => {
         const reader = new KeyReader();
         for (const chunk of chunks) reader.push(chunk);
         reader.flush();
-        expect(reader.waiting).to.equal(null);
+        expect(reader.pending).to.equal(null);
       }),
       { numRuns: 500 },
     );

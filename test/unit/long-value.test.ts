@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { formatValue } from '../../tui/grammar/index.js';
 import { successReply } from '../../tui/session/execute.js';
-import { widthOf } from '../../tui/terminal/cells.js';
+import { displayWidth } from '../../tui/terminal/cells.js';
 import { consoleRows, scrollToText } from '../../tui/view/console-rows.js';
 import { layoutOf } from '../../tui/view/layout.js';
 import { lookOf } from '../../tui/view/look.js';
@@ -37,7 +37,7 @@ describe('long values in the TUI', () => {
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
       // Spaces at the end of a row are not drawn.
       expect(rows.join('').replaceAll(' ', '')).to.equal(formatValue(value).replaceAll(' ', ''));
-      for (const row of rows) expect(widthOf(row)).to.be.at.most(WIDTH);
+      for (const row of rows) expect(displayWidth(row)).to.be.at.most(WIDTH);
     });
 
   it('shows a short value compactly', () => {

@@ -6,7 +6,7 @@ import { complete, NO_NAMES, parseCommand } from '../../tui/grammar/index.js';
 import { renderJson, renderText } from '../../tui/plain/render.js';
 import { executeLine } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { widthOf } from '../../tui/terminal/cells.js';
+import { displayWidth } from '../../tui/terminal/cells.js';
 import { lookOf } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
@@ -149,7 +149,7 @@ describe('`metrics` command', () => {
     const look = lookOf({ ascii: false, colour: false });
     const rows = replyRows(await run(clusterBut('n3'), 'metrics'), 78, look);
     const lines = rows.map((one) => rowText(one, look).trimEnd());
-    for (const line of lines) expect(widthOf(line), line).to.be.at.most(78);
+    for (const line of lines) expect(displayWidth(line), line).to.be.at.most(78);
     expect(lines[0]).to.contain('7 rows');
     expect(lines[1]).to.match(/^ +METRIC +N1 +N2 +N3 +LIMIT$/);
     expect(lines[4]).to.match(/^ +commands_parked +3 +0 +- +16\.4k$/);

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { isUnderNohup } from '../../tui/terminal/nohup.js';
 
 describe('nohup detection', () => {
-  const NONE = { startedAs: '/usr/bin/node', input: '', parent: '' };
+  const NONE = { startedAs: '/usr/bin/node', stdinInfo: '', parentStatus: '' };
   const input = (flags: string) => `pos:\t0\nflags:\t${flags}\nmnt_id:\t25\n`;
   const parent = (ignored: string) => `SigBlk:\t0000000000000001\nSigIgn:\t${ignored}\nSigCgt:\t0000000000000001\n`;
 
@@ -13,13 +13,13 @@ describe('nohup detection', () => {
   });
 
   it('detects nohup from a write-only standard input', () => {
-    expect(isUnderNohup({ ...NONE, input: input('02100001') })).to.equal(true);
+    expect(isUnderNohup({ ...NONE, stdinInfo: input('02100001') })).to.equal(true);
     for (const flags of ['02100000', '02100002'])
-      expect(isUnderNohup({ ...NONE, input: input(flags) })).to.equal(false);
+      expect(isUnderNohup({ ...NONE, stdinInfo: input(flags) })).to.equal(false);
   });
 
   it('detects nohup from a parent process that ignores SIGHUP', () => {
-    expect(isUnderNohup({ ...NONE, parent: parent('0000000000000005') })).to.equal(true);
-    expect(isUnderNohup({ ...NONE, parent: parent('0000000000001004') })).to.equal(false);
+    expect(isUnderNohup({ ...NONE, parentStatus: parent('0000000000000005') })).to.equal(true);
+    expect(isUnderNohup({ ...NONE, parentStatus: parent('0000000000001004') })).to.equal(false);
   });
 });

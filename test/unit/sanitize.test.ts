@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { initialScreenState } from '../../tui/session/state.js';
-import { cellsOf, cutTo, fitTo, widthOf, wrapTo } from '../../tui/terminal/cells.js';
+import { displayWidth, fitToWidth, splitGraphemes, truncateEnd, wrapText } from '../../tui/terminal/cells.js';
 import { sanitize } from '../../tui/terminal/sanitize.js';
 import { lookOf } from '../../tui/view/look.js';
 import { promptRow } from '../../tui/view/prompt-row.js';
@@ -99,26 +99,26 @@ describe('text width in terminal cells', () => {
     ['한국', 4],
   ];
   for (const [text, width] of widths)
-    it(`measures "${text}" as width ${width}`, () => expect(widthOf(text)).to.equal(width));
+    it(`measures "${text}" as width ${width}`, () => expect(displayWidth(text)).to.equal(width));
 
   it('truncates with an ellipsis and never splits a wide character', () => {
-    expect(cutTo('abcdef', 4)).to.equal('abc…');
-    expect(cutTo('abcd', 4)).to.equal('abcd');
-    expect(cutTo('宽字宽', 5)).to.equal('宽字…');
-    expect(cutTo('宽字宽', 4)).to.equal('宽…');
-    expect(cutTo('abc', 0)).to.equal('');
+    expect(truncateEnd('abcdef', 4)).to.equal('abc…');
+    expect(truncateEnd('abcd', 4)).to.equal('abcd');
+    expect(truncateEnd('宽字宽', 5)).to.equal('宽字…');
+    expect(truncateEnd('宽字宽', 4)).to.equal('宽…');
+    expect(truncateEnd('abc', 0)).to.equal('');
   });
 
   it('pads to a width on the left or the right', () => {
-    expect(fitTo('ab', 4)).to.equal('ab  ');
-    expect(fitTo('41', 4, 'right')).to.equal('  41');
-    expect(fitTo('宽字宽', 4)).to.equal('宽… ');
+    expect(fitToWidth('ab', 4)).to.equal('ab  ');
+    expect(fitToWidth('41', 4, 'right')).to.equal('  41');
+    expect(fitToWidth('宽字宽', 4)).to.equal('宽… ');
   });
 
   it('wraps at spaces where possible', () => {
-    expect(wrapTo('one two three', 8, 9)).to.deep.equal(['one two', 'three']);
-    expect(wrapTo('onetwothree', 4, 9)).to.deep.equal(['onet', 'woth', 'ree']);
-    expect(wrapTo('one two three four', 8, 2)).to.deep.equal(['one two', 'three f…']);
+    expect(wrapText('one two three', 8, 9)).to.deep.equal(['one two', 'three']);
+    expect(wrapText('onetwothree', 4, 9)).to.deep.equal(['onet', 'woth', 'ree']);
+    expect(wrapText('one two three four', 8, 2)).to.deep.equal(['one two', 'three f…']);
   });
 
   it('segments only the visible part of a long text', () => {
@@ -143,9 +143,9 @@ describe('text width in terminal cells', () => {
   it('never exceeds the requested width for arbitrary text', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }).map(sanitize), fc.integer({ min: 1, max: 12 }), (text, width) => {
-        expect(widthOf(cutTo(text, width))).to.be.at.most(width);
-        expect(widthOf(fitTo(text, width))).to.equal(width);
-        for (const cell of cellsOf(text)) expect(cell.width).to.be.within(0, 4);
+        expect(displayWidth(truncateEnd(text, width))).to.be.at.most(width);
+        expect(displayWidth(fitToWidth(text, width))).to.equal(width);
+        for (const cell of splitGraphemes(text)) expect(cell.width).to.be.within(0, 4);
       }),
       { numRuns: 500 },
     );

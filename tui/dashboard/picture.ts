@@ -2,7 +2,7 @@
 import blessed from 'blessed';
 import contrib from 'blessed-contrib';
 import { formatCount } from '../spelling.js';
-import { cutTo, fitTo } from '../terminal/cells.js';
+import { fitToWidth, truncateEnd } from '../terminal/cells.js';
 import { stopForeground } from '../terminal/environment.js';
 import { sanitize } from '../terminal/sanitize.js';
 import type { NodeSeries } from './figures.js';
@@ -150,7 +150,7 @@ export class DashboardCanvas {
     const block = this.#ascii ? '#' : '▇';
     return (frame) => {
       const colours = new Map(frame.nodes.rows.map(([id = ''], i) => [id, COLOURS[i % COLOURS.length]]));
-      title.setContent(cutTo(frame.title, columns));
+      title.setContent(truncateEnd(frame.title, columns));
       commits.setData(toChartLines(frame.commits, colours));
       latencies.setData(toChartLines(frame.latencies, colours));
       nodes.setContent(formatTable(frame.nodes, nodesWidth - 2, colours));
@@ -160,7 +160,7 @@ export class DashboardCanvas {
       cacheLines.setContent(formatBars(frame.cacheLinesByState, CACHE_BOX_WIDTH - 2, block).join('\n'));
       logs.setLabel(` ${frame.logs.label} `);
       const visible = frame.logs.lines.slice(-(rows - logTop - 2));
-      logs.setContent(visible.map((line) => cutTo(sanitize(line), logsWidth - 4)).join('\n'));
+      logs.setContent(visible.map((line) => truncateEnd(sanitize(line), logsWidth - 4)).join('\n'));
     };
   }
 }
@@ -176,7 +176,7 @@ function createChart(
     ...BORDER_STYLE,
     ...bounds,
     // A longer one would go on over the chart.
-    label: cutTo(bounds.label, bounds.width - 4),
+    label: truncateEnd(bounds.label, bounds.width - 4),
     xPadding: 3,
     xLabelPadding: 3,
     minY: 0,
@@ -215,8 +215,8 @@ function toChartLines(series: NodeSeries, colours: NodeColours) {
 /** The names of the nodes have the colours of their lines in the charts. */
 function formatTable({ columns, rows }: DashboardTable, width: number, colours: NodeColours): string {
   const formatCells = (cells: readonly string[]) =>
-    columns.map(([, cellWidth, align], i) => fitTo(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
-  const formatRow = (cells: readonly string[]) => cutTo(formatCells(cells).trimEnd(), width);
+    columns.map(([, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
+  const formatRow = (cells: readonly string[]) => truncateEnd(formatCells(cells).trimEnd(), width);
   const heading = formatRow(columns.map(([name]) => name));
   const lines = rows.map((cells) => {
     const [id = ''] = cells;

@@ -8,7 +8,7 @@ import { formatNames } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { CommandContext } from '../session/call.js';
 import { ClusterHandle } from '../session/terminal.js';
-import { outlivesTerminal } from '../terminal/nohup.js';
+import { shouldOutliveTerminal } from '../terminal/nohup.js';
 import { EXIT } from './exit-code.js';
 import { splitLines } from './lines.js';
 import { runLines } from './run-lines.js';
@@ -86,7 +86,7 @@ const TERMINATION_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 
 /** Calls `listener` each time that a signal asks this process to end. Returns a function that stops this. */
 export function onInterrupt(listener: () => void): () => void {
-  const ignoresHangup = outlivesTerminal();
+  const ignoresHangup = shouldOutliveTerminal();
   const notify = debounceSignal(listener);
   const onSignal = (signal: NodeJS.Signals) => {
     if (signal !== 'SIGHUP' || !ignoresHangup) notify();

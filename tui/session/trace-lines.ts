@@ -1,7 +1,7 @@
 /** Draws a trace: its sentence, and below it a bar for each node, with what happened there and when. */
 import type { TraceReport, TraceSpan } from '../../protocol/client/types.js';
 import { TRACE_CLIENT } from '../../protocol/waits.js';
-import { fitTo } from '../terminal/cells.js';
+import { fitToWidth } from '../terminal/cells.js';
 
 /** Cells of a bar. */
 const BAR_WIDTH = 28;
@@ -23,7 +23,7 @@ export function formatTrace({ text, spans }: TraceReport): string[] {
   const width = Math.max(0, ...[...participants].map((participant) => participant.length));
   const rows = [...participants].map((participant) => {
     const ownSpans = spans.filter((span) => participantOf(span) === participant);
-    return `${fitTo(participant, width, 'left')} |${drawBar(ownSpans, end_us)}| ${annotate(participant, ownSpans, spans).join(', ')}`.trimEnd();
+    return `${fitToWidth(participant, width, 'left')} |${drawBar(ownSpans, end_us)}| ${annotate(participant, ownSpans, spans).join(', ')}`.trimEnd();
   });
   return [text, ...rows];
 }

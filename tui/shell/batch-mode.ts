@@ -26,7 +26,7 @@ import { onInterrupt } from '../plain/line-mode.js';
 import { renderText } from '../plain/render.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { errorReply } from '../session/execute.js';
-import { hasColour, hasUnicode } from '../terminal/environment.js';
+import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 
 /** Letters of a line where nobody says how many there are. */
 const NON_TTY_COLUMNS = 100;
@@ -160,8 +160,8 @@ export function formatBatchError(error: unknown, file: string): string {
 export function detectStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
   const isTty = stream.isTTY === true;
   return {
-    colour: isTty && hasColour(process.env),
-    glyphs: isTty && !ascii && hasUnicode(process.env),
+    colour: isTty && supportsColour(process.env),
+    glyphs: isTty && !ascii && supportsUnicode(process.env),
     columns: isTty ? stream.columns : NON_TTY_COLUMNS,
   };
 }

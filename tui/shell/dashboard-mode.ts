@@ -4,7 +4,7 @@ import type { GlobalOptions } from '../options.js';
 import { EXIT } from '../plain/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../plain/line-mode.js';
 import { standardError } from '../plain/standard-streams.js';
-import { clock, hasUnicode } from '../terminal/environment.js';
+import { supportsUnicode, systemClock } from '../terminal/environment.js';
 import { reportFailureAsText } from './answered.js';
 
 /** Shows the dashboard until it is left. Resolves with the exit code. */
@@ -20,8 +20,8 @@ export async function runDashboardCommand(options: GlobalOptions): Promise<numbe
     const supervisor = await handle.context.supervisor();
     const cluster = await handle.context.cluster();
     const title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
-    const ascii = options.ascii || !hasUnicode(process.env);
-    await runDashboard({ title, ascii, cluster, supervisor, clock, onInterrupt }, process.stdout);
+    const ascii = options.ascii || !supportsUnicode(process.env);
+    await runDashboard({ title, ascii, cluster, supervisor, clock: systemClock, onInterrupt }, process.stdout);
     return EXIT.ok;
   } catch (error) {
     return reportFailureAsText(error);

@@ -8,7 +8,7 @@ import { standardError } from '../plain/standard-streams.js';
 import type { Recording } from '../session/recording.js';
 import { decodeRecording } from '../session/recording-file.js';
 import { createReplayContext } from '../session/replay-context.js';
-import { hasScreen } from '../terminal/environment.js';
+import { supportsFullScreen } from '../terminal/environment.js';
 import { reportFailureAsText } from './answered.js';
 
 /** Shows the recording in `file` until that is left. Resolves with the exit code. */
@@ -19,7 +19,7 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
   } catch (error) {
     return reportFailureAsText(error);
   }
-  if (!process.stdin.isTTY || !process.stdout.isTTY || !hasScreen(process.env)) {
+  if (!process.stdin.isTTY || !process.stdout.isTTY || !supportsFullScreen(process.env)) {
     await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');
     return EXIT.usage;
   }

@@ -11,7 +11,7 @@ import { standardError } from '../plain/standard-streams.js';
 import { describeLockEvent } from '../session/own-locks.js';
 import { findStoredName } from '../session/stored-names.js';
 import type { ClusterHandle } from '../session/terminal.js';
-import { outlivesTerminal } from '../terminal/nohup.js';
+import { shouldOutliveTerminal } from '../terminal/nohup.js';
 import { runGuarded } from '../with-lock/guarded.js';
 import type { WithLockOptions } from '../with-lock/options.js';
 import { onOwnSignals, outliveSignals } from '../with-lock/signals.js';
@@ -100,7 +100,7 @@ async function runUnderLock(
     environment: process.env,
     killAfter_ms: killAfter,
     safeFor_ms,
-    outlivesTerminal: outlivesTerminal(),
+    outlivesTerminal: shouldOutliveTerminal(),
     onSignal: onOwnSignals,
   });
   stopLockEvents();

@@ -2,12 +2,12 @@
 
 const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
 /** Letters of one cell each that never join: ASCII, Latin, punctuation, box drawing, blocks. */
-const PLAIN = /^[\x20-\x7e\xa1-\xac\xae-\u02ff\u2010-\u2027\u2030-\u205e\u2500-\u25fc]*$/;
+const SINGLE_WIDTH_TEXT = /^[\x20-\x7e\xa1-\xac\xae-\u02ff\u2010-\u2027\u2030-\u205e\u2500-\u25fc]*$/;
 const EMOJI = /^\p{Emoji_Presentation}$/u;
-const NO_CELL = /^[\p{Mn}\p{Me}]$/u;
+const ZERO_WIDTH = /^[\p{Mn}\p{Me}]$/u;
 
 /** First and last code points of what takes two cells, emoji aside. Gaps that are not assigned are run over. */
-const WIDE: readonly (readonly [number, number])[] = [
+const WIDE_RANGES: readonly (readonly [number, number])[] = [
   [0x1100, 0x115f],
   [0x2329, 0x232a],
   [0x2630, 0x2637],
@@ -31,102 +31,102 @@ const WIDE: readonly (readonly [number, number])[] = [
 ];
 
 /** One grapheme and the cells it takes. */
-export interface Cell {
+export interface Grapheme {
   readonly text: string;
   readonly width: number;
 }
 
 /** The graphemes of a text with their widths. */
-export function cellsOf(text: string): Cell[] {
-  if (PLAIN.test(text)) return Array.from(text, (letter) => ({ text: letter, width: 1 }));
+export function splitGraphemes(text: string): Grapheme[] {
+  if (SINGLE_WIDTH_TEXT.test(text)) return Array.from(text, (character) => ({ text: character, width: 1 }));
   return Array.from(segmenter.segment(text), ({ segment }) => ({ text: segment, width: graphemeWidth(segment) }));
 }
 
 /** The cells that a text takes. */
-export function widthOf(text: string): number {
-  if (PLAIN.test(text)) return text.length;
-  return cellsOf(text).reduce((sum, cell) => sum + cell.width, 0);
+export function displayWidth(text: string): number {
+  if (SINGLE_WIDTH_TEXT.test(text)) return text.length;
+  return splitGraphemes(text).reduce((sum, grapheme) => sum + grapheme.width, 0);
 }
 
 /** UTF-16 units that a grapheme has at most: a letter and its marks. Cutting a text into graphemes is slow, so only what can be shown is. */
-const UNITS_MAX = 10;
+const GRAPHEME_UNITS_MAX = 10;
 
 /** The text in at most `width` cells: as it is, or its beginning and `mark`. */
-export function cutTo(text: string, width: number, mark = '…'): string {
+export function truncateEnd(text: string, width: number, ellipsis = '…'): string {
   if (width <= 0) return '';
-  const head = text.slice(0, UNITS_MAX * (width + 1));
-  if (head.length === text.length && widthOf(text) <= width) return text;
-  const room = width - widthOf(mark);
-  if (room < 0) return '';
-  let taken = 0;
+  const prefix = text.slice(0, GRAPHEME_UNITS_MAX * (width + 1));
+  if (prefix.length === text.length && displayWidth(text) <= width) return text;
+  const available = width - displayWidth(ellipsis);
+  if (available < 0) return '';
+  let usedWidth = 0;
   let kept = '';
-  for (const cell of cellsOf(head)) {
-    if (taken + cell.width > room) break;
-    kept += cell.text;
-    taken += cell.width;
+  for (const grapheme of splitGraphemes(prefix)) {
+    if (usedWidth + grapheme.width > available) break;
+    kept += grapheme.text;
+    usedWidth += grapheme.width;
   }
-  return kept + mark;
+  return kept + ellipsis;
 }
 
 /** The text in at most `width` cells: as it is, or `mark` and its end. */
-export function endOf(text: string, width: number, mark = '…'): string {
-  const end = text.slice(-UNITS_MAX * (width + 1));
-  if (end.length === text.length && widthOf(text) <= width) return text;
-  let taken = widthOf(mark);
+export function truncateStart(text: string, width: number, ellipsis = '…'): string {
+  const end = text.slice(-GRAPHEME_UNITS_MAX * (width + 1));
+  if (end.length === text.length && displayWidth(text) <= width) return text;
+  let usedWidth = displayWidth(ellipsis);
   let kept = '';
-  for (const cell of cellsOf(end).reverse()) {
-    if (taken + cell.width > width) break;
-    kept = cell.text + kept;
-    taken += cell.width;
+  for (const grapheme of splitGraphemes(end).reverse()) {
+    if (usedWidth + grapheme.width > width) break;
+    kept = grapheme.text + kept;
+    usedWidth += grapheme.width;
   }
-  return mark + kept;
+  return ellipsis + kept;
 }
 
 /** The text in exactly `width` cells: cut, or padded behind (or before, for numbers). */
-export function fitTo(text: string, width: number, align: 'left' | 'right' = 'left', mark = '…'): string {
-  const cut = cutTo(text, width, mark);
-  const blank = ' '.repeat(Math.max(0, width - widthOf(cut)));
-  return align === 'left' ? cut + blank : blank + cut;
+export function fitToWidth(text: string, width: number, align: 'left' | 'right' = 'left', ellipsis = '…'): string {
+  const truncated = truncateEnd(text, width, ellipsis);
+  const padding = ' '.repeat(Math.max(0, width - displayWidth(truncated)));
+  return align === 'left' ? truncated + padding : padding + truncated;
 }
 
 /** The text in lines of at most `width` cells, broken at spaces where there are some. At most `lines_max` lines. */
-export function wrapTo(text: string, width: number, lines_max: number): string[] {
+export function wrapText(text: string, width: number, lines_max: number): string[] {
   const lines: string[] = [];
   let rest = text;
-  while (widthOf(rest) > width && lines.length < lines_max - 1) {
-    const head = headOf(rest, Math.max(1, width));
-    const space = head.lastIndexOf(' ');
-    const end = space > head.length / 2 ? space : head.length;
+  while (displayWidth(rest) > width && lines.length < lines_max - 1) {
+    const prefix = fittingPrefix(rest, Math.max(1, width));
+    const space = prefix.lastIndexOf(' ');
+    const end = space > prefix.length / 2 ? space : prefix.length;
     lines.push(rest.slice(0, end));
     rest = rest.slice(end).trimStart();
   }
-  lines.push(cutTo(rest, width));
+  lines.push(truncateEnd(rest, width));
   return lines;
 }
 
 /** All of a text in lines of at most `width` cells, however long it is; broken behind commas and spaces where there are some. */
-export function linesIn(text: string, width: number): string[] {
+export function wrapAll(text: string, width: number): string[] {
   const lines: string[] = [];
   for (let at = 0; at < text.length; at += lines.at(-1)?.length ?? 1) {
     // With the letter behind it, which may be a mark on the last one.
-    const isPlain = PLAIN.test(text.slice(at, at + width + 1));
-    const head = isPlain ? text.slice(at, at + width) : headOf(text.slice(at, at + 2 * width), width);
-    const end = Math.max(head.lastIndexOf(' '), head.lastIndexOf(',')) + 1;
-    lines.push(at + head.length < text.length && end > head.length / 2 ? head.slice(0, end) : head);
+    const isPlain = SINGLE_WIDTH_TEXT.test(text.slice(at, at + width + 1));
+    const prefix = isPlain ? text.slice(at, at + width) : fittingPrefix(text.slice(at, at + 2 * width), width);
+    const end = Math.max(prefix.lastIndexOf(' '), prefix.lastIndexOf(',')) + 1;
+    lines.push(at + prefix.length < text.length && end > prefix.length / 2 ? prefix.slice(0, end) : prefix);
   }
   return lines;
 }
 
 /** As many graphemes as fit, at least one. */
-function headOf(text: string, width: number): string {
-  let taken = 0;
-  let head = '';
-  for (const cell of cellsOf(text)) {
-    if (taken + cell.width > width && head !== '') break;
-    head += cell.text;
-    taken += cell.width;
+function fittingPrefix(text: string, width: number): string {
+  let usedWidth = 0;
+  let prefix = '';
+  for (const grapheme of splitGraphemes(text)) {
+    if (usedWidth + grapheme.width > width && prefix !== '') break;
+    prefix += grapheme.text;
+    usedWidth += grapheme.width;
   }
-  return head;
+  return prefix;
 }
 
 function graphemeWidth(grapheme: string): number {
@@ -138,11 +138,11 @@ function graphemeWidth(grapheme: string): number {
 function characterWidth(character: string): number {
   const code = character.codePointAt(0) ?? 0;
   if (code < 0x300) return 1;
-  if (NO_CELL.test(character)) return 0;
+  if (ZERO_WIDTH.test(character)) return 0;
   if (EMOJI.test(character)) return 2;
   return isWide(code) ? 2 : 1;
 }
 
 function isWide(code: number): boolean {
-  return WIDE.some(([first, last]) => code >= first && code <= last);
+  return WIDE_RANGES.some(([first, last]) => code >= first && code <= last);
 }

@@ -7,7 +7,7 @@ import { EventEmitter } from 'node:events';
 import type { Timer } from '../../protocol/env.js';
 
 /** What is written to: a terminal, or a capture in tests. */
-export interface TerminalOut {
+export interface TerminalOutput {
   /** Size in cells; 0 or absent while it is not known. */
   readonly columns?: number;
   readonly rows?: number;
@@ -25,7 +25,7 @@ export interface FrameClock {
 }
 
 /** A place on the screen, counted from 0. */
-export interface CursorPlace {
+export interface CursorPosition {
   readonly row: number;
   readonly column: number;
 }
@@ -35,13 +35,13 @@ export interface FrameSink {
   readonly columns: number;
   readonly rows: number;
   write(frame: string): boolean;
-  setCursor(place: CursorPlace | null): void;
+  setCursor(position: CursorPosition | null): void;
   on(event: 'resize', listener: () => void): unknown;
   off(event: 'resize', listener: () => void): unknown;
 }
 
 /** Shortest time between two paints, ms. */
-const PAINT_MS_MIN = 33;
+const PAINT_INTERVAL_MS_MIN = 33;
 const DEFAULT_SIZE = { columns: 80, rows: 24 };
 
 const CSI = '\u001b[';
@@ -52,24 +52,24 @@ const SHOW_CURSOR = `${CSI}?25h`;
 const CLEAR = `${CSI}0m${CSI}2J`;
 
 /** Paints frames as differences. Emits `resize` as Ink expects it. */
-export class FrameOut extends EventEmitter implements FrameSink {
-  readonly #terminal: TerminalOut;
+export class FrameWriter extends EventEmitter implements FrameSink {
+  readonly #terminal: TerminalOutput;
   readonly #clock: FrameClock;
   #frame = '';
-  #cursor: CursorPlace | null = null;
-  #shownRows: readonly string[] = [];
-  #shownCursor: CursorPlace | null | undefined;
-  #clear = true;
+  #cursor: CursorPosition | null = null;
+  #paintedRows: readonly string[] = [];
+  #paintedCursor: CursorPosition | null | undefined;
+  #needsClear = true;
   #timer: Timer | null = null;
   #paintedAt = Number.NEGATIVE_INFINITY;
-  #blocked = false;
-  #open = true;
+  #isBlocked = false;
+  #isOpen = true;
 
-  constructor(terminal: TerminalOut, clock: FrameClock) {
+  constructor(terminal: TerminalOutput, clock: FrameClock) {
     super();
     this.#terminal = terminal;
     this.#clock = clock;
-    terminal.on('resize', this.#resized);
+    terminal.on('resize', this.#onResize);
   }
 
   /** Width in cells. */
@@ -85,81 +85,81 @@ export class FrameOut extends EventEmitter implements FrameSink {
   /** Takes the next whole frame. What came before it and was not painted yet is dropped. */
   write(frame: string): boolean {
     this.#frame = frame;
-    this.#schedule();
+    this.#schedulePaint();
     return true;
   }
 
   /** Where the cursor stands from the next paint on; null hides it. */
-  setCursor(place: CursorPlace | null): void {
-    this.#cursor = place;
-    this.#schedule();
+  setCursor(position: CursorPosition | null): void {
+    this.#cursor = position;
+    this.#schedulePaint();
   }
 
   /** Paints everything again: after a resize, or when something else wrote on the screen. */
   repaint(): void {
-    this.#clear = true;
-    this.#schedule();
+    this.#needsClear = true;
+    this.#schedulePaint();
   }
 
   /** Writes nothing from here on. */
   close(): void {
-    this.#open = false;
+    this.#isOpen = false;
     this.#timer?.cancel();
     this.#timer = null;
-    this.#terminal.off('resize', this.#resized);
-    this.#terminal.off('drain', this.#drained);
+    this.#terminal.off('resize', this.#onResize);
+    this.#terminal.off('drain', this.#onDrain);
   }
 
-  readonly #resized = (): void => {
+  readonly #onResize = (): void => {
     this.repaint();
     this.emit('resize');
   };
 
-  readonly #drained = (): void => {
-    this.#blocked = false;
-    this.#schedule();
+  readonly #onDrain = (): void => {
+    this.#isBlocked = false;
+    this.#schedulePaint();
   };
 
-  #schedule(): void {
-    if (!this.#open || this.#timer !== null || this.#blocked) return;
-    const delay = Math.max(0, this.#paintedAt + PAINT_MS_MIN - this.#clock.now());
+  #schedulePaint(): void {
+    if (!this.#isOpen || this.#timer !== null || this.#isBlocked) return;
+    const delay = Math.max(0, this.#paintedAt + PAINT_INTERVAL_MS_MIN - this.#clock.now());
     this.#timer = this.#clock.after(delay, () => this.#paint());
   }
 
   #paint(): void {
     this.#timer = null;
-    if (!this.#open) return;
+    if (!this.#isOpen) return;
     const rows = this.#frame.split('\n').slice(0, this.rows);
-    const changes = this.#clear ? CLEAR + rowChanges([], rows) : rowChanges(this.#shownRows, rows);
-    if (changes === '' && samePlace(this.#cursor, this.#shownCursor)) return;
-    this.#clear = false;
-    this.#shownRows = rows;
-    this.#shownCursor = this.#cursor;
+    const changes = this.#needsClear ? CLEAR + diffRows([], rows) : diffRows(this.#paintedRows, rows);
+    if (changes === '' && isSamePosition(this.#cursor, this.#paintedCursor)) return;
+    this.#needsClear = false;
+    this.#paintedRows = rows;
+    this.#paintedCursor = this.#cursor;
     this.#paintedAt = this.#clock.now();
-    const text = SYNC_BEGIN + HIDE_CURSOR + changes + cursorAt(this.#cursor) + SYNC_END;
+    const text = SYNC_BEGIN + HIDE_CURSOR + changes + showCursorAt(this.#cursor) + SYNC_END;
     if (!this.#terminal.write(text)) {
-      this.#blocked = true;
-      this.#terminal.once('drain', this.#drained);
+      this.#isBlocked = true;
+      this.#terminal.once('drain', this.#onDrain);
     }
   }
 }
 
 /** What turns the rows shown into the rows wanted. Erasing comes first: erasing behind a full row may eat its last cell. */
-function rowChanges(shown: readonly string[], wanted: readonly string[]): string {
+function diffRows(painted: readonly string[], next: readonly string[]): string {
   let text = '';
-  for (let row = 0; row < Math.max(shown.length, wanted.length); row++) {
-    const content = wanted[row] ?? '';
-    if (content === (shown[row] ?? '')) continue;
+  for (let row = 0; row < Math.max(painted.length, next.length); row++) {
+    const content = next[row] ?? '';
+    if (content === (painted[row] ?? '')) continue;
     text += `${CSI}${row + 1};1H${CSI}0m${CSI}2K${content}`;
   }
   return text;
 }
 
-function cursorAt(place: CursorPlace | null): string {
-  return place === null ? '' : `${CSI}${place.row + 1};${place.column + 1}H${CSI}0m${SHOW_CURSOR}`;
+function showCursorAt(position: CursorPosition | null): string {
+  return position === null ? '' : `${CSI}${position.row + 1};${position.column + 1}H${CSI}0m${SHOW_CURSOR}`;
 }
 
-function samePlace(one: CursorPlace | null, other: CursorPlace | null | undefined): boolean {
-  if (one === null || other === null || other === undefined) return one === other;
-  return one.row === other.row && one.column === other.column;
+function isSamePosition(a: CursorPosition | null, b: CursorPosition | null | undefined): boolean {
+  if (a === null || b === null || b === undefined) return a === b;
+  return a.row === b.row && a.column === b.column;
 }

@@ -7,9 +7,9 @@ export type KeyEvent =
   /** A key by its name: `enter`, `ctrl+a`, `alt+backspace`, `ctrl+left`, `f1`. */
   | { readonly kind: 'key'; readonly name: string }
   /** A bracketed paste as one, line ends as `\n`. `cut` when it was longer than allowed and its end is missing. */
-  | { readonly kind: 'paste'; readonly text: string; readonly cut: boolean };
+  | { readonly kind: 'paste'; readonly text: string; readonly isTruncated: boolean };
 
-const LETTERS: Readonly<Record<string, string>> = {
+const KEYS_BY_LETTER: Readonly<Record<string, string>> = {
   A: 'up',
   B: 'down',
   C: 'right',
@@ -23,7 +23,7 @@ const LETTERS: Readonly<Record<string, string>> = {
   S: 'f4',
 };
 
-const NUMBERS: Readonly<Record<number, string>> = {
+const KEYS_BY_NUMBER: Readonly<Record<number, string>> = {
   1: 'home',
   2: 'insert',
   3: 'delete',
@@ -47,10 +47,16 @@ const NUMBERS: Readonly<Record<number, string>> = {
 };
 
 /** The Linux console's first five function keys, ESC [ [ letter. */
-const CONSOLE: Readonly<Record<string, string>> = { A: 'f1', B: 'f2', C: 'f3', D: 'f4', E: 'f5' };
+const LINUX_CONSOLE_KEYS: Readonly<Record<string, string>> = { A: 'f1', B: 'f2', C: 'f3', D: 'f4', E: 'f5' };
 
 /** Keys that the CSI-u form gives by their code points. */
-const CODES: Readonly<Record<number, string>> = { 9: 'tab', 13: 'enter', 27: 'escape', 32: 'space', 127: 'backspace' };
+const KEYS_BY_CODE_POINT: Readonly<Record<number, string>> = {
+  9: 'tab',
+  13: 'enter',
+  27: 'escape',
+  32: 'space',
+  127: 'backspace',
+};
 
 const PASTE_BEGIN = 200;
 
@@ -58,37 +64,37 @@ const PASTE_BEGIN = 200;
  * The event of a control sequence, given without its escape: `[1;5C` is `ctrl+right`. null for what is no key: mouse and
  * focus reports, answers of the terminal. A paste event stands for the beginning of a paste and is empty.
  */
-export function sequenceEvent(sequence: string): KeyEvent | null {
+export function decodeSequence(sequence: string): KeyEvent | null {
   const final = sequence.at(-1) ?? '';
-  if (sequence.startsWith('O')) return key(final === 'M' ? 'enter' : LETTERS[final], 0);
-  if (sequence.startsWith('[[')) return key(CONSOLE[final], 0);
+  if (sequence.startsWith('O')) return keyEvent(final === 'M' ? 'enter' : KEYS_BY_LETTER[final], 0);
+  if (sequence.startsWith('[[')) return keyEvent(LINUX_CONSOLE_KEYS[final], 0);
   const body = sequence.slice(1, -1);
   if (!/^[\d;:]*$/.test(body)) return null;
   const [first = 0, second = 1] = body.split(';').map((part) => Number.parseInt(part, 10) || 0);
   const modifiers = Math.max(0, second - 1);
-  if (final === 'Z') return key('tab', SHIFT);
-  if (final === 'u') return codeEvent(first, modifiers);
-  if (final !== '~') return final === 'R' && body !== '' ? null : key(LETTERS[final], modifiers);
-  if (first === PASTE_BEGIN) return { kind: 'paste', text: '', cut: false };
-  return key(NUMBERS[first], modifiers);
+  if (final === 'Z') return keyEvent('tab', SHIFT);
+  if (final === 'u') return decodeCsiU(first, modifiers);
+  if (final !== '~') return final === 'R' && body !== '' ? null : keyEvent(KEYS_BY_LETTER[final], modifiers);
+  if (first === PASTE_BEGIN) return { kind: 'paste', text: '', isTruncated: false };
+  return keyEvent(KEYS_BY_NUMBER[first], modifiers);
 }
 
 const SHIFT = 1;
 const ALT = 2;
 const CTRL = 4;
 
-function key(name: string | undefined, modifiers: number): KeyEvent | null {
+function keyEvent(name: string | undefined, modifiers: number): KeyEvent | null {
   if (name === undefined) return null;
   const prefix = `${modifiers & CTRL ? 'ctrl+' : ''}${modifiers & ALT ? 'alt+' : ''}${modifiers & SHIFT ? 'shift+' : ''}`;
   return { kind: 'key', name: prefix + name };
 }
 
 /** The CSI-u form: a code point and modifiers. */
-function codeEvent(code: number, modifiers: number): KeyEvent | null {
-  const named = CODES[code];
-  if (named !== undefined && (named !== 'space' || modifiers > SHIFT)) return key(named, modifiers);
+function decodeCsiU(code: number, modifiers: number): KeyEvent | null {
+  const named = KEYS_BY_CODE_POINT[code];
+  if (named !== undefined && (named !== 'space' || modifiers > SHIFT)) return keyEvent(named, modifiers);
   if (code < 0x20 || code > 0x10ffff || (code >= 0xd800 && code < 0xe000)) return null;
-  const letter = String.fromCodePoint(code);
-  if (modifiers > SHIFT) return key(letter, modifiers);
-  return { kind: 'text', text: modifiers === SHIFT ? letter.toUpperCase() : letter };
+  const character = String.fromCodePoint(code);
+  if (modifiers > SHIFT) return keyEvent(character, modifiers);
+  return { kind: 'text', text: modifiers === SHIFT ? character.toUpperCase() : character };
 }

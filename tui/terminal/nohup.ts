@@ -6,35 +6,35 @@ import { basename } from 'node:path';
 import { readProcFile } from '../proc-text.js';
 
 /** Where it leaves traces; '' where there is no such thing. */
-export interface Traces {
+export interface NohupEvidence {
   /** The variable `_`: most shells tell a program there by which path they have started it. */
   readonly startedAs: string;
   /** /proc/self/fdinfo/0: in place of a terminal GNU's gives an input that can only be written to. */
-  readonly input: string;
+  readonly stdinInfo: string;
   /** /proc/<pid>/status of the parent: that of a command in a script ignores SIGHUP itself. */
-  readonly parent: string;
+  readonly parentStatus: string;
 }
 
-export function isUnderNohup({ startedAs, input, parent }: Traces): boolean {
+export function isUnderNohup({ startedAs, stdinInfo, parentStatus }: NohupEvidence): boolean {
   // The flags are octal, and their lowest two bits the way a file is open; SIGHUP is the lowest bit of the other.
-  const isWriteOnly = /^flags:\s*\d*[15]$/m.test(input);
-  return basename(startedAs) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parent);
+  const isWriteOnly = /^flags:\s*\d*[15]$/m.test(stdinInfo);
+  return basename(startedAs) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parentStatus);
 }
 
 /** True when this process is to go on after its terminal has gone. */
-export function outlivesTerminal(): boolean {
-  known ??= isUnderNohup({
+export function shouldOutliveTerminal(): boolean {
+  cachedIsNohup ??= isUnderNohup({
     startedAs: process.env['_'] ?? '',
-    input: readProcFile('self/fdinfo/0'),
-    parent: readProcFile(`${process.ppid}/status`),
+    stdinInfo: readProcFile('self/fdinfo/0'),
+    parentStatus: readProcFile(`${process.ppid}/status`),
   });
-  return known;
+  return cachedIsNohup;
 }
 
 /** Looked at once: the parent may end before this process does. */
-let known: boolean | undefined;
+let cachedIsNohup: boolean | undefined;
 
 /** Words that start a program which ignores SIGHUP, as it would without Node in between. */
-export function withoutHangup(program: readonly string[]): string[] {
-  return ['sh', '-c', 'trap "" HUP; exec "$0" "$@"', ...program];
+export function ignoringSighup(argv: readonly string[]): string[] {
+  return ['sh', '-c', 'trap "" HUP; exec "$0" "$@"', ...argv];
 }

@@ -6,15 +6,15 @@
 /** Longer texts are cut before they are looked at. UTF-16 units. */
 const TEXT_LENGTH_MAX = 65_536;
 /** Marks kept on one base letter; the rest of a tower goes. */
-const MARKS_MAX = 4;
+const COMBINING_MARKS_MAX = 4;
 
 const ESC = '\u001b';
 const BEL = '\u0007';
 const ST = '\u009c';
 
-const PLAIN = /^[\x20-\x7e]*$/;
+const PRINTABLE_ASCII = /^[\x20-\x7e]*$/;
 /** OSC, DCS, SOS, PM and APC with all they carry; CSI sequences; any other escape. Both their 7-bit and their 8-bit forms. */
-const SEQUENCE = new RegExp(
+const ESCAPE_SEQUENCE = new RegExp(
   [
     `(?:${ESC}[\\]PX^_]|[\u0090\u0098\u009d-\u009f])[^${ESC}${BEL}${ST}]*(?:${BEL}|${ST}|${ESC}\\\\)?`,
     `(?:${ESC}\\[|\u009b)[0-?]*[ -/]*[@-~]?`,
@@ -22,27 +22,27 @@ const SEQUENCE = new RegExp(
   ].join('|'),
   'g',
 );
-const BLANK = /[\t\n\v\f\r\u0085\u2028\u2029]+/g;
+const CONTROL_WHITESPACE = /[\t\n\v\f\r\u0085\u2028\u2029]+/g;
 /** Controls, formats (bidi overrides among them), selectors, fillers, enclosing marks, skin tones. */
-const UNSEEN = /[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\p{Me}\p{Emoji_Modifier}]/gu;
+const INVISIBLE = /[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\p{Me}\p{Emoji_Modifier}]/gu;
 /** Lone surrogates, private use, not assigned, jamo that did not compose, letters that join what follows them. */
-const UNKNOWN =
+const UNKNOWN_WIDTH =
   /[\p{Cs}\p{Co}\p{Cn}\u1100-\u11ff\ua960-\ua97c\ud7b0-\ud7fb\u0d4e\u{111c2}\u{111c3}\u{1193f}\u{11941}\u{11a3a}\u{11a84}-\u{11a89}\u{11d46}\u{11f02}]/gu;
-const FLAG_LETTER = /[\u{1f1e6}-\u{1f1ff}]/gu;
-const MARKS = new RegExp(`(\\p{M}{${MARKS_MAX}})\\p{M}+`, 'gu');
-const STRAY_MARK = /^\p{Mn}+/u;
+const REGIONAL_INDICATOR = /[\u{1f1e6}-\u{1f1ff}]/gu;
+const EXCESS_MARKS = new RegExp(`(\\p{M}{${COMBINING_MARKS_MAX}})\\p{M}+`, 'gu');
+const LEADING_MARKS = /^\p{Mn}+/u;
 
 /** The text without anything that acts on a terminal, on one line, every grapheme of a known width. */
 export function sanitize(text: string): string {
-  if (PLAIN.test(text)) return text;
+  if (PRINTABLE_ASCII.test(text)) return text;
   return text
     .slice(0, TEXT_LENGTH_MAX)
-    .replace(SEQUENCE, '')
-    .replace(BLANK, ' ')
-    .replace(UNSEEN, '')
+    .replace(ESCAPE_SEQUENCE, '')
+    .replace(CONTROL_WHITESPACE, ' ')
+    .replace(INVISIBLE, '')
     .normalize('NFC')
-    .replace(UNKNOWN, '\ufffd')
-    .replace(FLAG_LETTER, (flag) => String.fromCharCode((flag.codePointAt(0) ?? 0) - 0x1f1e6 + 65))
-    .replace(MARKS, '$1')
-    .replace(STRAY_MARK, '');
+    .replace(UNKNOWN_WIDTH, '\ufffd')
+    .replace(REGIONAL_INDICATOR, (flag) => String.fromCharCode((flag.codePointAt(0) ?? 0) - 0x1f1e6 + 65))
+    .replace(EXCESS_MARKS, '$1')
+    .replace(LEADING_MARKS, '');
 }

@@ -1,7 +1,7 @@
 /** Help over the whole screen: the keys from the table of keys, the words from the grammar. */
 import type { CompletionCandidate } from '../grammar/index.js';
 import { formatKeys, KEY_BINDINGS } from '../keys.js';
-import { fitTo, widthOf } from '../terminal/cells.js';
+import { displayWidth, fitToWidth } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
 import type { Look } from './look.js';
 import { PANEL_MARGIN, panel } from './panel.js';
@@ -71,12 +71,12 @@ function keyPairs(): (readonly [string, string])[] {
 
 function section(title: string, pairs: readonly (readonly [string, string])[], look: Look): ScreenRow[] {
   const names = pairs.map(([name]) => span(name).text);
-  const width = Math.min(24, Math.max(0, ...names.map(widthOf)));
+  const width = Math.min(24, Math.max(0, ...names.map(displayWidth)));
   return [
     [dim(title)],
     ...pairs.map(
       ([, text], nth): ScreenRow => [
-        span(`  ${fitTo(names[nth] ?? '', width, 'left', look.glyphs.more)}  `, { tone: 'command' }),
+        span(`  ${fitToWidth(names[nth] ?? '', width, 'left', look.glyphs.more)}  `, { tone: 'command' }),
         span(text),
       ],
     ),

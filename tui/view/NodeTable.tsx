@@ -1,6 +1,6 @@
 /** Nodes as one line each, where there is no room for cards or there are many of them. */
 import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
-import { fitTo } from '../terminal/cells.js';
+import { fitToWidth } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
 import type { Look } from './look.js';
 import type { NodeWords } from './node-words.js';
@@ -24,9 +24,9 @@ const ROOMY = 76;
 function nodeRow(node: NodeWords, names: number, words: number, width: number, look: Look): ScreenRow {
   const { id, mark, word, since, tone, isStale, term, commit, missing, rates, cache, note } = node;
   const isRoomy = width >= ROOMY;
-  const state = fitTo(`${word}${since === '' ? '' : ` ${since}`}`, words);
+  const state = fitToWidth(`${word}${since === '' ? '' : ` ${since}`}`, words);
   const head: ScreenRow = [
-    span(` ${fitTo(span(id).text, names)}`, { bold: true }),
+    span(` ${fitToWidth(span(id).text, names)}`, { bold: true }),
     span(` ${mark} ${state}`, { tone, bold: word === word.toUpperCase() }),
   ];
   if (term === null && (isStale || node.condition !== 'no-replica'))

@@ -1,7 +1,7 @@
 /** The lower part of the screen put together: output, what is open above the prompt, the prompt, and where the cursor is. */
 import { formatKeys, REWIND_BINDINGS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
-import type { CursorPlace } from '../terminal/frame-out.js';
+import type { CursorPosition } from '../terminal/frame-out.js';
 import { type Layout, layoutOf } from './layout.js';
 import type { Look } from './look.js';
 import { isText, outputRows } from './output-rows.js';
@@ -91,7 +91,7 @@ export function scrollToText(state: ScreenState, id: number, look: Look): number
 }
 
 /** Where the cursor stands; null where there is no prompt. */
-export function cursorPlace(state: ScreenState, hint: string, look: Look): CursorPlace | null {
+export function cursorPlace(state: ScreenState, hint: string, look: Look): CursorPosition | null {
   const layout = layoutOf(state);
   if (layout.form === 'tiny' || state.help) return null;
   const { cursor } = consoleRows(state, layout, hint, look).prompt;

@@ -1,7 +1,7 @@
 /** What happened in the cluster, newest first: a sentence for each cause. */
 import type { EventKind, LoggedEvent } from '../session/state.js';
 import { formatTime } from '../spelling.js';
-import { wrapTo } from '../terminal/cells.js';
+import { wrapText } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
 import type { GlyphName, Look, Tone } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -36,7 +36,7 @@ const ROWS_MAX = 3;
 function eventRows(event: LoggedEvent, width: number, look: Look): ScreenRow[] {
   const { glyph, tone } = MARKS[event.kind];
   const head: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${look.glyphs[glyph]} `, { tone })];
-  const [first = '', ...more] = wrapTo(span(event.text).text, Math.max(1, width - HEAD_WIDTH), ROWS_MAX);
+  const [first = '', ...more] = wrapText(span(event.text).text, Math.max(1, width - HEAD_WIDTH), ROWS_MAX);
   return [[...head, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(HEAD_WIDTH)), span(text)])];
 }
 

@@ -1,6 +1,6 @@
 /** What a panel of live rows is: a row of the table in panel-table.ts. */
 import type { PanelName, ScreenState } from '../session/state.js';
-import { cutTo, widthOf } from '../terminal/cells.js';
+import { displayWidth, truncateEnd } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import type { ScreenRow } from './row.js';
 import { dim, type Span } from './row.js';
@@ -55,8 +55,8 @@ function columnRows<T>(rows: readonly T[], all: readonly Column<T>[], width: num
 /** What a cell holds, cut and filled up to its width and the gap behind it. */
 function padded<T>({ align }: Column<T>, width: number, cell: Span | ScreenRow): ScreenRow {
   if (!('text' in cell)) return cell;
-  const text = width === 0 ? cell.text : cutTo(cell.text, width);
-  const blank = { text: ' '.repeat(Math.max(0, width - widthOf(text))) };
+  const text = width === 0 ? cell.text : truncateEnd(cell.text, width);
+  const blank = { text: ' '.repeat(Math.max(0, width - displayWidth(text))) };
   const gap = { text: ' '.repeat(GAP) };
   return align === 'right' ? [blank, { ...cell, text }, gap] : [{ ...cell, text }, blank, gap];
 }
@@ -67,7 +67,7 @@ export function fittedColumn<T>(head: string, most: number, cell: (row: T) => Sp
     head,
     cell,
     width: (rows) =>
-      Math.min(most, Math.max(FITTED_WIDTH_MIN, head.length, ...rows.map((row) => widthOf(cell(row).text)))),
+      Math.min(most, Math.max(FITTED_WIDTH_MIN, head.length, ...rows.map((row) => displayWidth(cell(row).text)))),
   };
 }
 

@@ -12,7 +12,7 @@ import {
 import type { OutputEntry } from '../session/state.js';
 import { formatTrace } from '../session/trace-lines.js';
 import { formatDuration, formatLatency, formatSize } from '../spelling.js';
-import { cutTo, linesIn, wrapTo } from '../terminal/cells.js';
+import { truncateEnd, wrapAll, wrapText } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
 import type { Look, Tone } from './look.js';
 import { dim, fitRow, piecesOf, rowText, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
@@ -86,7 +86,7 @@ function queuedRow(
 /** A typed line with a note behind it. When both do not fit, the line is cut. */
 function withNote(line: string, note: Span, width: number, look: Look): ScreenRow {
   const room = width - rowWidth([...typed('', look), note]);
-  return [...typed(cutTo(sanitize(line), room, look.glyphs.more), look), note];
+  return [...typed(truncateEnd(sanitize(line), room, look.glyphs.more), look), note];
 }
 
 function typed(line: string, look: Look): ScreenRow {
@@ -94,7 +94,7 @@ function typed(line: string, look: Look): ScreenRow {
 }
 
 function noteRows(text: string, tone: Tone, width: number): ScreenRow[] {
-  return wrapTo(span(text).text, width, TEXT_ROWS_MAX).map(
+  return wrapText(span(text).text, width, TEXT_ROWS_MAX).map(
     (line): ScreenRow => [span(line, { tone, dim: tone === 'plain' })],
   );
 }
@@ -212,7 +212,7 @@ function isPage(result: unknown): result is { readonly text: string } {
 }
 
 function plainRows(line: string, width: number): ScreenRow[] {
-  return wrapTo(span(line).text, width, TEXT_ROWS_MAX).map((piece): ScreenRow => [span(piece)]);
+  return wrapText(span(line).text, width, TEXT_ROWS_MAX).map((piece): ScreenRow => [span(piece)]);
 }
 
 /** Who answered, and how fast: `n1 2.1ms`. */
@@ -236,7 +236,7 @@ function wrapRow(row: ScreenRow, width: number, look: Look): ScreenRow[] {
   while (rowWidth(rest) > width) {
     if (rows.length === TEXT_ROWS_MAX - 1) return [...rows, fitRow(rest, width, look)];
     const text = rest.map((piece) => piece.text).join('');
-    const [head = ''] = wrapTo(text, width, 2);
+    const [head = ''] = wrapText(text, width, 2);
     rows.push(piecesOf(rest, 0, head.length));
     const left = text.slice(head.length).trimStart();
     rest = [{ text: ' '.repeat(INDENT * 2) }, ...piecesOf(rest, text.length - left.length, text.length)];
@@ -256,7 +256,7 @@ function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
     ...(error.definite ? [] : [span(' outcome unknown', { tone })]),
     span(`  ${error.message}`),
   ];
-  const hint = error.hint === '' ? [] : wrapTo(span(error.hint).text, width - INDENT * 2, TEXT_ROWS_MAX);
+  const hint = error.hint === '' ? [] : wrapText(span(error.hint).text, width - INDENT * 2, TEXT_ROWS_MAX);
   return [
     ...withProof(head, [dim(proofText(reply))], width, look),
     ...hint.map((line): ScreenRow => [dim(`    ${line}`)]),
@@ -300,7 +300,7 @@ function sizeOfValue(value: unknown): string {
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
   // Piece by piece: of a longer text only the beginning is made safe.
   const text = (formatValue(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
-  return linesIn(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
+  return wrapAll(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
 }
 
 /** The same, and behind its end how to get to its beginning. */

@@ -1,7 +1,7 @@
 /** What opens above the prompt: the list of completions, or a question that waits for its answer. */
 import type { OpenCompletion } from '../editor/editor.js';
 import type { PendingConfirmation } from '../session/state.js';
-import { fitTo, widthOf, wrapTo } from '../terminal/cells.js';
+import { displayWidth, fitToWidth, wrapText } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 
@@ -16,10 +16,10 @@ export function completionRows(completion: OpenCompletion, rows: number, look: L
   const first = Math.max(0, Math.min(selected - Math.floor(room / 2), candidates.length - room));
   const shown = candidates.slice(first, first + room);
   const names = shown.map((candidate) => span(candidate.text.trim()).text);
-  const width = Math.min(NAME_WIDTH_MAX, Math.max(...names.map(widthOf)));
+  const width = Math.min(NAME_WIDTH_MAX, Math.max(...names.map(displayWidth)));
   return shown.map((candidate, nth): ScreenRow => {
     const isChosen = first + nth === selected;
-    const name = fitTo(names[nth] ?? '', width, 'left', look.glyphs.more);
+    const name = fitToWidth(names[nth] ?? '', width, 'left', look.glyphs.more);
     return [
       span(isChosen ? `${look.glyphs.pick} ` : '  ', { tone: 'command', bold: true }),
       span(name, isChosen ? { inverse: true } : { tone: 'command' }),
@@ -34,7 +34,7 @@ const QUESTION_ROWS_MAX = 3;
 
 /** The question, and for a paste its first lines. */
 export function questionRows(question: PendingConfirmation, width: number, look: Look): ScreenRow[] {
-  const text = wrapTo(span(`${look.glyphs.flag} ${question.text}`).text, width, QUESTION_ROWS_MAX);
+  const text = wrapText(span(`${look.glyphs.flag} ${question.text}`).text, width, QUESTION_ROWS_MAX);
   const lines = question.lines.slice(0, PASTE_LINES_SHOWN_MAX).map((line): ScreenRow => [dim('    '), span(line)]);
   const rest = question.lines.length - lines.length;
   const more: ScreenRow[] = rest > 0 ? [[dim(`    and ${rest} more`)]] : [];

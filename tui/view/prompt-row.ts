@@ -1,7 +1,7 @@
 /** The prompt as a row: what is typed, the cursor in it, and the signature of the word at the right. */
 import type { EditorState } from '../editor/editor.js';
 import { AUTO } from '../session/view.js';
-import { cutTo, endOf, widthOf } from '../terminal/cells.js';
+import { displayWidth, truncateEnd, truncateStart } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
 import type { Look } from './look.js';
 import { dim, fitRow, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
@@ -43,9 +43,9 @@ function typedRow(head: ScreenRow, before: string, after: string, hint: string, 
   const shownHead = rowWidth(head) > width / 2 ? fitRow(head, Math.floor(width / 2), look) : head;
   const left = rowWidth(shownHead);
   const room = Math.max(1, width - left - AHEAD);
-  const start = endOf(sanitize(before), room, look.glyphs.more);
-  const cursor = left + widthOf(start);
-  const rest = cutTo(sanitize(after), Math.max(0, width - cursor), look.glyphs.more);
+  const start = truncateStart(sanitize(before), room, look.glyphs.more);
+  const cursor = left + displayWidth(start);
+  const rest = truncateEnd(sanitize(after), Math.max(0, width - cursor), look.glyphs.more);
   const typed: ScreenRow = [...shownHead, { text: start }, { text: rest }];
   const ghost: ScreenRow = hint === '' ? [] : [dim(hint)];
   return { row: spread(typed, ghost, width), cursor: Math.min(cursor, width - 1) };

@@ -3,7 +3,7 @@ import { selectGroup } from '../session/groups.js';
 import { focusedGroup, sortedNodes } from '../session/selectors.js';
 import type { ScreenState } from '../session/state.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
-import { fitTo } from '../terminal/cells.js';
+import { fitToWidth } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
 import type { Look } from './look.js';
 import { type NodeWords, nodeWords } from './node-words.js';
@@ -70,8 +70,8 @@ function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
   const beside = isBeside(state, width);
   const led = leader === '' ? 'no leader' : `led by ${leader} in term ${term}`;
   const head: ScreenRow = [
-    dim(fitTo('', LABEL_WIDTH)),
-    ...nodes.map(({ id }) => span(fitTo(id, VALUE_WIDTH), { bold: true })),
+    dim(fitToWidth('', LABEL_WIDTH)),
+    ...nodes.map(({ id }) => span(fitToWidth(id, VALUE_WIDTH), { bold: true })),
     ...(beside ? [dim('description')] : []),
   ];
   const title: ScreenRow = [
@@ -86,9 +86,9 @@ function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
     head,
     ...FACTS.map(
       ({ label, means, of }): ScreenRow => [
-        dim(fitTo(label, LABEL_WIDTH)),
+        dim(fitToWidth(label, LABEL_WIDTH)),
         ...nodes.map((node) =>
-          span(`${fitTo(span(of(node)).text, VALUE_WIDTH - 1)} `, label === 'role' ? { tone: node.tone } : {}),
+          span(`${fitToWidth(span(of(node)).text, VALUE_WIDTH - 1)} `, label === 'role' ? { tone: node.tone } : {}),
         ),
         ...(beside ? [dim(means)] : []),
       ],

@@ -1,5 +1,5 @@
 /** Rows of the screen as data: pieces of text with a tone, fitted to a width and painted into terminal codes. */
-import { cellsOf, cutTo, widthOf } from '../terminal/cells.js';
+import { displayWidth, splitGraphemes, truncateEnd } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
 import { type Look, TONE_CODES, type Tone } from './look.js';
 
@@ -30,7 +30,7 @@ export function dim(text: string): Span {
 
 /** The cells that a row takes. */
 export function rowWidth(row: ScreenRow): number {
-  return row.reduce((sum, piece) => sum + widthOf(piece.text), 0);
+  return row.reduce((sum, piece) => sum + displayWidth(piece.text), 0);
 }
 
 /** The row in exactly `width` cells: cut with a mark, or filled with blanks. */
@@ -38,16 +38,16 @@ export function fitRow(row: ScreenRow, width: number, look: Look): ScreenRow {
   const fitted: Span[] = [];
   let room = width;
   for (const piece of row) {
-    const text = cutTo(piece.text, room, look.glyphs.more);
+    const text = truncateEnd(piece.text, room, look.glyphs.more);
     if (text === piece.text) {
       fitted.push(piece);
-      room -= widthOf(text);
+      room -= displayWidth(text);
       continue;
     }
     // Not even the mark fits: it takes the place of the last cell.
     if (text === '' && room === 0) return markLast(fitted, look);
     fitted.push({ ...piece, text });
-    room -= widthOf(text);
+    room -= displayWidth(text);
     break;
   }
   if (room > 0) fitted.push({ text: ' '.repeat(room) });
@@ -69,7 +69,7 @@ export function piecesOf(row: ScreenRow, from: number, to: number): ScreenRow {
 function markLast(row: readonly Span[], look: Look): ScreenRow {
   const last = row.at(-1);
   if (!last) return row;
-  const cells = cellsOf(last.text);
+  const cells = splitGraphemes(last.text);
   const end = cells.at(-1);
   if (!end) return row;
   const head = cells.slice(0, -1).map((cell) => cell.text);
@@ -122,7 +122,7 @@ const NOT_ASCII = /[^\x20-\x7e]/;
 
 function asciiOf(text: string): string {
   if (!NOT_ASCII.test(text)) return text;
-  return cellsOf(text)
+  return splitGraphemes(text)
     .map((cell) => (NOT_ASCII.test(cell.text) ? '?'.repeat(cell.width) : cell.text))
     .join('');
 }

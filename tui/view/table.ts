@@ -2,7 +2,7 @@
 
 import { ownValue } from '../../protocol/records.js';
 import { formatDuration, isEmptyValue } from '../spelling.js';
-import { cutTo, fitTo, widthOf } from '../terminal/cells.js';
+import { displayWidth, fitToWidth, truncateEnd } from '../terminal/cells.js';
 import type { Look } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { isDuration, isPlainObject, valueText } from './value.js';
@@ -71,8 +71,8 @@ function column(key: string, list: readonly Readonly<Record<string, unknown>>[])
   const filled = values.filter((value) => !isEmptyValue(value));
   const empty = filled.length === 0;
   const numeric = !empty && filled.every((value) => typeof value === 'number');
-  const content = Math.max(...cells.map(widthOf));
-  return { key, cells, numeric, empty, content, width: Math.max(widthOf(key), content) };
+  const content = Math.max(...cells.map(displayWidth));
+  return { key, cells, numeric, empty, content, width: Math.max(displayWidth(key), content) };
 }
 
 function cellText(key: string, value: unknown): string {
@@ -111,6 +111,6 @@ function roomiest<T extends Column>(columns: readonly T[], least: (column: T) =>
 }
 
 function cell(each: Column, text: string, look: Look): string {
-  const cut = cutTo(text, each.width, look.glyphs.more);
-  return fitTo(cut, each.width, each.numeric ? 'right' : 'left');
+  const cut = truncateEnd(text, each.width, look.glyphs.more);
+  return fitToWidth(cut, each.width, each.numeric ? 'right' : 'left');
 }

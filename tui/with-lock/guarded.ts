@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
 import type { Lock } from '../../protocol/client/types.js';
-import { withoutHangup } from '../terminal/nohup.js';
+import { ignoringSighup } from '../terminal/nohup.js';
 import { identify, Started } from './started.js';
 import { Watchdog } from './watchdog.js';
 
@@ -47,7 +47,7 @@ const ENDING: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUI
  * the program, they are ended first. Never rejects. Does not release the lock.
  */
 export async function runGuarded(guard: Guard, program: readonly string[], around: Surroundings): Promise<Ended> {
-  const [file = '', ...words] = around.outlivesTerminal ? withoutHangup(program) : program;
+  const [file = '', ...words] = around.outlivesTerminal ? ignoringSighup(program) : program;
   const { name, token, fence } = guard;
   const mark = randomUUID();
   const marks = `${around.environment[MARK] ?? ''} ${mark}`.trim();

@@ -9,7 +9,7 @@
 import { spawn } from 'node:child_process';
 import { afterDuplicateSignals } from '../../protocol/signal-echoes.js';
 import { onSignals } from '../control-flow.js';
-import { outlivesTerminal } from '../terminal/nohup.js';
+import { shouldOutliveTerminal } from '../terminal/nohup.js';
 
 /** Signals that ask something of a program. The others are about faults, children and pipes of the process itself, or cannot be caught. */
 const PASSED_ON: readonly NodeJS.Signals[] = [
@@ -25,7 +25,7 @@ export function outliveSignals(): () => void {
 /** Calls back with each signal that was sent to this process and not to its whole group. Returns the way to stop. */
 export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => void {
   const witness = new Witness();
-  const isProof = outlivesTerminal();
+  const isProof = shouldOutliveTerminal();
   /** The signals of the last moment, each with whether it was sent to this process alone. */
   const recent = new Map<NodeJS.Signals, Promise<boolean>>();
   const hear = async (signal: NodeJS.Signals) => {

@@ -1,7 +1,7 @@
 /** Rows as an aligned table, or as single lines. */
 import { escapeHidden, formatValue } from '../grammar/write.js';
 import { isEmptyValue, truncate } from '../spelling.js';
-import { fitTo, widthOf } from '../terminal/cells.js';
+import { displayWidth, fitToWidth } from '../terminal/cells.js';
 
 /** Longest cell that is never cut, in letters. */
 export const CELL_LENGTH_MAX = 100;
@@ -25,7 +25,7 @@ export function table(rows: readonly TableRow[], most = Number.POSITIVE_INFINITY
   return lines
     .map((line) =>
       line
-        .map((text, i) => (isLong(text) ? text : fitTo(text, widths[i] ?? 0, right[i] ? 'right' : 'left')))
+        .map((text, i) => (isLong(text) ? text : fitToWidth(text, widths[i] ?? 0, right[i] ? 'right' : 'left')))
         .join('  ')
         .trimEnd(),
     )
@@ -34,7 +34,7 @@ export function table(rows: readonly TableRow[], most = Number.POSITIVE_INFINITY
 
 /** The width that a column needs for this cell. A long cell does not count: it would fill all other cells of its column with spaces. */
 function roomFor(text: string): number {
-  return isLong(text) ? 0 : widthOf(text);
+  return isLong(text) ? 0 : displayWidth(text);
 }
 
 function isLong(text: string): boolean {
