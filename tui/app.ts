@@ -14,11 +14,11 @@ import { ReducerStore } from './session/store.js';
 import { supportsColour, supportsUnicode, systemClock } from './terminal/environment.js';
 import { FrameWriter } from './terminal/frame-out.js';
 import { signalExitCode, type TerminationSignal, TtyMode } from './terminal/session.js';
-import { scrollRange, scrollToText } from './view/console-rows.js';
+import { scrollRange, textScrollOffset } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
-import { lookOf } from './view/look.js';
+import { createTheme } from './view/look.js';
 import { mountScreen } from './view/mount.js';
-import { outputLines } from './view/output-rows.js';
+import { exitOutputLines } from './view/output-rows.js';
 
 /** Ages move once a second, and ten times while a command runs. */
 const TICK_MS = 1000;
@@ -31,7 +31,7 @@ const SHUTDOWN_TIMEOUT_MS = 10_000;
  * `context.leave` done. Needs a terminal on stdin and stdout.
  */
 export async function runScreen(context: ScreenContext): Promise<number> {
-  const theme = lookOf({
+  const theme = createTheme({
     ascii: context.options.ascii || !supportsUnicode(process.env),
     colour: supportsColour(process.env),
   });
@@ -50,10 +50,10 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   const out = new FrameWriter(process.stdout, systemClock);
   const exit = createDeferred<number>();
   const onReply = (id: number) => {
-    if (scrollToText(store.get(), id, theme) === 0) return;
+    if (textScrollOffset(store.get(), id, theme) === 0) return;
     // A text to be read gets all the room there is.
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
-    store.dispatch({ kind: 'scroll', to: scrollToText(store.get(), id, theme) });
+    store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
   };
   const runner = new CommandRunner(context, store, () => exit.resolve(0), onReply);
   const input = new InputHandler({
@@ -77,7 +77,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
       onTerminate: (signal: TerminationSignal) => exit.resolve(signalExitCode(signal)),
       repaint: () => out.repaint(),
       // What a recording says is for the screen that shows it.
-      exitLines: () => outputLines(isReplay ? [] : store.get().output, out.columns, theme, systemClock.now()),
+      exitLines: () => exitOutputLines(isReplay ? [] : store.get().output, out.columns, theme, systemClock.now()),
     },
     systemClock,
   );
@@ -90,7 +90,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   const cleanups = [watchContext(context, store)];
   if (!isReplay) cleanups.push(startTicker(store, context), pollRaftLog(context, store, systemClock, getDisplayed));
   const source = { get: getDisplayed, subscribe: store.subscribe };
-  const unmount = mountScreen({ source, out, look: theme, grammar: context.grammar }, exit.reject);
+  const unmount = mountScreen({ source, out, theme, grammar: context.grammar }, exit.reject);
   try {
     return await exit.promise;
   } finally {

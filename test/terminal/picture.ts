@@ -16,7 +16,7 @@ import { initialScreenState, type PendingConfirmation } from '../../tui/session/
 import { ReducerStore } from '../../tui/session/store.js';
 import { displayWidth } from '../../tui/terminal/cells.js';
 import type { CursorPosition, FrameSink } from '../../tui/terminal/frame-out.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { mountScreen } from '../../tui/view/mount.js';
 import { FakeClock } from './fake-clock.js';
 import { grammar } from './screen-world.js';
@@ -71,9 +71,9 @@ export class Picture {
     this.store = new ReducerStore(empty, reduceScreen, this.clock, this.recording.onAction);
     this.store.dispatch({ kind: 'resize', columns, rows });
     this.#out = new Capture(columns, rows);
-    const look = lookOf({ ascii, colour });
+    const theme = createTheme({ ascii, colour });
     const source = { get: memoizeDisplayedState(this.store.get, this.recording), subscribe: this.store.subscribe };
-    this.#unmount = mountScreen({ source, out: this.#out, look, grammar }, (error) => {
+    this.#unmount = mountScreen({ source, out: this.#out, theme, grammar }, (error) => {
       this.#failure = error;
     });
   }

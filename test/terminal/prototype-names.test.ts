@@ -6,7 +6,7 @@ import { LogView } from '../../tui/dashboard/log-view.js';
 import { selectQueues } from '../../tui/session/queues.js';
 import type { Recording } from '../../tui/session/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';
 import { metricTable } from '../../tui/words/metric-table.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
@@ -17,7 +17,7 @@ import { reply } from './screen-world.js';
 
 const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
 const NODES = ['constructor', 'toString', 'valueOf'];
-const LOOK = lookOf({ ascii: false, colour: false });
+const LOOK = createTheme({ ascii: false, colour: false });
 
 /** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */
 async function record(): Promise<Recording> {

@@ -4,8 +4,8 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import type { CacheLine } from '../../protocol/node-state.js';
 import type { PanelName } from '../../tui/session/state.js';
-import { cursorPlace } from '../../tui/view/console-rows.js';
-import { lookOf } from '../../tui/view/look.js';
+import { cursorPosition } from '../../tui/view/console-rows.js';
+import { createTheme } from '../../tui/view/look.js';
 import { expectGolden, Picture, type PictureOptions } from './picture.js';
 import {
   cached,
@@ -462,7 +462,7 @@ describe('TUI rendering', () => {
         failover(shown);
         const text = await shown.text();
         if (columns >= 40 && rows >= 8) expect(text.split('\n')).to.have.lengthOf(rows);
-        const place = cursorPlace(shown.store.get(), '', lookOf({ ascii: false, colour: true }));
+        const place = cursorPosition(shown.store.get(), '', createTheme({ ascii: false, colour: true }));
         if (place) {
           expect(place.row).to.be.within(0, rows - 1);
           expect(place.column).to.be.within(0, columns - 1);

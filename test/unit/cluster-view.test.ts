@@ -5,9 +5,9 @@ import { selectGroup } from '../../tui/session/groups.js';
 import { selectQueues } from '../../tui/session/queues.js';
 import { selectSafety } from '../../tui/session/safety.js';
 import { isLive, UNRESPONSIVE_AFTER_MS } from '../../tui/session/selectors.js';
-import { lookOf } from '../../tui/view/look.js';
-import { nodeWords } from '../../tui/view/node-words.js';
-import { QUEUES } from '../../tui/view/queue-panel.js';
+import { createTheme } from '../../tui/view/look.js';
+import { describeNode } from '../../tui/view/node-words.js';
+import { QUEUE_PANEL } from '../../tui/view/queue-panel.js';
 import { addressOf, down, group, leading, status, up } from '../terminal/screen-world.js';
 import { Watched, watched } from './watched-screen.js';
 
@@ -59,9 +59,9 @@ describe('cluster state in the TUI', () => {
   });
 
   it('shows a node as lagging only if it lacks entries that the others had a second ago', () => {
-    const look = lookOf({ ascii: false, colour: false });
+    const look = createTheme({ ascii: false, colour: false });
     const screen = watched().pass(1000);
-    const missing = () => nodeWords(screen.state, screen.node('n3'), look).missing;
+    const missing = () => describeNode(screen.state, screen.node('n3'), look).missingEntries;
     const behind = { ...group({ commit: 1045 }) };
     screen.tell(status('n1', { s0: leading('n1', { commit: 1050 }) }), status('n3', { s0: behind }));
     expect(missing()).to.equal(0);
@@ -162,7 +162,8 @@ describe('cluster state in the TUI', () => {
 
   it('shows which leader a node follows, and shows that leader as unreachable only if it is down', () => {
     const screen = watched();
-    const line = () => nodeWords(screen.state, screen.node('n3'), lookOf({ ascii: false, colour: false })).line;
+    const line = () =>
+      describeNode(screen.state, screen.node('n3'), createTheme({ ascii: false, colour: false })).description;
     expect(line()).to.equal('following n1 for 4m 12s');
     screen.tell(status('n3', { s0: group({ term: 8, leader: 'n2' }) }));
     expect(line(), 'n2 has not reported itself as leader').to.equal('following n2');
@@ -180,11 +181,11 @@ describe('cluster state in the TUI', () => {
         .join('')
         .trim()
         .replaceAll(/ +/g, ' ');
-    const look = lookOf({ ascii: false, colour: false });
-    const table = (width: number) => QUEUES.table(state, { width, from: 0, rows: 2 }, look).map(wordsOf);
+    const look = createTheme({ ascii: false, colour: false });
+    const table = (width: number) => QUEUE_PANEL.renderTable(state, { width, offset: 0, rows: 2 }, look).map(wordsOf);
     expect(table(50)).to.deep.equal(['QUEUE READY DELAYED BLOCKED TAKEN DEAD', 'jobs 2 3 4 1 0']);
     expect(table(36)).to.deep.equal(['QUEUE READY BLOCKED TAKEN DEAD', 'jobs 2 4 1 0']);
-    expect(wordsOf(QUEUES.line(state, look))).to.equal('jobs 2 ready 3 delayed 4 blocked 1 taken 0/s');
+    expect(wordsOf(QUEUE_PANEL.renderSummary(state, look))).to.equal('jobs 2 ready 3 delayed 4 blocked 1 taken 0/s');
   });
 
   it("keeps the last reported queue counts while the queue's shard has no leader", () => {
@@ -202,8 +203,8 @@ describe('cluster state in the TUI', () => {
 
   it('reports "no data lost" after a failover only if no other node was down, since unflushed writes are on just two nodes', () => {
     const screen = watched().processes(['n1'], ['n2'], ['n3']);
-    const look = lookOf({ ascii: false, colour: false });
-    const taken = (id: string) => nodeWords(screen.state, screen.node(id), look).taken[0];
+    const look = createTheme({ ascii: false, colour: false });
+    const taken = (id: string) => describeNode(screen.state, screen.node(id), look).failoverTexts[0];
     const led = (by: string, other: string, term: number) => [
       status(by, { c: leading(by, { term }), s0: leading(by, { term }) }),
       status(other, { c: group({ term, leader: by }), s0: group({ term, leader: by }) }),

@@ -3,15 +3,15 @@ import { expect } from 'chai';
 import { formatValue } from '../../tui/grammar/index.js';
 import { successReply } from '../../tui/session/execute.js';
 import { displayWidth } from '../../tui/terminal/cells.js';
-import { consoleRows, scrollToText } from '../../tui/view/console-rows.js';
-import { layoutOf } from '../../tui/view/layout.js';
-import { lookOf } from '../../tui/view/look.js';
+import { consoleRows, textScrollOffset } from '../../tui/view/console-rows.js';
+import { computeLayout } from '../../tui/view/layout.js';
+import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { reply } from '../terminal/screen-world.js';
 import { watched } from './watched-screen.js';
 
-const look = lookOf({ ascii: false, colour: false });
+const look = createTheme({ ascii: false, colour: false });
 const WIDTH = 100;
 
 function shown(value: unknown): string[] {
@@ -53,8 +53,8 @@ describe('long text output in the TUI', () => {
     screen.store.dispatch({ kind: 'output', change: { do: 'queued', id: 900, line } });
     const reply = successReply(line, { result }, null);
     screen.store.dispatch({ kind: 'output', change: { do: 'replied', id: 900, reply } });
-    screen.store.dispatch({ kind: 'scroll', to: scrollToText(screen.state, 900, look) });
-    const { output, below } = consoleRows(screen.state, layoutOf(screen.state), '', look);
+    screen.store.dispatch({ kind: 'scroll', to: textScrollOffset(screen.state, 900, look) });
+    const { output, below } = consoleRows(screen.state, computeLayout(screen.state), '', look);
     return { first: rowText(output[0] ?? [], look), below };
   };
 

@@ -7,7 +7,7 @@ import { renderJson, renderText } from '../../tui/plain/render.js';
 import { executeLine } from '../../tui/session/execute.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { displayWidth } from '../../tui/terminal/cells.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { type Asked, contextOf, FakeCluster, FakeKeeper } from './terminal-fakes.js';
@@ -146,7 +146,7 @@ describe('`metrics` command', () => {
   });
 
   it('shows names, values and limits within an 80-column screen', async () => {
-    const look = lookOf({ ascii: false, colour: false });
+    const look = createTheme({ ascii: false, colour: false });
     const rows = replyRows(await run(clusterBut('n3'), 'metrics'), 78, look);
     const lines = rows.map((one) => rowText(one, look).trimEnd());
     for (const line of lines) expect(displayWidth(line), line).to.be.at.most(78);

@@ -4,12 +4,12 @@ import { ConcordError } from '../../protocol/errors.js';
 import { formatValue } from '../../tui/grammar/index.js';
 import { errorReply, successReply } from '../../tui/session/execute.js';
 import type { OutputEntry } from '../../tui/session/state.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { outputRows, replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { reply, understood } from '../terminal/screen-world.js';
 
-const look = lookOf({ ascii: false, colour: false });
+const look = createTheme({ ascii: false, colour: false });
 
 function shown(command: string, result: unknown, width: number): string[] {
   return replyRows(reply(command, result, { ms: 2 }), width, look).map((row) => rowText(row, look));

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { initialScreenState } from '../../tui/session/state.js';
 import { displayWidth, fitToWidth, splitGraphemes, truncateEnd, wrapText } from '../../tui/terminal/cells.js';
 import { sanitize } from '../../tui/terminal/sanitize.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { promptRow } from '../../tui/view/prompt-row.js';
 import { fitRow, rowWidth, span } from '../../tui/view/row.js';
 
@@ -122,7 +122,7 @@ describe('text width in terminal cells', () => {
   });
 
   it('segments only the visible part of a long text', () => {
-    const look = lookOf({ ascii: false, colour: false });
+    const look = createTheme({ ascii: false, colour: false });
     const long = '漢é'.repeat(8000);
     const { editor } = initialScreenState('demo', false, 0);
     const prompt = (cursor: number) =>

@@ -1,6 +1,6 @@
 /** Tables on the screen: what goes first where not all of them fits. */
 import { expect } from 'chai';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';
 
 const NODES = [
@@ -9,7 +9,7 @@ const NODES = [
 ];
 
 function lines(width: number): string[] {
-  const rows = tableRows(NODES, width, lookOf({ ascii: false, colour: false }));
+  const rows = tableRows(NODES, width, createTheme({ ascii: false, colour: false }));
   return rows.map((row) =>
     row
       .map(({ text }) => text)

@@ -8,7 +8,7 @@ import type { Reply } from '../../tui/session/reply.js';
 import type { OutputEntry } from '../../tui/session/state.js';
 import { decodeEntry, encodeEntry } from '../../tui/session/told-line.js';
 import { isTable } from '../../tui/view/table.js';
-import { valueText } from '../../tui/view/value.js';
+import { formatCellValue } from '../../tui/view/value.js';
 
 const ISO = '1969-07-20T20:17:40.500Z';
 const body = encodeValue({ at: new Date(ISO) });
@@ -23,7 +23,7 @@ describe('a Date value in the CLI and TUI', () => {
   });
 
   it('is shown as an unquoted ISO 8601 time in the TUI', () => {
-    expect(valueText(reply.result)).to.equal(`{at: ${ISO}}`);
+    expect(formatCellValue(reply.result)).to.equal(`{at: ${ISO}}`);
     expect(isTable([new Date(ISO)])).to.equal(false);
   });
 
@@ -43,6 +43,6 @@ describe('a BigInt or Map that a client in another language stored in a key', ()
   it('is shown with its contents', () => {
     const value = new Map([[1, 2n ** 60n]]);
     expect(renderText(replyOf(value), null)).to.equal('{"$map":[[1,{"$bigint":"1152921504606846976"}]]}');
-    expect(valueText(value)).to.equal('{"$map": [[1, 1152921504606846976]]}');
+    expect(formatCellValue(value)).to.equal('{"$map": [[1, 1152921504606846976]]}');
   });
 });

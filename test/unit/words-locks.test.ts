@@ -8,7 +8,7 @@ import { renderJson, renderText } from '../../tui/plain/render.js';
 import { runLines } from '../../tui/plain/run-lines.js';
 import { describeLockEvent } from '../../tui/session/own-locks.js';
 import type { Reply } from '../../tui/session/reply.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { type Asked, code, contextOf, FakeCluster, reply, result } from './terminal-fakes.js';
@@ -405,7 +405,7 @@ describe('lock loss notification in the CLI', () => {
 
 /** A reply as the screen shows it. */
 function onScreen(answered: Reply): string {
-  const look = lookOf({ ascii: false, colour: false });
+  const look = createTheme({ ascii: false, colour: false });
   return replyRows(answered, 100, look)
     .map((row) => rowText(row, look))
     .join('\n');

@@ -2,12 +2,12 @@
 import { expect } from 'chai';
 import { parseSecret } from '../../protocol/secret.js';
 import { renderText } from '../../tui/plain/render.js';
-import { lookOf } from '../../tui/view/look.js';
+import { createTheme } from '../../tui/view/look.js';
 import { replyRows } from '../../tui/view/output-rows.js';
 import { rowText } from '../../tui/view/row.js';
 import { reply } from '../terminal/screen-world.js';
 
-const look = lookOf({ ascii: false, colour: false });
+const look = createTheme({ ascii: false, colour: false });
 const secret = `resizer@concord/${'k'.repeat(43)}`;
 const result = { user: 'resizer', may: 'write queue=jobs*', secrets: 1, secret };
 

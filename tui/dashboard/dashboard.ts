@@ -10,8 +10,8 @@ import { initialScreenState, type ScreenState } from '../session/state.js';
 import { ReducerStore, type ScreenClock } from '../session/store.js';
 import { summarizeHealth } from '../session/verdict.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
-import { lookOf } from '../view/look.js';
-import { nodeWords } from '../view/node-words.js';
+import { createTheme } from '../view/look.js';
+import { describeNode } from '../view/node-words.js';
 import { CommitRates, MeanLatencies } from './figures.js';
 import { tailLog } from './log-tail.js';
 import { LogView } from './log-view.js';
@@ -44,7 +44,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
   const latencies = new MeanLatencies();
   const logs = new LogView();
   const exit = new AbortController();
-  const theme = lookOf({ ascii: options.ascii, colour: true });
+  const theme = createTheme({ ascii: options.ascii, colour: true });
   let messagesByShard: readonly ChartBar[] = [];
 
   const canvas = new DashboardCanvas(output, options.ascii, (key) => {
@@ -162,18 +162,18 @@ const NODE_COLUMNS = [
 /** What the dashboard draws for a state. */
 export function buildFrame(
   state: ScreenState,
-  theme: ReturnType<typeof lookOf>,
+  theme: ReturnType<typeof createTheme>,
   data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: LogView },
 ): DashboardFrame {
-  const nodes = sortedNodes(state).map((node) => nodeWords(state, node, theme));
+  const nodes = sortedNodes(state).map((node) => describeNode(state, node, theme));
   const rows = nodes.map((node) => [
     node.id,
-    `${node.mark} ${node.word}`,
+    `${node.glyph} ${node.label}`,
     formatCountOrDash(node.term),
     formatCountOrDash(node.commit),
     formatCountOrDash(node.lag),
-    node.leads === null ? '-' : `${node.leads}/${node.holds}`,
-    node.faults || node.line,
+    node.ledCount === null ? '-' : `${node.ledCount}/${node.replicaCount}`,
+    node.faults || node.description,
   ]);
   const table: DashboardTable = { columns: NODE_COLUMNS, rows };
   const { label, texts } = summarizeHealth(state);

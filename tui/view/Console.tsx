@@ -3,56 +3,56 @@ import { formatKey, PANEL_KEYS, REWIND_KEY } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import { consoleRows } from './console-rows.js';
 import { Lines } from './Lines.js';
-import type { Layout } from './layout.js';
-import type { Look } from './look.js';
-import { divider, panel } from './panel.js';
+import type { ScreenLayout } from './layout.js';
+import type { Theme } from './look.js';
+import { drawBox, drawDivider } from './panel.js';
 import { PANELS } from './panel-table.js';
-import { dim, joinSegments, type ScreenRow, type Segment, span } from './row.js';
+import { dim, joinSegments, type RowSegment, type ScreenRow, span } from './row.js';
 
 /** Exactly `layout.console` rows. In the bare form there is no frame. */
-export function Console(props: { state: ScreenState; layout: Layout; hint: string; look: Look }) {
-  const { state, layout, hint, look } = props;
-  const rows = consoleRows(state, layout, hint, look);
+export function Console(props: { state: ScreenState; layout: ScreenLayout; hint: string; theme: Theme }) {
+  const { state, layout, hint, theme } = props;
+  const rows = consoleRows(state, layout, hint, theme);
   const content = [...rows.output, ...rows.popup];
   const { consoleWidth: columns } = layout;
-  if (layout.form === 'bare') {
-    return <Lines rows={[...content, rows.prompt.row]} width={columns} look={look} />;
+  if (layout.mode === 'bare') {
+    return <Lines rows={[...content, rows.prompt.row]} width={columns} theme={theme} />;
   }
-  const edge = { dim: true };
-  const framed = panel([...content, rows.prompt.row], columns, look, {
+  const borderStyle = { dim: true };
+  const framed = drawBox([...content, rows.prompt.row], columns, theme, {
     title: [dim('output')],
-    corner: scrollNote(rows.above, rows.below),
-    footer: footer(state, columns),
-    edge,
+    corner: scrollIndicator(rows.above, rows.below),
+    footer: footerRow(state, columns),
+    borderStyle,
   });
-  const all: ScreenRow[] = [...framed.slice(0, -2), divider(columns, look, edge), ...framed.slice(-2)];
-  return <Lines rows={all} width={columns} look={look} />;
+  const all: ScreenRow[] = [...framed.slice(0, -2), drawDivider(columns, theme, borderStyle), ...framed.slice(-2)];
+  return <Lines rows={all} width={columns} theme={theme} />;
 }
 
-function scrollNote(above: number, below: number): ScreenRow {
+function scrollIndicator(above: number, below: number): ScreenRow {
   if (below > 0) return [span(`${below} below, PgDn`, { tone: 'warn' })];
   return above > 0 ? [dim(`${above} above, PgUp`)] : [];
 }
 
 /** The keys that do something at the moment, as many as fit. */
-function footer(state: ScreenState, columns: number): ScreenRow {
-  const hints = hintsOf(state).map(
-    ([key, does]): Segment => ({
-      forms: [[span(key, { tone: 'command' }), dim(` ${does}`)]],
-      yields: LAST_TO_GO.indexOf(key) + 1,
+function footerRow(state: ScreenState, columns: number): ScreenRow {
+  const hints = keyHints(state).map(
+    ([key, label]): RowSegment => ({
+      variants: [[span(key, { tone: 'command' }), dim(` ${label}`)]],
+      dropPriority: DROPPABLE_HINTS.indexOf(key) + 1,
     }),
   );
-  return joinSegments(hints, columns - FOOTER_EDGE, '  ');
+  return joinSegments(hints, columns - FOOTER_MARGIN, '  ');
 }
 
 /** Corners and blanks around it. */
-const FOOTER_EDGE = 8;
+const FOOTER_MARGIN = 8;
 /** Who knows the screen knows these, and most of all the last ones; but nobody is to look for the way out. */
-const LAST_TO_GO = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
+const DROPPABLE_HINTS = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
 
-type Hint = readonly [key: string, does: string];
+type KeyHint = readonly [key: string, label: string];
 
-function hintsOf(state: ScreenState): readonly Hint[] {
+function keyHints(state: ScreenState): readonly KeyHint[] {
   const { question, editor, open, output, past } = state;
   if (question)
     return [
@@ -74,13 +74,13 @@ function hintsOf(state: ScreenState): readonly Hint[] {
     ];
   const isRunning = output.some((entry) => entry.form === 'running');
   const panels = Object.values(PANELS).filter((panel) => panel.name !== open && panel.count(state) > 0);
-  const steps: readonly Hint[] = [
+  const rewindHints: readonly KeyHint[] = [
     ['Up Down', 'events'],
     ['Left Right', '0.1s'],
     ...(past?.meanwhile === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
   ];
   return [
-    ...(past !== null ? steps : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
+    ...(past !== null ? rewindHints : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
     ...(open === null ? [] : [['Esc', 'close'] as const]),
     ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
     ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),

@@ -5,15 +5,15 @@ import { type HealthSummary, summarizeHealth } from '../session/verdict.js';
 import { totalRates } from '../session/work.js';
 import { formatRate, formatTimeWithMs, pluralize } from '../spelling.js';
 import { Lines } from './Lines.js';
-import type { Look, Tone } from './look.js';
-import { dim, joinSegments, rowWidth, type ScreenRow, type Segment, span, sparkline, spread } from './row.js';
+import type { Theme, Tone } from './look.js';
+import { dim, joinSegments, justify, type RowSegment, rowWidth, type ScreenRow, span, sparkline } from './row.js';
 
-export function Header({ state, look }: { state: ScreenState; look: Look }) {
+export function Header({ state, theme }: { state: ScreenState; theme: Theme }) {
   const width = state.size.columns;
-  return <Lines rows={[headerRow(state, width, look)]} width={width} look={look} />;
+  return <Lines rows={[headerRow(state, width, theme)]} width={width} theme={theme} />;
 }
 
-const LEVELS = {
+const LEVEL_STYLES = {
   unknown: { tone: 'plain', glyph: 'waiting' },
   good: { tone: 'good', glyph: 'ok' },
   warn: { tone: 'warn', glyph: 'flag' },
@@ -23,86 +23,89 @@ const LEVELS = {
 /** Between the sentence and what stands at the right. */
 const GAP = 3;
 
-function headerRow(state: ScreenState, width: number, look: Look): ScreenRow {
-  const verdict = summarizeHealth(state);
-  const segments: Segment[] = [
+function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
+  const health = summarizeHealth(state);
+  const segments: RowSegment[] = [
     {
-      forms: [[span(' concord ', { inverse: true, bold: true }), span(` ${clusterTitle(state)}`, { bold: true })]],
-      yields: 1,
+      variants: [[span(' concord ', { inverse: true, bold: true }), span(` ${clusterTitle(state)}`, { bold: true })]],
+      dropPriority: 1,
     },
-    ...labelsOf(state).map((label) => ({ forms: [[span(label, { tone: 'warn' as const, bold: true })]], yields: 2 })),
-    ...(state.past === null ? [] : [{ forms: momentForms(state.wall, look), yields: 0 }]),
-    { forms: verdictForms(verdict, look), yields: 0 },
-    ...faultSegments(state, verdict),
+    ...modeLabels(state).map((label) => ({
+      variants: [[span(label, { tone: 'warn' as const, bold: true })]],
+      dropPriority: 2,
+    })),
+    ...(state.past === null ? [] : [{ variants: rewindLabelVariants(state.wall, theme), dropPriority: 0 }]),
+    { variants: healthVariants(health, theme), dropPriority: 0 },
+    ...faultSegments(state, health),
   ];
-  const { meanwhile } = state.past ?? {};
-  if (meanwhile !== undefined) {
+  const { meanwhile: liveState } = state.past ?? {};
+  if (liveState !== undefined) {
     // How it does now has to stay in sight.
-    const present = presentForm(meanwhile, look);
-    return spread(joinSegments(segments, width - rowWidth(present) - GAP, '   '), present, width);
+    const liveHealth = liveHealthRow(liveState, theme);
+    return justify(joinSegments(segments, width - rowWidth(liveHealth) - GAP, '   '), liveHealth, width);
   }
   const left = joinSegments(segments, width, '   ');
-  const right = workForms(state, look).find((form) => rowWidth(left) + rowWidth(form) + GAP <= width) ?? [];
-  return spread(left, right, width);
+  const right = loadVariants(state, theme).find((variant) => rowWidth(left) + rowWidth(variant) + GAP <= width) ?? [];
+  return justify(left, right, width);
 }
 
-function verdictForms({ level, label, texts, command }: HealthSummary, look: Look): ScreenRow[] {
-  const { tone, glyph } = LEVELS[level];
-  const head = span(`${look.glyphs[glyph]} ${label}`, { tone, bold: true });
-  const mend: ScreenRow = command === '' ? [] : [span(': '), span(command, { tone: 'command', bold: true })];
-  return [...texts.map((text) => [head, span(text), ...mend]), [head]];
+function healthVariants({ level, label, texts, command }: HealthSummary, theme: Theme): ScreenRow[] {
+  const { tone, glyph } = LEVEL_STYLES[level];
+  const status = span(`${theme.glyphs[glyph]} ${label}`, { tone, bold: true });
+  const remedy: ScreenRow = command === '' ? [] : [span(': '), span(command, { tone: 'command', bold: true })];
+  return [...texts.map((text) => [status, span(text), ...remedy]), [status]];
 }
 
 /** What limits the use of this screen. */
-function labelsOf({ readonly, past }: ScreenState): string[] {
+function modeLabels({ readonly, past }: ScreenState): string[] {
   return [...(past !== null && past.meanwhile === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
 }
 
 /** Whoever looks at what was has to see that. */
-function momentForms(wall: number, look: Look): ScreenRow[] {
+function rewindLabelVariants(wall: number, theme: Theme): ScreenRow[] {
   return ['rewound to', 'as of'].map((text) => [
-    span(` ${look.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
+    span(` ${theme.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
   ]);
 }
 
 /** How the cluster does now, while something else is shown. */
-function presentForm(state: ScreenState, look: Look): ScreenRow {
+function liveHealthRow(state: ScreenState, theme: Theme): ScreenRow {
   const { level, label } = summarizeHealth(state);
-  const { tone, glyph } = LEVELS[level];
-  return [dim('now '), span(`${look.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
+  const { tone, glyph } = LEVEL_STYLES[level];
+  return [dim('now '), span(`${theme.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
 }
 
 /** A fault that somebody put there is never forgotten, whatever else is wrong. */
-function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): Segment[] {
+function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): RowSegment[] {
   const faulty = sortedNodes(state).filter((node) => activeFaults(state, node).length > 0);
   if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];
   return [
     {
-      forms: [
+      variants: [
         [span(`${pluralize(faulty.length, 'node')} with faults`, { tone: 'warn' })],
         [span('faults', { tone: 'warn' })],
       ],
-      yields: 0,
+      dropPriority: 0,
     },
   ];
 }
 
-const SPARK_WIDTH = 12;
+const SPARKLINE_WIDTH = 12;
 
-function workForms(state: ScreenState, look: Look): ScreenRow[] {
+function loadVariants(state: ScreenState, theme: Theme): ScreenRow[] {
   const rates = totalRates(state);
   const clients = Math.max(
     0,
     ...sortedNodes(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),
   );
   if (clients === 0) return [];
-  const speed: ScreenRow = [span(formatRate(rates.at(-1) ?? 0)), dim(' commands/s')];
-  const graph = span(` ${sparkline(rates, SPARK_WIDTH, Math.max(...rates), look)}`);
-  const programs: ScreenRow = [dim('   '), span(pluralize(clients, 'client'))];
+  const rateRow: ScreenRow = [span(formatRate(rates.at(-1) ?? 0)), dim(' commands/s')];
+  const graph = span(` ${sparkline(rates, SPARKLINE_WIDTH, Math.max(...rates), theme)}`);
+  const clientsRow: ScreenRow = [dim('   '), span(pluralize(clients, 'client'))];
   return [
-    [...speed, graph, ...programs],
-    [...speed, graph],
-    speed,
+    [...rateRow, graph, ...clientsRow],
+    [...rateRow, graph],
+    rateRow,
     [span(formatRate(rates.at(-1) ?? 0)), dim('/s')],
   ].map((row) => [...row, dim(' ')]);
 }

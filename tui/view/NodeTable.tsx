@@ -2,51 +2,53 @@
 import { formatCount, formatCountOrDash, formatRate } from '../spelling.js';
 import { fitToWidth } from '../terminal/cells.js';
 import { Lines } from './Lines.js';
-import type { Look } from './look.js';
-import type { NodeWords } from './node-words.js';
+import type { Theme } from './look.js';
+import type { NodeDisplay } from './node-words.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 /** A line per node; `hidden` more do not fit. */
-export function NodeTable(props: { nodes: readonly NodeWords[]; hidden: number; width: number; look: Look }) {
-  const { nodes, hidden, width, look } = props;
-  const names = Math.max(2, ...nodes.map(({ id }) => Math.min(ID_WIDTH_MAX, id.length)));
-  const words = Math.max(...nodes.map(({ word, since }) => word.length + (since === '' ? 0 : since.length + 1)));
-  const rows = nodes.map((node) => nodeRow(node, names, Math.min(WORD_WIDTH_MAX, words), width, look));
-  const rest: ScreenRow[] = hidden > 0 ? [[dim(` and ${hidden} more: see \`nodes\``)]] : [];
-  return <Lines rows={[...rows, ...rest]} width={width} look={look} />;
+export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
+  const { nodes, hidden, width, theme } = props;
+  const idWidth = Math.max(2, ...nodes.map(({ id }) => Math.min(ID_WIDTH_MAX, id.length)));
+  const labelWidth = Math.max(...nodes.map(({ label, since }) => label.length + (since === '' ? 0 : since.length + 1)));
+  const rows = nodes.map((node) => nodeRow(node, idWidth, Math.min(LABEL_WIDTH_MAX, labelWidth), width, theme));
+  const overflowRows: ScreenRow[] = hidden > 0 ? [[dim(` and ${hidden} more: see \`nodes\``)]] : [];
+  return <Lines rows={[...rows, ...overflowRows]} width={width} theme={theme} />;
 }
 
 const ID_WIDTH_MAX = 12;
-const WORD_WIDTH_MAX = 20;
+const LABEL_WIDTH_MAX = 20;
 /** From this width on words stand where letters would do. */
-const ROOMY = 76;
+const WIDE_WIDTH_MIN = 76;
 
-function nodeRow(node: NodeWords, names: number, words: number, width: number, look: Look): ScreenRow {
-  const { id, mark, word, since, tone, isStale, term, commit, missing, rates, cache, note } = node;
-  const isRoomy = width >= ROOMY;
-  const state = fitToWidth(`${word}${since === '' ? '' : ` ${since}`}`, words);
-  const head: ScreenRow = [
-    span(` ${fitToWidth(span(id).text, names)}`, { bold: true }),
-    span(` ${mark} ${state}`, { tone, bold: word === word.toUpperCase() }),
+function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {
+  const { id, glyph, label, since, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
+  const isWide = width >= WIDE_WIDTH_MIN;
+  const state = fitToWidth(`${label}${since === '' ? '' : ` ${since}`}`, labelWidth);
+  const prefix: ScreenRow = [
+    span(` ${fitToWidth(span(id).text, idWidth)}`, { bold: true }),
+    span(` ${glyph} ${state}`, { tone, bold: label === label.toUpperCase() }),
   ];
   if (term === null && (isStale || node.condition !== 'no-replica'))
-    return [...head, span('  '), ...mendOf(node), dim(node.line)];
-  const [termWord, commitWord] = isRoomy ? ['term ', 'commit '] : ['t', 'c'];
+    return [...prefix, span('  '), ...remedyRow(node), dim(node.description)];
+  const [termLabel, commitLabel] = isWide ? ['term ', 'commit '] : ['t', 'c'];
   const indexes: ScreenRow = [
-    dim(`  ${termWord}`),
-    span(String(term ?? '-').padEnd(isRoomy ? 2 : 1), { dim: isStale }),
-    dim(`  ${commitWord}`),
-    span(formatCountOrDash(commit).padEnd(isRoomy ? 8 : 6), { dim: isStale }),
+    dim(`  ${termLabel}`),
+    span(String(term ?? '-').padEnd(isWide ? 2 : 1), { dim: isStale }),
+    dim(`  ${commitLabel}`),
+    span(formatCountOrDash(commit).padEnd(isWide ? 8 : 6), { dim: isStale }),
   ];
-  if (isStale) return [...head, ...indexes, span('  '), ...mendOf(node), dim(node.taken.at(-1) ?? node.line)];
-  const speed: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(isRoomy ? 6 : 5)}`), dim('/s  ')];
-  const lines: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
-  if (note !== '') return [...head, ...indexes, ...lines, span(`  ${look.glyphs.flag} ${note}`, { tone: 'warn' })];
-  const step: ScreenRow =
-    missing === 0 ? [dim('  in sync')] : [span(`  ${formatCount(missing)} behind`, { tone: 'warn' })];
-  return [...head, ...indexes, ...speed, ...lines, ...(isRoomy || missing > 0 ? step : [])];
+  if (isStale)
+    return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
+  const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(isWide ? 6 : 5)}`), dim('/s  ')];
+  const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
+  if (warning !== '')
+    return [...prefix, ...indexes, ...cacheRow, span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' })];
+  const syncRow: ScreenRow =
+    missingEntries === 0 ? [dim('  in sync')] : [span(`  ${formatCount(missingEntries)} behind`, { tone: 'warn' })];
+  return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || missingEntries > 0 ? syncRow : [])];
 }
 
-function mendOf({ mend }: NodeWords): ScreenRow {
-  return mend === '' ? [] : [span(mend, { tone: 'command', bold: true }), span('  ')];
+function remedyRow({ remedy }: NodeDisplay): ScreenRow {
+  return remedy === '' ? [] : [span(remedy, { tone: 'command', bold: true }), span('  ')];
 }

@@ -3,74 +3,86 @@ import { Box } from 'ink';
 import { formatKey, PANEL_KEYS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import { Lines } from './Lines.js';
-import type { Band, Layout } from './layout.js';
+import type { PanelBand, ScreenLayout } from './layout.js';
 import type { LivePanel } from './live-panel.js';
-import type { Look } from './look.js';
-import { panel as framed, PANEL_MARGIN } from './panel.js';
+import type { Theme } from './look.js';
+import { BOX_MARGIN, drawBox } from './panel.js';
 import { PANELS } from './panel-table.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
 
-export function Panels({ state, layout, look }: { state: ScreenState; layout: Layout; look: Look }) {
+export function Panels({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
   return layout.bands.map((band) => (
     <Box key={band.panels.map(({ name }) => name).join()}>
-      {band.panels.map((panel, nth) => {
-        const rows = panelRows(state, panel, band, layout, widthOf(band, nth, layout.columns), look);
-        return <Lines key={panel.name} rows={rows} width={widthOf(band, nth, layout.columns)} look={look} />;
+      {band.panels.map((panel, index) => {
+        const rows = panelRows(state, panel, band, layout, panelWidth(band, index, layout.columns), theme);
+        return <Lines key={panel.name} rows={rows} width={panelWidth(band, index, layout.columns)} theme={theme} />;
       })}
     </Box>
   ));
 }
 
 /** The events as high as the console beside them. */
-export function SidePanel({ state, layout, look }: { state: ScreenState; layout: Layout; look: Look }) {
-  const band = { panels: [PANELS.events], height: layout.console };
+export function SidePanel({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
+  const band = { panels: [PANELS.events], height: layout.consoleHeight };
   return (
-    <Lines rows={panelRows(state, PANELS.events, band, layout, layout.side, look)} width={layout.side} look={look} />
+    <Lines
+      rows={panelRows(state, PANELS.events, band, layout, layout.sideWidth, theme)}
+      width={layout.sideWidth}
+      theme={theme}
+    />
   );
 }
 
 /** All as wide as each other; the first ones take what is left over. */
-function widthOf({ panels }: Band, nth: number, columns: number): number {
-  return Math.floor(columns / panels.length) + (nth < columns % panels.length ? 1 : 0);
+function panelWidth({ panels }: PanelBand, index: number, columns: number): number {
+  return Math.floor(columns / panels.length) + (index < columns % panels.length ? 1 : 0);
 }
 
 function panelRows(
   state: ScreenState,
   panel: LivePanel,
-  band: Band,
-  layout: Layout,
+  band: PanelBand,
+  layout: ScreenLayout,
   width: number,
-  look: Look,
+  theme: Theme,
 ): ScreenRow[] {
   const { height } = band;
   const isOpen = state.open === panel.name;
   if (height === 1)
-    return [panel.name === 'events' ? panel.line(state, look) : [dim(` ${panel.name} `), ...panel.line(state, look)]];
-  if (layout.form !== 'cards' && !isOpen) {
-    const rows = panel.table(state, { width: width - 2, from: 0, rows: height }, look);
+    return [
+      panel.name === 'events'
+        ? panel.renderSummary(state, theme)
+        : [dim(` ${panel.name} `), ...panel.renderSummary(state, theme)],
+    ];
+  if (layout.mode !== 'cards' && !isOpen) {
+    const rows = panel.renderTable(state, { width: width - 2, offset: 0, rows: height }, theme);
     return rows.map((row) => [span(' '), ...row]);
   }
-  const from = isOpen ? state.scroll : 0;
-  const rows = panel.table(state, { width: width - PANEL_MARGIN, from, rows: height - 2 }, look);
+  const offset = isOpen ? state.scroll : 0;
+  const rows = panel.renderTable(state, { width: width - BOX_MARGIN, offset, rows: height - 2 }, theme);
   if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
     rows.push([dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })]);
   while (rows.length < height - 2) rows.push([]);
-  const edge = isOpen ? { tone: 'command' as const } : { dim: true };
+  const borderStyle = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
-  return framed(rows, width, look, { title: [title], corner: cornerOf(state, panel, height, width, isOpen), edge });
+  return drawBox(rows, width, theme, {
+    title: [title],
+    corner: cornerText(state, panel, height, width, isOpen),
+    borderStyle,
+  });
 }
 
 /** What the corners, the blanks and a bit of line between title and corner take. */
-const EDGE = 10;
+const TITLE_MARGIN = 10;
 
 /** What its marks mean; how many entries there are if not all are shown, and the key that shows them. */
-function cornerOf(state: ScreenState, panel: LivePanel, height: number, width: number, isOpen: boolean): ScreenRow {
+function cornerText(state: ScreenState, panel: LivePanel, height: number, width: number, isOpen: boolean): ScreenRow {
   const count = panel.count(state);
   const legend = panel.legend === undefined ? [] : [dim(panel.legend)];
   if (isOpen) {
     const both = [...legend, dim(`${legend.length > 0 ? '   ' : ''}Esc close`)];
-    return rowWidth(both) + panel.name.length + EDGE <= width ? both : [dim('Esc close')];
+    return rowWidth(both) + panel.name.length + TITLE_MARGIN <= width ? both : [dim('Esc close')];
   }
-  const isAll = count <= height - (panel.name === 'events' ? 2 : 3);
-  return legend.length > 0 || isAll ? legend : [dim(`${formatKey(PANEL_KEYS[panel.name])} all ${count}`)];
+  const showsAll = count <= height - (panel.name === 'events' ? 2 : 3);
+  return legend.length > 0 || showsAll ? legend : [dim(`${formatKey(PANEL_KEYS[panel.name])} all ${count}`)];
 }

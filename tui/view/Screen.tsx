@@ -7,63 +7,69 @@ import { Console } from './Console.js';
 import { Header } from './Header.js';
 import { Help } from './Help.js';
 import { Lines } from './Lines.js';
-import { type Layout, layoutOf } from './layout.js';
-import type { Look } from './look.js';
+import { computeLayout, type ScreenLayout } from './layout.js';
+import type { Theme } from './look.js';
 import { NodeCard } from './NodeCard.js';
 import { NodeTable } from './NodeTable.js';
-import { nodeWords } from './node-words.js';
+import { describeNode } from './node-words.js';
 import { Panels, SidePanel } from './Panels.js';
 import { span } from './row.js';
 
 /** What the screen shows besides the state. */
 export interface ScreenProps {
   readonly state: ScreenState;
-  readonly look: Look;
+  readonly theme: Theme;
   /** The signature of the word being typed. */
   readonly hint: string;
   /** All words of the language, for the help. */
-  readonly words: readonly CompletionCandidate[];
+  readonly commands: readonly CompletionCandidate[];
 }
 
 /** The picture of a state. */
-export function Screen({ state, look, hint, words }: ScreenProps) {
-  const layout = layoutOf(state);
+export function Screen({ state, theme, hint, commands }: ScreenProps) {
+  const layout = computeLayout(state);
   const { columns, rows } = layout;
-  if (layout.form === 'tiny') return <TooSmall columns={columns} rows={rows} look={look} />;
-  if (state.help) return <Help words={words} columns={columns} rows={rows} scroll={state.scroll} look={look} />;
+  if (layout.mode === 'tiny') return <TooSmall columns={columns} rows={rows} theme={theme} />;
+  if (state.help) return <Help commands={commands} columns={columns} rows={rows} scroll={state.scroll} theme={theme} />;
   return (
     <Box flexDirection="column" width={columns} height={rows}>
-      <Header state={state} look={look} />
-      <Nodes state={state} layout={layout} look={look} />
-      <Panels state={state} layout={layout} look={look} />
+      <Header state={state} theme={theme} />
+      <Nodes state={state} layout={layout} theme={theme} />
+      <Panels state={state} layout={layout} theme={theme} />
       <Box>
-        <Console state={state} layout={layout} hint={hint} look={look} />
-        {layout.side > 0 ? <SidePanel state={state} layout={layout} look={look} /> : null}
+        <Console state={state} layout={layout} hint={hint} theme={theme} />
+        {layout.sideWidth > 0 ? <SidePanel state={state} layout={layout} theme={theme} /> : null}
       </Box>
     </Box>
   );
 }
 
-function Nodes({ state, layout, look }: { state: ScreenState; layout: Layout; look: Look }) {
+function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
   if (layout.nodeRows === 0) return null;
   const all = sortedNodes(state);
-  const nodes = all.slice(0, layout.nodes).map((node) => nodeWords(state, node, look));
-  if (layout.form === 'lines') {
-    return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} look={look} />;
+  const nodes = all.slice(0, layout.nodeCount).map((node) => describeNode(state, node, theme));
+  if (layout.mode === 'lines') {
+    return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} theme={theme} />;
   }
   const width = Math.floor(layout.columns / nodes.length);
-  const spare = layout.columns - width * nodes.length;
-  const top = Math.max(...nodes.flatMap(({ rates }) => rates));
+  const remainder = layout.columns - width * nodes.length;
+  const peakRate = Math.max(...nodes.flatMap(({ rates }) => rates));
   return (
     <Box>
-      {nodes.map((node, nth) => (
-        <NodeCard key={node.id} node={node} top={top} width={nth < spare ? width + 1 : width} look={look} />
+      {nodes.map((node, index) => (
+        <NodeCard
+          key={node.id}
+          node={node}
+          peakRate={peakRate}
+          width={index < remainder ? width + 1 : width}
+          theme={theme}
+        />
       ))}
     </Box>
   );
 }
 
-function TooSmall({ columns, rows, look }: { columns: number; rows: number; look: Look }) {
+function TooSmall({ columns, rows, theme }: { columns: number; rows: number; theme: Theme }) {
   const text = ['This terminal is too small:', 'Concord needs 40 x 8.', 'Or run: concord --plain'];
-  return <Lines rows={text.slice(0, rows).map((line) => [span(line)])} width={columns} look={look} />;
+  return <Lines rows={text.slice(0, rows).map((line) => [span(line)])} width={columns} theme={theme} />;
 }

@@ -4,44 +4,44 @@ import { type CacheKeyView, selectCacheKeys } from '../session/cache-keys.js';
 import { sortedNodes } from '../session/selectors.js';
 import type { NodeView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, fittedColumn, listing } from './live-panel.js';
-import type { Look } from './look.js';
-import { dim, type ScreenRow, type Span, span } from './row.js';
+import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import type { Theme } from './look.js';
+import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
 /** A copy that changed is marked for so long, ms. */
-const FRESH_MS = 1500;
+const HIGHLIGHT_MS = 1500;
 
-export const CACHE: LivePanel = {
+export const CACHE_PANEL: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
   legend: 'M=modified E=exclusive S=shared I=invalid',
-  ...listing(selectCacheKeys, columnsOf, summaryOf),
+  ...listPanel(selectCacheKeys, cacheColumns, summaryRow),
 };
 
-function columnsOf(width: number, _: unknown, state: ScreenState, look: Look): Column<CacheKeyView>[] {
-  const copyColumn = ({ id }: NodeView): Column<CacheKeyView> => ({
-    head: id,
+function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Theme): PanelColumn<CacheKeyView>[] {
+  const copyColumn = ({ id }: NodeView): PanelColumn<CacheKeyView> => ({
+    header: id,
     width: id.length,
-    cell: (view) => copyOf(view, id, state.now, look),
+    cell: (view) => copySpan(view, id, state.now, theme),
   });
   return [
     fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(key)),
     ...sortedNodes(state).map(copyColumn),
-    { head: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
+    { header: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
   ];
 }
 
-function summaryOf({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
-  const letters = [...copies].map(([id, { state, at }]) =>
-    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < FRESH_MS }),
+function summaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
+  const copySpans = [...copies].map(([id, { state, at }]) =>
+    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < HIGHLIGHT_MS }),
   );
-  return [span(` ${key}`, { bold: true }), ...letters, span(' ')];
+  return [span(` ${key}`, { bold: true }), ...copySpans, span(' ')];
 }
 
-function copyOf(view: CacheKeyView, node: string, now: number, look: Look): Span {
+function copySpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {
   const copy = view.copies.get(node);
-  if (copy === undefined) return dim(look.glyphs.dot);
-  return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < FRESH_MS });
+  if (copy === undefined) return dim(theme.glyphs.dot);
+  return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < HIGHLIGHT_MS });
 }
 
 function styleOf(state: CacheLine['state']): { bold?: boolean; dim?: boolean } {

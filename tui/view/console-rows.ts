@@ -2,12 +2,12 @@
 import { formatKeys, REWIND_BINDINGS } from '../keys.js';
 import type { ScreenState } from '../session/state.js';
 import type { CursorPosition } from '../terminal/frame-out.js';
-import { type Layout, layoutOf } from './layout.js';
-import type { Look } from './look.js';
-import { isText, outputRows } from './output-rows.js';
+import { computeLayout, type ScreenLayout } from './layout.js';
+import type { Theme } from './look.js';
+import { isTextReply, outputRows } from './output-rows.js';
 import { PANELS } from './panel-table.js';
-import { completionRows, questionRows } from './popup.js';
-import { answerRow, type PromptRow, promptRow } from './prompt-row.js';
+import { completionRows, confirmationRows } from './popup.js';
+import { confirmationPromptRow, type PromptRow, promptRow } from './prompt-row.js';
 import { type ScreenRow, span } from './row.js';
 
 /** The rows of the console, before they are framed. */
@@ -21,81 +21,98 @@ export interface ConsoleRows {
 }
 
 /** All of the console at a layout. `hint` is the signature of the word being typed. */
-export function consoleRows(state: ScreenState, layout: Layout, hint: string, look: Look): ConsoleRows {
-  const { width } = layout;
-  const popup = popupRows(state, layout, look);
-  const room = Math.max(0, layout.output - popup.length);
-  const all = outputRows(state.output, width, look, state.now);
+export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: string, theme: Theme): ConsoleRows {
+  const { outputWidth } = layout;
+  const popup = popupRows(state, layout, theme);
+  const height = Math.max(0, layout.outputHeight - popup.length);
+  const all = outputRows(state.output, outputWidth, theme, state.now);
   // An open panel is what is scrolled then.
   const scroll = state.open === null ? state.scroll : 0;
-  const below = Math.min(scroll, Math.max(0, all.length - room));
+  const below = Math.min(scroll, Math.max(0, all.length - height));
   const end = all.length - below;
-  const start = Math.max(0, end - room);
-  const shown = all.length === 0 ? welcome(room, state.past !== null) : all.slice(start, end);
-  const blank: ScreenRow[] = Array.from({ length: Math.max(0, room - shown.length) }, () => []);
-  const prompt = state.question ? answerRow(width, look) : promptRow(state.editor, state.view.use, hint, width, look);
-  return { output: [...shown, ...blank], popup, prompt, above: start, below };
+  const start = Math.max(0, end - height);
+  const visible = all.length === 0 ? welcomeRows(height, state.past !== null) : all.slice(start, end);
+  const blank: ScreenRow[] = Array.from({ length: Math.max(0, height - visible.length) }, () => []);
+  const prompt = state.question
+    ? confirmationPromptRow(outputWidth, theme)
+    : promptRow(state.editor, state.view.use, hint, outputWidth, theme);
+  return { output: [...visible, ...blank], popup, prompt, above: start, below };
 }
 
-function popupRows(state: ScreenState, layout: Layout, look: Look): ScreenRow[] {
-  const rows = Math.max(1, layout.output - 1);
-  if (state.question) return questionRows(state.question, layout.width, look).slice(0, rows);
+function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): ScreenRow[] {
+  const rows = Math.max(1, layout.outputHeight - 1);
+  if (state.question) return confirmationRows(state.question, layout.outputWidth, theme).slice(0, rows);
   const { completion } = state.editor;
-  return completion ? completionRows(completion, rows, look) : [];
+  return completion ? completionRows(completion, rows, theme) : [];
 }
 
 /** What to try first: each command, and what shows what it did. */
-const PAIRS = [
+const WELCOME_EXAMPLES = [
   ['enqueue 5', 'dequeue', 'send and receive a value'],
   ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
   ['kill n1', 'start n1', 'crash a node, then restart it'],
 ] as const;
 
-function welcome(room: number, isPast: boolean): ScreenRow[] {
-  if (isPast) return room < REWIND_BINDINGS.length ? [] : stepRows();
-  if (room < PAIRS.length + 1) return [];
-  const typed = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
+function welcomeRows(height: number, isRewound: boolean): ScreenRow[] {
+  if (isRewound) return height < REWIND_BINDINGS.length ? [] : rewindHelpRows();
+  if (height < WELCOME_EXAMPLES.length + 1) return [];
+  const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
     [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
-    ...PAIRS.map(([first, then, what]): ScreenRow => [span('  '), typed(first, 17), typed(then, 15), span(what)]),
+    ...WELCOME_EXAMPLES.map(
+      ([first, second, description]): ScreenRow => [
+        span('  '),
+        commandSpan(first, 17),
+        commandSpan(second, 15),
+        span(description),
+      ],
+    ),
   ];
 }
 
 /** Edges and head. */
-const PANEL_FRAME = 3;
+const PANEL_FRAME_ROWS = 3;
 
 /** What leads from one moment to another. */
-function stepRows(): ScreenRow[] {
-  return REWIND_BINDINGS.map((row) => [span(formatKeys(row).padEnd(24), { tone: 'command' }), span(row.help)]);
+function rewindHelpRows(): ScreenRow[] {
+  return REWIND_BINDINGS.map((binding) => [
+    span(formatKeys(binding).padEnd(24), { tone: 'command' }),
+    span(binding.help),
+  ]);
 }
 
 /** How far what is open, or else the output, can be scrolled, and by how much a page is. */
-export function scrollRange(state: ScreenState, look: Look): { readonly page: number; readonly max: number } {
-  const layout = layoutOf(state);
+export function scrollRange(state: ScreenState, theme: Theme): { readonly page: number; readonly max: number } {
+  const layout = computeLayout(state);
   if (state.open !== null) {
-    const shown = (layout.bands[0]?.height ?? 0) - PANEL_FRAME;
-    return { page: Math.max(1, shown - 1), max: Math.max(0, PANELS[state.open].count(state) - shown) };
+    const visible = (layout.bands[0]?.height ?? 0) - PANEL_FRAME_ROWS;
+    return { page: Math.max(1, visible - 1), max: Math.max(0, PANELS[state.open].count(state) - visible) };
   }
-  const room = Math.max(1, layout.output - popupRows(state, layout, look).length);
-  const all = outputRows(state.output, layout.width, look, state.now).length;
-  return { page: Math.max(1, room - 1), max: Math.max(0, all - room) };
+  const height = Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length);
+  const all = outputRows(state.output, layout.outputWidth, theme, state.now).length;
+  return { page: Math.max(1, height - 1), max: Math.max(0, all - height) };
 }
 
 /** How far to scroll up so that a text that has just come begins at the top; 0 where all of it is in sight. */
-export function scrollToText(state: ScreenState, id: number, look: Look): number {
-  const layout = layoutOf(state);
-  const entry = state.output.find((one) => one.id === id);
-  if (entry?.form !== 'done' || !isText(entry.reply)) return 0;
-  const from = outputRows(state.output.slice(state.output.indexOf(entry)), layout.width, look, state.now).length;
-  return Math.max(0, from - Math.max(1, layout.output - popupRows(state, layout, look).length));
+export function textScrollOffset(state: ScreenState, id: number, theme: Theme): number {
+  const layout = computeLayout(state);
+  const entry = state.output.find((other) => other.id === id);
+  if (entry?.form !== 'done' || !isTextReply(entry.reply)) return 0;
+  const rowCount = outputRows(
+    state.output.slice(state.output.indexOf(entry)),
+    layout.outputWidth,
+    theme,
+    state.now,
+  ).length;
+  return Math.max(0, rowCount - Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length));
 }
 
 /** Where the cursor stands; null where there is no prompt. */
-export function cursorPlace(state: ScreenState, hint: string, look: Look): CursorPosition | null {
-  const layout = layoutOf(state);
-  if (layout.form === 'tiny' || state.help) return null;
-  const { cursor } = consoleRows(state, layout, hint, look).prompt;
-  return layout.form === 'bare'
+export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
+  const layout = computeLayout(state);
+  if (layout.mode === 'tiny' || state.help) return null;
+  const { cursor } = consoleRows(state, layout, hint, theme).prompt;
+  return layout.mode === 'bare'
     ? { row: layout.rows - 1, column: cursor }
     : { row: layout.rows - 2, column: cursor + 2 };
 }

@@ -3,10 +3,10 @@ import type { EventKind, LoggedEvent } from '../session/state.js';
 import { formatTime } from '../spelling.js';
 import { wrapText } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
-import type { GlyphName, Look, Tone } from './look.js';
+import type { GlyphName, Theme, Tone } from './look.js';
 import { dim, type ScreenRow, span } from './row.js';
 
-const MARKS: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
+const EVENT_STYLES: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
   up: { glyph: 'up', tone: 'good' },
   down: { glyph: 'down', tone: 'bad' },
   leader: { glyph: 'leader', tone: 'good' },
@@ -15,30 +15,30 @@ const MARKS: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
   process: { glyph: 'gear', tone: 'plain' },
 };
 
-export const EVENTS: LivePanel = {
+export const EVENT_PANEL: LivePanel = {
   name: 'events',
   count: ({ feed }) => feed.length,
-  table: ({ feed }, { width, from, rows }, look) =>
+  renderTable: ({ feed }, { width, offset, rows }, theme) =>
     feed
       .toReversed()
-      .slice(from, from + rows)
-      .flatMap((event) => eventRows(event, width, look))
+      .slice(offset, offset + rows)
+      .flatMap((event) => eventRows(event, width, theme))
       .slice(0, rows),
-  line({ feed }, look) {
+  renderSummary({ feed }, theme) {
     const last = feed.at(-1);
-    return last === undefined ? [dim(' no events yet')] : [span(' '), ...(eventRows(last, 1000, look)[0] ?? [])];
+    return last === undefined ? [dim(' no events yet')] : [span(' '), ...(eventRows(last, 1000, theme)[0] ?? [])];
   },
 };
 
 /** Rows that one event may take. */
-const ROWS_MAX = 3;
+const EVENT_ROWS_MAX = 3;
 
-function eventRows(event: LoggedEvent, width: number, look: Look): ScreenRow[] {
-  const { glyph, tone } = MARKS[event.kind];
-  const head: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${look.glyphs[glyph]} `, { tone })];
-  const [first = '', ...more] = wrapText(span(event.text).text, Math.max(1, width - HEAD_WIDTH), ROWS_MAX);
-  return [[...head, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(HEAD_WIDTH)), span(text)])];
+function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[] {
+  const { glyph, tone } = EVENT_STYLES[event.kind];
+  const prefix: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${theme.glyphs[glyph]} `, { tone })];
+  const [first = '', ...more] = wrapText(span(event.text).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
+  return [[...prefix, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(PREFIX_WIDTH)), span(text)])];
 }
 
 /** `12:04:31  ✖ ` */
-const HEAD_WIDTH = 12;
+const PREFIX_WIDTH = 12;

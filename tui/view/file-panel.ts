@@ -3,25 +3,30 @@ import { formatList } from '../names.js';
 import { type FileRow, selectFiles } from '../session/files.js';
 import { formatSize } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listing } from './live-panel.js';
+import { fittedColumn, listPanel } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
 
-export const FILES: LivePanel = {
+export const FILE_PANEL: LivePanel = {
   name: 'files',
   example: 'put README.md readme',
-  ...listing(
+  ...listPanel(
     selectFiles,
     (width) => [
       fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
-      { head: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
-      { head: 'COPIES', width: 0, cell: (file) => [span(file.on.join(' ')), ...lackOf(file)] },
+      { header: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
+      { header: 'COPIES', width: 0, cell: (file) => [span(file.on.join(' ')), ...missingCopiesRow(file)] },
     ],
-    (file) => [span(` ${file.path}`, { bold: true }), span(` ${formatSize(file.size)}`), ...lackOf(file), span(' ')],
+    (file) => [
+      span(` ${file.path}`, { bold: true }),
+      span(` ${formatSize(file.size)}`),
+      ...missingCopiesRow(file),
+      span(' '),
+    ],
   ),
 };
 
 /** Who does not have it, and why. */
-function lackOf({ offline, pending }: FileRow): ScreenRow {
+function missingCopiesRow({ offline, pending }: FileRow): ScreenRow {
   if (offline.length > 0)
     return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
   return pending.length > 0 ? [dim(`   copying to ${formatList(pending)}`)] : [];

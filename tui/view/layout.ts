@@ -5,7 +5,7 @@ import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-table.js';
 
 /** The forms of the screen, from large to small. */
-export type Form =
+export type LayoutMode =
   /** Node cards side by side, panels in frames. */
   | 'cards'
   /** One line per node, panels without frames. */
@@ -16,31 +16,31 @@ export type Form =
   | 'tiny';
 
 /** Panels that stand side by side. */
-export interface Band {
+export interface PanelBand {
   readonly panels: readonly LivePanel[];
   /** Rows, frames included. One row: each panel is a line. */
   readonly height: number;
 }
 
 /** Rows of each part; 0 leaves it out. */
-export interface Layout {
-  readonly form: Form;
+export interface ScreenLayout {
+  readonly mode: LayoutMode;
   readonly columns: number;
   readonly rows: number;
   /** Nodes shown. */
-  readonly nodes: number;
+  readonly nodeCount: number;
   readonly nodeRows: number;
-  readonly bands: readonly Band[];
+  readonly bands: readonly PanelBand[];
   /** Cells of the events at the right of the console, where they have no band of their own; 0 elsewhere. */
-  readonly side: number;
+  readonly sideWidth: number;
   /** Rows of the panel with output and prompt, its frame included. */
-  readonly console: number;
+  readonly consoleHeight: number;
   /** Its cells. */
   readonly consoleWidth: number;
   /** Rows of output when nothing is open above the prompt. */
-  readonly output: number;
+  readonly outputHeight: number;
   /** Cells of a row of output. */
-  readonly width: number;
+  readonly outputWidth: number;
 }
 
 /** Smallest sizes at which each form fits. */
@@ -55,71 +55,77 @@ const CARD_ROWS = 5;
 /** Narrowest panel beside another one. */
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
 /** What the frame of the console takes: two edges, the divider and the prompt. */
-const CONSOLE_FRAME = 4;
+const CONSOLE_FRAME_ROWS = 4;
 const FRAME_WIDTH = 4;
 /** From this width on the events stand beside the console. */
-const SIDE_FROM = 170;
+const SIDE_PANEL_COLUMNS_MIN = 170;
 /** Rows that stay for the console beside a panel in its large form. */
-const CONSOLE_MIN = { cards: 12, lines: 8 };
+const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
 
 /** The layout for the size and the nodes of this state. */
-export function layoutOf(state: ScreenState): Layout {
+export function computeLayout(state: ScreenState): ScreenLayout {
   const { columns, rows } = state.size;
   const count = sortedNodes(state).length;
-  const fits = (least: { columns: number; rows: number }) => columns >= least.columns && rows >= least.rows;
-  if (!fits(BARE_SIZE)) return { ...bare(columns, rows), form: 'tiny' };
-  if (!fits(LINES_SIZE)) return bare(columns, rows);
+  const fits = (minimum: { columns: number; rows: number }) => columns >= minimum.columns && rows >= minimum.rows;
+  if (!fits(BARE_SIZE)) return { ...bareLayout(columns, rows), mode: 'tiny' };
+  if (!fits(LINES_SIZE)) return bareLayout(columns, rows);
   const asCards = fits(CARDS_SIZE) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
-  const form = asCards ? 'cards' : 'lines';
-  const shown = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
-  const nodeRows = asCards ? CARD_ROWS : shown + (shown < count ? 1 : 0);
-  const side = asCards && state.open !== 'events' && columns >= SIDE_FROM ? Math.floor(columns / 3) : 0;
-  const all = state.open === null ? bandsOf(state, form) : [large(state.open, form, rows - 1 - nodeRows)];
-  const bands = side === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
-  const console = rows - 1 - nodeRows - bands.reduce((sum, { height }) => sum + height, 0);
-  const consoleWidth = columns - side;
-  const sizes = { console, consoleWidth, output: console - CONSOLE_FRAME, width: consoleWidth - FRAME_WIDTH };
-  return { form, columns, rows, nodes: shown, nodeRows, bands, side, ...sizes };
+  const mode = asCards ? 'cards' : 'lines';
+  const nodeCount = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
+  const nodeRows = asCards ? CARD_ROWS : nodeCount + (nodeCount < count ? 1 : 0);
+  const sideWidth =
+    asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
+  const all = state.open === null ? computeBands(state, mode) : [fullSizeBand(state.open, mode, rows - 1 - nodeRows)];
+  const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
+  const consoleHeight = rows - 1 - nodeRows - bands.reduce((sum, { height }) => sum + height, 0);
+  const consoleWidth = columns - sideWidth;
+  const sizes = {
+    consoleHeight,
+    consoleWidth,
+    outputHeight: consoleHeight - CONSOLE_FRAME_ROWS,
+    outputWidth: consoleWidth - FRAME_WIDTH,
+  };
+  return { mode, columns, rows, nodeCount, nodeRows, bands, sideWidth, ...sizes };
 }
 
-function large(name: NonNullable<ScreenState['open']>, form: 'cards' | 'lines', rows: number): Band {
-  return { panels: [PANELS[name]], height: rows - CONSOLE_MIN[form] };
+function fullSizeBand(name: NonNullable<ScreenState['open']>, mode: 'cards' | 'lines', rows: number): PanelBand {
+  return { panels: [PANELS[name]], height: rows - CONSOLE_ROWS_MIN[mode] };
 }
 
 /** What has entries, and below it the events. */
-function bandsOf(state: ScreenState, form: 'cards' | 'lines'): Band[] {
+function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] {
   const { columns, rows } = state.size;
-  const filled = LIVE_PANELS.filter((panel) => panel.count(state) > 0);
-  const events = Math.max(1, Math.min(PANELS.events.count(state), rows < 50 ? 3 : 8));
-  if (form === 'cards') {
-    const most = rows < 50 ? 3 : 8;
-    const beside = Math.floor(columns / PANEL_WIDTH_MIN.cards);
-    const bands = inBands(filled, beside).map((panels) => framed(state, panels, most, 3));
-    return [...bands, { panels: [PANELS.events], height: events + 2 }];
+  const nonEmpty = LIVE_PANELS.filter((panel) => panel.count(state) > 0);
+  const eventRows = Math.max(1, Math.min(PANELS.events.count(state), rows < 50 ? 3 : 8));
+  if (mode === 'cards') {
+    const entriesMax = rows < 50 ? 3 : 8;
+    const perBandMax = Math.floor(columns / PANEL_WIDTH_MIN.cards);
+    const bands = splitIntoBands(nonEmpty, perBandMax).map((panels) => sizeBand(state, panels, entriesMax, 3));
+    return [...bands, { panels: [PANELS.events], height: eventRows + 2 }];
   }
-  const isRoomy = columns >= 2 * PANEL_WIDTH_MIN.lines && rows >= 24;
-  const line = (panel: LivePanel): Band => ({ panels: [panel], height: 1 });
-  if (!isRoomy) return [...filled, PANELS.events].map(line);
-  const [first, second, ...others] = filled;
+  const isLarge = columns >= 2 * PANEL_WIDTH_MIN.lines && rows >= 24;
+  const summaryBand = (panel: LivePanel): PanelBand => ({ panels: [panel], height: 1 });
+  if (!isLarge) return [...nonEmpty, PANELS.events].map(summaryBand);
+  const [first, second, ...others] = nonEmpty;
   const tables = [first, second].filter((panel) => panel !== undefined);
-  const most = rows < 34 ? 3 : 8;
-  const top = tables.length === 0 ? [] : [framed(state, tables, most, 1)];
-  return [...top, ...others.map(line), { panels: [PANELS.events], height: rows < 34 ? 1 : events }];
+  const entriesMax = rows < 34 ? 3 : 8;
+  const top = tables.length === 0 ? [] : [sizeBand(state, tables, entriesMax, 1)];
+  return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
 }
 
 /** As high as the fullest of them needs, with `frame` rows besides the entries. */
-function framed(state: ScreenState, panels: readonly LivePanel[], most: number, frame: number): Band {
-  return { panels, height: frame + Math.min(most, Math.max(...panels.map((panel) => panel.count(state)))) };
+function sizeBand(state: ScreenState, panels: readonly LivePanel[], entriesMax: number, frameRows: number): PanelBand {
+  return { panels, height: frameRows + Math.min(entriesMax, Math.max(...panels.map((panel) => panel.count(state)))) };
 }
 
 /** As few bands as hold all panels, about as many in each. */
-function inBands(panels: readonly LivePanel[], beside: number): LivePanel[][] {
-  const bands = Math.ceil(panels.length / Math.max(1, beside));
-  const each = Math.ceil(panels.length / Math.max(1, bands));
-  return Array.from({ length: bands }, (_, nth) => panels.slice(nth * each, (nth + 1) * each));
+function splitIntoBands(panels: readonly LivePanel[], perBandMax: number): LivePanel[][] {
+  const bands = Math.ceil(panels.length / Math.max(1, perBandMax));
+  const perBand = Math.ceil(panels.length / Math.max(1, bands));
+  return Array.from({ length: bands }, (_, index) => panels.slice(index * perBand, (index + 1) * perBand));
 }
 
-function bare(columns: number, rows: number): Layout {
-  const rest = { nodes: 0, nodeRows: 0, bands: [], side: 0, console: rows - 1, output: rows - 2 };
-  return { form: 'bare', columns, rows, ...rest, consoleWidth: columns, width: columns };
+function bareLayout(columns: number, rows: number): ScreenLayout {
+  const rest = { nodeCount: 0, nodeRows: 0, bands: [], sideWidth: 0, consoleHeight: rows - 1, outputHeight: rows - 2 };
+  return { mode: 'bare', columns, rows, ...rest, consoleWidth: columns, outputWidth: columns };
 }

@@ -2,37 +2,37 @@
 import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../session/locks.js';
 import { formatAge } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, fittedColumn, listing } from './live-panel.js';
-import { dim, type ScreenRow, type Span, span } from './row.js';
+import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
-export const LOCKS: LivePanel = {
+export const LOCK_PANEL: LivePanel = {
   name: 'locks',
   example: 'acquire deploy',
-  ...listing(selectLocks, columnsOf, (lock) => [
+  ...listPanel(selectLocks, lockColumns, (lock) => [
     span(` ${lock.name}`, { bold: true }),
-    ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersOf(lock)]),
+    ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersSpan(lock)]),
     ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
     span(' '),
   ]),
 };
 
-function columnsOf(width: number): Column<LockRow>[] {
+function lockColumns(width: number): PanelColumn<LockRow>[] {
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(lock.name)),
-    fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersOf),
-    { head: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(formatAge(age))) },
-    { head: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersOf },
+    fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersSpan),
+    { header: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(formatAge(age))) },
+    { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
   ];
 }
 
-function holdersOf({ holders, held }: LockRow): Span {
-  const more = held - holders.length;
-  const text = [...holders, ...(more > 0 ? [`+${more}`] : [])].join(' ');
+function holdersSpan({ holders, held }: LockRow): TextSpan {
+  const unlisted = held - holders.length;
+  const text = [...holders, ...(unlisted > 0 ? [`+${unlisted}`] : [])].join(' ');
   return span(text === '' ? '-' : text, { bold: holders.includes(OWN_CLIENT_LABEL) });
 }
 
-function waitersOf({ queue, waiting }: LockRow): ScreenRow {
+function waitersRow({ queue, waiting }: LockRow): ScreenRow {
   if (waiting === 0) return [dim('-')];
-  const more = waiting - queue.length;
-  return [span(queue.join('  '), { tone: 'warn' }), ...(more > 0 ? [dim(`  and ${more} more`)] : [])];
+  const unlisted = waiting - queue.length;
+  return [span(queue.join('  '), { tone: 'warn' }), ...(unlisted > 0 ? [dim(`  and ${unlisted} more`)] : [])];
 }

@@ -1,12 +1,12 @@
 /** How the screen looks: its glyphs in Unicode and in ASCII, and which of the 16 palette colours a tone has. */
 
 /** Every mark that the screen draws by itself. All of them are one cell wide. */
-export type Glyphs = Readonly<typeof UNICODE>;
+export type Glyphs = Readonly<typeof UNICODE_GLYPHS>;
 
 /** The name of a mark that is a single character. */
 export type GlyphName = Exclude<keyof Glyphs, 'spark' | 'spin' | 'box'>;
 
-const UNICODE = {
+const UNICODE_GLYPHS = {
   leader: '★',
   follower: '●',
   candidate: '◆',
@@ -34,7 +34,7 @@ const UNICODE = {
   box: { top: ['╭', '╮'], divider: ['├', '┤'], bottom: ['╰', '╯'], horizontal: '─', vertical: '│' },
 };
 
-const ASCII: Glyphs = {
+const ASCII_GLYPHS: Glyphs = {
   leader: '*',
   follower: 'o',
   candidate: '?',
@@ -62,7 +62,7 @@ const ASCII: Glyphs = {
 };
 
 /** The choices of look that hold for the whole screen. */
-export interface Look {
+export interface Theme {
   readonly glyphs: Glyphs;
   readonly ascii: boolean;
   /** false: bold, dim and inverse only. */
@@ -70,8 +70,8 @@ export interface Look {
 }
 
 /** A look. `ascii` replaces every other letter by a question mark, also in what nodes send. */
-export function lookOf(choice: { readonly ascii: boolean; readonly colour: boolean }): Look {
-  return { glyphs: choice.ascii ? ASCII : UNICODE, ascii: choice.ascii, colour: choice.colour };
+export function createTheme(options: { readonly ascii: boolean; readonly colour: boolean }): Theme {
+  return { glyphs: options.ascii ? ASCII_GLYPHS : UNICODE_GLYPHS, ascii: options.ascii, colour: options.colour };
 }
 
 /** What a piece of text is, rather than how it looks: well, to be looked at, stopped or lost, or something that can be typed or pressed. */

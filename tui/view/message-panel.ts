@@ -1,38 +1,47 @@
 /** Messages between nodes as they travel, newest first: how far each has come, or that it got lost. */
 import type { PeerMessageView, ScreenState } from '../session/state.js';
 import type { LivePanel } from './live-panel.js';
-import type { Look } from './look.js';
-import { dim, type ScreenRow, type Span, span } from './row.js';
+import type { Theme } from './look.js';
+import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
 /** Cells between two nodes. */
-const WAY = 9;
+const TRACK_WIDTH = 9;
 
-export const MESSAGES: LivePanel = {
+export const MESSAGE_PANEL: LivePanel = {
   name: 'messages',
   count: ({ messages }) => messages.length,
-  table: (state, { from, rows }, look) => [
-    [dim(`FROM ${' '.repeat(WAY - 1)}TO  MESSAGE`)],
-    ...state.messages.slice(from, from + rows - 1).map((message) => messageRow(state, message, look)),
+  renderTable: (state, { offset, rows }, theme) => [
+    [dim(`FROM ${' '.repeat(TRACK_WIDTH - 1)}TO  MESSAGE`)],
+    ...state.messages.slice(offset, offset + rows - 1).map((message) => messageRow(state, message, theme)),
   ],
-  line: (state, look) =>
-    state.messages.slice(0, 2).flatMap((message) => [...messageRow(state, message, look), dim('  ')]),
+  renderSummary: (state, theme) =>
+    state.messages.slice(0, 2).flatMap((message) => [...messageRow(state, message, theme), dim('  ')]),
 };
 
-function messageRow({ now }: ScreenState, message: PeerMessageView, look: Look): ScreenRow {
+function messageRow({ now }: ScreenState, message: PeerMessageView, theme: Theme): ScreenRow {
   const { from, to, text, due } = message;
-  const isUnderWay = due !== null && due > now;
-  const tone = due === null ? 'bad' : isUnderWay ? 'command' : 'plain';
-  return [span(`${from} `), ...wayOf(message, now, look), span(` ${to}  `), span(text, { tone, dim: !isUnderWay })];
+  const isInFlight = due !== null && due > now;
+  const tone = due === null ? 'bad' : isInFlight ? 'command' : 'plain';
+  return [
+    span(`${from} `),
+    ...trackSpans(message, now, theme),
+    span(` ${to}  `),
+    span(text, { tone, dim: !isInFlight }),
+  ];
 }
 
-function wayOf({ sent, due }: PeerMessageView, now: number, { glyphs }: Look): Span[] {
+function trackSpans({ sent, due }: PeerMessageView, now: number, { glyphs }: Theme): TextSpan[] {
   if (due === null)
-    return [dim(glyphs.bar.repeat(WAY >> 1)), span(glyphs.down, { tone: 'bad' }), dim(' '.repeat(WAY >> 1))];
-  if (due <= now) return [dim(glyphs.bar.repeat(WAY - 1) + glyphs.pick)];
-  const gone = Math.min(WAY - 1, Math.floor((WAY * (now - sent)) / Math.max(0.001, due - sent)));
+    return [
+      dim(glyphs.bar.repeat(TRACK_WIDTH >> 1)),
+      span(glyphs.down, { tone: 'bad' }),
+      dim(' '.repeat(TRACK_WIDTH >> 1)),
+    ];
+  if (due <= now) return [dim(glyphs.bar.repeat(TRACK_WIDTH - 1) + glyphs.pick)];
+  const travelled = Math.min(TRACK_WIDTH - 1, Math.floor((TRACK_WIDTH * (now - sent)) / Math.max(0.001, due - sent)));
   return [
-    dim(glyphs.bar.repeat(gone)),
+    dim(glyphs.bar.repeat(travelled)),
     span(glyphs.follower, { tone: 'command', bold: true }),
-    dim(glyphs.barRest.repeat(WAY - 1 - gone)),
+    dim(glyphs.barRest.repeat(TRACK_WIDTH - 1 - travelled)),
   ];
 }

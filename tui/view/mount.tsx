@@ -5,11 +5,11 @@ import { type CompletionCandidate, NO_NAMES } from '../grammar/index.js';
 import type { PromptGrammar } from '../session/context.js';
 import type { ScreenState } from '../session/state.js';
 import type { FrameSink } from '../terminal/frame-out.js';
-import { cursorPlace } from './console-rows.js';
-import { SlotsContext } from './Lines.js';
-import type { Look } from './look.js';
+import { cursorPosition } from './console-rows.js';
+import { PlaceholdersContext } from './Lines.js';
+import type { Theme } from './look.js';
 import { Screen } from './Screen.js';
-import { Slots } from './slots.js';
+import { RowPlaceholders } from './slots.js';
 
 /** Where the state comes from. */
 export interface StateSource {
@@ -21,31 +21,31 @@ export interface StateSource {
 export interface MountOptions {
   readonly source: StateSource;
   readonly out: FrameSink;
-  readonly look: Look;
+  readonly theme: Theme;
   readonly grammar: PromptGrammar;
 }
 
 /** Draws the screen at once and after every notice of the source. Returns the way to take it down; `failed` hears of a defect in it. */
-export function mountScreen(options: MountOptions, failed: (error: unknown) => void): () => void {
-  const words = options.grammar.complete('', 0, NO_NAMES).candidates;
-  const slots = new Slots();
+export function mountScreen(options: MountOptions, onError: (error: unknown) => void): () => void {
+  const commands = options.grammar.complete('', 0, NO_NAMES).candidates;
+  const placeholders = new RowPlaceholders();
   const screen = (
-    <SlotsContext value={slots}>
-      <Root {...options} words={words} />
-    </SlotsContext>
+    <PlaceholdersContext value={placeholders}>
+      <Root {...options} commands={commands} />
+    </PlaceholdersContext>
   );
   const instance = render(screen, {
-    stdout: filled(options.out, slots),
+    stdout: createInkStdout(options.out, placeholders),
     debug: true,
     patchConsole: false,
     exitOnCtrlC: false,
   });
-  instance.waitUntilExit().catch(failed);
+  instance.waitUntilExit().catch(onError);
   return () => instance.unmount();
 }
 
 /** As much of a stdout as Ink asks for in this mode: it hands over whole frames. */
-function filled(out: FrameSink, slots: Slots): NodeJS.WriteStream {
+function createInkStdout(out: FrameSink, placeholders: RowPlaceholders): NodeJS.WriteStream {
   const stdout = {
     get columns() {
       return out.columns;
@@ -53,21 +53,21 @@ function filled(out: FrameSink, slots: Slots): NodeJS.WriteStream {
     get rows() {
       return out.rows;
     },
-    write: (frame: string) => out.write(slots.fill(frame)),
+    write: (frame: string) => out.write(placeholders.fill(frame)),
     on: out.on.bind(out),
     off: out.off.bind(out),
   };
   return stdout as unknown as NodeJS.WriteStream;
 }
 
-function Root({ source, out, look, grammar, words }: MountOptions & { words: readonly CompletionCandidate[] }) {
+function Root({ source, out, theme, grammar, commands }: MountOptions & { commands: readonly CompletionCandidate[] }) {
   const state = useSyncExternalStore(source.subscribe, source.get);
-  const hint = hintFor(state, grammar);
-  useLayoutEffect(() => out.setCursor(cursorPlace(state, hint, look)), [state, hint, look, out]);
-  return <Screen state={state} look={look} hint={hint} words={words} />;
+  const hint = usageHintFor(state, grammar);
+  useLayoutEffect(() => out.setCursor(cursorPosition(state, hint, theme)), [state, hint, theme, out]);
+  return <Screen state={state} theme={theme} hint={hint} commands={commands} />;
 }
 
-function hintFor(state: ScreenState, grammar: PromptGrammar): string {
+function usageHintFor(state: ScreenState, grammar: PromptGrammar): string {
   const { text } = state.editor.line;
   return text === '' || state.question || state.editor.search ? '' : grammar.hint(text);
 }

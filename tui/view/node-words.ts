@@ -22,49 +22,49 @@ import type { NodeView, ReplicaView, ScreenState } from '../session/state.js';
 import { remedyFor } from '../session/verdict.js';
 import { countMissingEntries } from '../session/work.js';
 import { formatAge, formatDuration, pluralize } from '../spelling.js';
-import type { GlyphName, Look, Tone } from './look.js';
+import type { GlyphName, Theme, Tone } from './look.js';
 
 /** How a condition is shown. */
-interface Face {
+interface ConditionStyle {
   readonly glyph: GlyphName;
-  readonly word: string;
+  readonly label: string;
   readonly tone: Tone;
 }
 
-const FACES: Readonly<Record<NodeCondition | 'cut-off', Face>> = {
-  leader: { glyph: 'leader', word: 'LEADER', tone: 'good' },
-  follower: { glyph: 'follower', word: 'follower', tone: 'plain' },
-  candidate: { glyph: 'candidate', word: 'CANDIDATE', tone: 'warn' },
-  precandidate: { glyph: 'candidate', word: 'pre-vote', tone: 'warn' },
-  learner: { glyph: 'learner', word: 'learner', tone: 'plain' },
-  repairing: { glyph: 'repair', word: 'REPAIRING', tone: 'warn' },
-  installing: { glyph: 'snapshot', word: 'installing', tone: 'warn' },
-  'no-replica': { glyph: 'dot', word: 'no replica', tone: 'plain' },
-  'cut-off': { glyph: 'down', word: 'ISOLATED', tone: 'bad' },
-  connecting: { glyph: 'waiting', word: 'connecting', tone: 'plain' },
-  silent: { glyph: 'waiting', word: 'NO RESPONSE', tone: 'warn' },
-  down: { glyph: 'down', word: 'DOWN', tone: 'bad' },
-  starting: { glyph: 'waiting', word: 'starting', tone: 'plain' },
-  stopping: { glyph: 'waiting', word: 'stopping', tone: 'warn' },
-  stopped: { glyph: 'down', word: 'STOPPED', tone: 'warn' },
-  killed: { glyph: 'down', word: 'KILLED', tone: 'bad' },
-  failed: { glyph: 'down', word: 'FAILED', tone: 'bad' },
-  paused: { glyph: 'paused', word: 'PAUSED', tone: 'warn' },
+const CONDITION_STYLES: Readonly<Record<NodeCondition | 'cut-off', ConditionStyle>> = {
+  leader: { glyph: 'leader', label: 'LEADER', tone: 'good' },
+  follower: { glyph: 'follower', label: 'follower', tone: 'plain' },
+  candidate: { glyph: 'candidate', label: 'CANDIDATE', tone: 'warn' },
+  precandidate: { glyph: 'candidate', label: 'pre-vote', tone: 'warn' },
+  learner: { glyph: 'learner', label: 'learner', tone: 'plain' },
+  repairing: { glyph: 'repair', label: 'REPAIRING', tone: 'warn' },
+  installing: { glyph: 'snapshot', label: 'installing', tone: 'warn' },
+  'no-replica': { glyph: 'dot', label: 'no replica', tone: 'plain' },
+  'cut-off': { glyph: 'down', label: 'ISOLATED', tone: 'bad' },
+  connecting: { glyph: 'waiting', label: 'connecting', tone: 'plain' },
+  silent: { glyph: 'waiting', label: 'NO RESPONSE', tone: 'warn' },
+  down: { glyph: 'down', label: 'DOWN', tone: 'bad' },
+  starting: { glyph: 'waiting', label: 'starting', tone: 'plain' },
+  stopping: { glyph: 'waiting', label: 'stopping', tone: 'warn' },
+  stopped: { glyph: 'down', label: 'STOPPED', tone: 'warn' },
+  killed: { glyph: 'down', label: 'KILLED', tone: 'bad' },
+  failed: { glyph: 'down', label: 'FAILED', tone: 'bad' },
+  paused: { glyph: 'paused', label: 'PAUSED', tone: 'warn' },
 };
 
 /** What happened once, and is not going on. */
-const GONE: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
+const ENDED_CONDITIONS: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
 
 /** A node in words and numbers, for a card or a line. */
-export interface NodeWords {
+export interface NodeDisplay {
   readonly id: string;
   readonly address: string;
   readonly condition: NodeCondition | 'cut-off';
-  readonly mark: string;
-  readonly word: string;
+  readonly glyph: string;
+  readonly label: string;
   readonly tone: Tone;
   /** One line about its state. */
-  readonly line: string;
+  readonly description: string;
   /** For how long it has been away, `3s`, or when it went, `3s ago`; '' while it is there. */
   readonly since: string;
   /** True if the values are the last known ones of a node that is not live. */
@@ -75,113 +75,115 @@ export interface NodeWords {
   /** Entries behind the highest commit known of the focus group. */
   readonly lag: number | null;
   /** Entries that it lacks of what the cluster had a second ago, in all its groups. */
-  readonly missing: number;
+  readonly missingEntries: number;
   /** Commands and reads that it answered, second by second. */
   readonly rates: readonly number[];
   /** Groups it leads, null when that is not live; and those it has a replica of. */
-  readonly leads: number | null;
-  readonly holds: number | null;
+  readonly ledCount: number | null;
+  readonly replicaCount: number | null;
   /** Lines of its cache by state, and the share of reads that it answered from memory; null where it has no cache, or is not live. */
   readonly cache: { readonly lines: string; readonly hits: string } | null;
   readonly log_bytes: number | null;
   /** The faults that are in force on it, '' when there are none. */
   readonly faults: string;
   /** What a person has to know of it while it is there: a fault, a full disk, that it has no vote; '' for nothing. */
-  readonly note: string;
+  readonly warning: string;
   /** While it is away: what became of its work, in more words and in fewer; none where that is not known. */
-  readonly taken: readonly string[];
+  readonly failoverTexts: readonly string[];
   /** What to type to bring it back; '' for nothing. */
-  readonly mend: string;
-  readonly up: string | null;
+  readonly remedy: string;
+  readonly uptime: string | null;
   readonly pid: number | null;
 }
 
 /** What is shown of a node. What it holds stays as it was told last; `isStale` says when that is not live. What it does is left out then. */
-export function nodeWords(state: ScreenState, node: NodeView, look: Look): NodeWords {
+export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
   const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
-  const own = node.groups[focusedGroup(state)];
+  const focusedReplica = node.groups[focusedGroup(state)];
   // Where there are more nodes than replicas, one without the group in focus shows its part in the group that all have.
-  const replica = own ?? node.groups[COORDINATION_GROUP];
-  const isElsewhere = condition === 'no-replica' && replica !== undefined;
-  const face = FACES[isElsewhere ? replica.role : condition];
-  const stale = staleDuration(state, node);
-  const live = (value: number | undefined) => (stale === null ? (value ?? null) : null);
+  const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
+  const showsCoordination = condition === 'no-replica' && replica !== undefined;
+  const style = CONDITION_STYLES[showsCoordination ? replica.role : condition];
+  const stale_ms = staleDuration(state, node);
+  const ifLive = (value: number | undefined) => (stale_ms === null ? (value ?? null) : null);
   return {
     id: node.id,
     address: node.address,
     condition,
-    mark: look.glyphs[face.glyph],
-    word: isElsewhere ? `${face.word.toLowerCase()} in ${COORDINATION_GROUP}` : face.word,
-    tone: face.tone,
-    line: stateLine(state, node, condition),
+    glyph: theme.glyphs[style.glyph],
+    label: showsCoordination ? `${style.label.toLowerCase()} in ${COORDINATION_GROUP}` : style.label,
+    tone: style.tone,
+    description: describeCondition(state, node, condition),
     since:
-      stale === null || condition === 'connecting' ? '' : `${formatAge(stale)}${GONE.has(condition) ? ' ago' : ''}`,
-    isStale: stale !== null,
+      stale_ms === null || condition === 'connecting'
+        ? ''
+        : `${formatAge(stale_ms)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
+    isStale: stale_ms !== null,
     term: replica?.term ?? null,
     commit: replica?.commit ?? null,
     applied: replica?.applied ?? null,
-    lag: own ? lagOf(state, own) : null,
-    leads: live(node.told.leads),
-    holds: node.heard === null ? null : Object.keys(node.groups).length,
-    missing: countMissingEntries(state, node),
+    lag: focusedReplica ? lagOf(state, focusedReplica) : null,
+    ledCount: ifLive(node.told.leads),
+    replicaCount: node.heard === null ? null : Object.keys(node.groups).length,
+    missingEntries: countMissingEntries(state, node),
     rates: ownValue(state.work, node.id)?.rates ?? [],
-    cache: stale === null ? cacheWords(node.told.cache) : null,
+    cache: stale_ms === null ? describeCache(node.told.cache) : null,
     log_bytes: node.told.bytes?.log ?? null,
     faults: describeFaults(activeFaults(state, node)).join(', '),
-    note: stale === null ? noteOf(state, node, condition) : '',
-    taken: stale === null ? [] : takenOf(state, node),
-    mend: stale === null ? '' : remedyFor(state, node),
-    up: stale === null && node.started !== null ? formatAge(state.now - node.started) : null,
+    warning: stale_ms === null ? warningFor(state, node, condition) : '',
+    failoverTexts: stale_ms === null ? [] : describeFailover(state, node),
+    remedy: stale_ms === null ? '' : remedyFor(state, node),
+    uptime: stale_ms === null && node.started !== null ? formatAge(state.now - node.started) : null,
     pid: node.process ? node.process.pid : (node.told.pid ?? null),
   };
 }
 
-function cacheWords(cache: CacheState | undefined): NodeWords['cache'] {
+function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
   if (cache === undefined) return null;
   const { modified, exclusive, shared, invalid, hits, misses } = cache;
-  const asked = hits + misses;
+  const reads = hits + misses;
   return {
     lines: `M${modified} E${exclusive} S${shared} I${invalid}`,
-    hits: asked === 0 ? '' : `${Math.floor((100 * hits) / asked)}% hits`,
+    hits: reads === 0 ? '' : `${Math.floor((100 * hits) / reads)}% hits`,
   };
 }
 
-function noteOf(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
+function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const faults = describeFaults(activeFaults(state, node));
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'cut-off') return 'no contact with any leader';
-  if (condition === 'repairing' || condition === 'installing') return stateLine(state, node, condition);
+  if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);
   if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
   const { space = 'ok' } = node.told;
   return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
 }
 
 /** What became of the work of a node that is away. */
-function takenOf(state: ScreenState, { id }: NodeView): string[] {
+function describeFailover(state: ScreenState, { id }: NodeView): string[] {
   const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
   if (selectSafety(state).level === 'lost') return ['quorum lost'];
   const { taken } = outage;
   if (taken === null) return ['electing new leaders'];
   if (taken.by.length === 0) return ['no failover was needed'];
-  const over = `${formatList(taken.by)} took over`;
-  return outage.alone ? [`${over}: no data lost`, over] : [over];
+  const takeoverText = `${formatList(taken.by)} took over`;
+  return outage.alone ? [`${takeoverText}: no data lost`, takeoverText] : [takeoverText];
 }
 
 function lagOf(state: ScreenState, replica: ReplicaView): number {
   return Math.max(0, highestCommit(state, focusedGroup(state)) - replica.commit);
 }
 
-function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
+function describeCondition(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const group = focusedGroup(state);
   const replica = node.groups[group];
-  const held = replica ? formatAge(state.now - replica.since) : '';
+  const roleAge = replica ? formatAge(state.now - replica.since) : '';
   const term = replica?.term ?? 0;
   switch (condition) {
     case 'leader':
-      return `leader of ${group} for ${held}`;
+      return `leader of ${group} for ${roleAge}`;
     case 'follower':
-      return followed(state, replica?.leader ?? '');
+      return describeFollower(state, replica?.leader ?? '');
     case 'candidate':
       return `requesting votes in term ${term}`;
     case 'precandidate':
@@ -189,7 +191,7 @@ function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['con
     case 'learner':
       return `learner in ${group}${replica?.leader ? `, led by ${replica.leader}` : ''}`;
     case 'repairing':
-      return repaired(node, replica);
+      return describeResync(node, replica);
     case 'installing':
       return `receiving ${group} snapshot${replica?.leader ? ` from ${replica.leader}` : ''}`;
     case 'no-replica':
@@ -203,27 +205,27 @@ function stateLine(state: ScreenState, node: NodeView, condition: NodeWords['con
     case 'down':
       return `${node.reason || 'no connection'}${isReachedByPeers(state, node.id) ? ', but peers reach it' : ''}`;
     default:
-      return processLine(state, node, condition);
+      return describeProcess(state, node, condition);
   }
 }
 
-function repaired(node: NodeView, replica: ReplicaView | undefined): string {
-  const waits = node.told.repair == null ? '' : describeRepairWait(node.told.repair);
-  if (waits !== '') return waits;
+function describeResync(node: NodeView, replica: ReplicaView | undefined): string {
+  const waitingFor = node.told.repair == null ? '' : describeRepairWait(node.told.repair);
+  if (waitingFor !== '') return waitingFor;
   const from = replica?.leader ? ` from ${replica.leader}` : '';
   return replica?.installing ? `receiving snapshot${from}` : `resyncing${from}`;
 }
 
-function followed(state: ScreenState, leader: string): string {
+function describeFollower(state: ScreenState, leader: string): string {
   if (leader === '') return 'no known leader';
-  const { leader: present, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
-  if (present === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
+  const { leader: currentLeader, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
+  if (currentLeader === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
   // One that is there has just won or lost, and may not have said so itself yet.
   const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
 }
 
-function processLine(state: ScreenState, node: NodeView, condition: NodeWords['condition']): string {
+function describeProcess(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const { process } = node;
   const age = process ? formatDuration(state.now - process.since) : '';
   switch (condition) {

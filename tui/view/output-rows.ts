@@ -14,62 +14,62 @@ import { formatTrace } from '../session/trace-lines.js';
 import { formatDuration, formatLatency, formatSize } from '../spelling.js';
 import { truncateEnd, wrapAll, wrapText } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
-import type { Look, Tone } from './look.js';
-import { dim, fitRow, piecesOf, rowText, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
-import { isReadable, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
+import type { Theme, Tone } from './look.js';
+import { dim, fitRow, justify, rowText, rowWidth, type ScreenRow, sliceRow, span, type TextSpan } from './row.js';
+import { fitsUntruncated, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
 import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value.js';
 
 /** Rows that one text may take before it is cut. */
 const TEXT_ROWS_MAX = 12;
 const INDENT = 2;
 /** Up to this many waiting lines are listed: the running command has to stay in sight. */
-const QUEUED_MAX = 3;
+const QUEUED_LISTED_MAX = 3;
 
 /** All entries as rows of at most `width` cells, oldest first. Running commands show their time up to `now`. */
-export function outputRows(entries: readonly OutputEntry[], width: number, look: Look, now: number): ScreenRow[] {
+export function outputRows(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): ScreenRow[] {
   const queued = entries.filter((entry) => entry.form === 'queued');
-  const shown = queued.length > QUEUED_MAX + 1 ? QUEUED_MAX : queued.length;
+  const shown = queued.length > QUEUED_LISTED_MAX + 1 ? QUEUED_LISTED_MAX : queued.length;
   let seen = 0;
   return entries.flatMap((entry) => {
-    if (entry.form !== 'queued') return entryRows(entry, width, look, now);
+    if (entry.form !== 'queued') return entryRows(entry, width, theme, now);
     seen++;
-    if (seen <= shown) return [queuedRow(entry, seen === queued.length, width, look)];
+    if (seen <= shown) return [queuedRow(entry, seen === queued.length, width, theme)];
     return seen === shown + 1 ? [[dim(`  and ${queued.length - shown} more queued, Up edits the last`)]] : [];
   });
 }
 
 /** The rows of finished entries, which are made once for each width. */
-const made = new WeakMap<
+const rowCache = new WeakMap<
   OutputEntry,
-  { readonly width: number; readonly look: Look; readonly rows: readonly ScreenRow[] }
+  { readonly width: number; readonly theme: Theme; readonly rows: readonly ScreenRow[] }
 >();
 
 function entryRows(
   entry: Exclude<OutputEntry, { form: 'queued' }>,
   width: number,
-  look: Look,
+  theme: Theme,
   now: number,
 ): readonly ScreenRow[] {
-  if (entry.form === 'running') return [typed(entry.line, look), runningRow(entry, look, now)];
-  const known = made.get(entry);
-  if (known?.width === width && known.look === look) return known.rows;
-  const rows = settledRows(entry, width, look);
-  made.set(entry, { width, look, rows });
+  if (entry.form === 'running') return [commandLineRow(entry.line, theme), runningRow(entry, theme, now)];
+  const cached = rowCache.get(entry);
+  if (cached?.width === width && cached.theme === theme) return cached.rows;
+  const rows = finishedRows(entry, width, theme);
+  rowCache.set(entry, { width, theme, rows });
   return rows;
 }
 
-function settledRows(
+function finishedRows(
   entry: Exclude<OutputEntry, { form: 'running' | 'queued' }>,
   width: number,
-  look: Look,
+  theme: Theme,
 ): ScreenRow[] {
   switch (entry.form) {
     case 'note':
       return noteRows(entry.text, entry.tone, width);
     case 'dropped':
-      return [withNote(entry.line, span('   not run', { tone: 'warn' }), width, look)];
+      return [lineWithNote(entry.line, span('   not run', { tone: 'warn' }), width, theme)];
     case 'done':
-      return [typed(entry.line, look), ...replyRows(entry.reply, width, look)];
+      return [commandLineRow(entry.line, theme), ...replyRows(entry.reply, width, theme)];
   }
 }
 
@@ -77,20 +77,20 @@ function queuedRow(
   { line, asked }: Extract<OutputEntry, { form: 'queued' }>,
   isLast: boolean,
   width: number,
-  look: Look,
+  theme: Theme,
 ): ScreenRow {
-  const why = asked ? 'needs confirmation' : `queued${isLast ? ', Up to edit' : ''}`;
-  return withNote(line, dim(`   ${why}`), width, look);
+  const status = asked ? 'needs confirmation' : `queued${isLast ? ', Up to edit' : ''}`;
+  return lineWithNote(line, dim(`   ${status}`), width, theme);
 }
 
 /** A typed line with a note behind it. When both do not fit, the line is cut. */
-function withNote(line: string, note: Span, width: number, look: Look): ScreenRow {
-  const room = width - rowWidth([...typed('', look), note]);
-  return [...typed(truncateEnd(sanitize(line), room, look.glyphs.more), look), note];
+function lineWithNote(line: string, note: TextSpan, width: number, theme: Theme): ScreenRow {
+  const available = width - rowWidth([...commandLineRow('', theme), note]);
+  return [...commandLineRow(truncateEnd(sanitize(line), available, theme.glyphs.more), theme), note];
 }
 
-function typed(line: string, look: Look): ScreenRow {
-  return [span(`${look.glyphs.prompt} `, { dim: true }), span(line, { bold: true })];
+function commandLineRow(line: string, theme: Theme): ScreenRow {
+  return [span(`${theme.glyphs.prompt} `, { dim: true }), span(line, { bold: true })];
 }
 
 function noteRows(text: string, tone: Tone, width: number): ScreenRow[] {
@@ -100,43 +100,47 @@ function noteRows(text: string, tone: Tone, width: number): ScreenRow[] {
 }
 
 /** How long each picture of the spinner is shown, ms. */
-const SPIN_MS = 100;
+const SPINNER_FRAME_MS = 100;
 
-function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, look: Look, now: number): ScreenRow {
+function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, theme: Theme, now: number): ScreenRow {
   const age = Math.max(0, now - entry.since);
-  const picture = look.glyphs.spin[Math.floor(age / SPIN_MS) % look.glyphs.spin.length] ?? '';
-  const how = entry.givenUp ? 'cancelling, waiting for the outcome' : '^C to cancel';
+  const spinner = theme.glyphs.spin[Math.floor(age / SPINNER_FRAME_MS) % theme.glyphs.spin.length] ?? '';
+  const cancelHint = entry.givenUp ? 'cancelling, waiting for the outcome' : '^C to cancel';
   const progress = entry.progress === '' ? [] : [span(`   ${entry.progress}`)];
-  return [span(`  ${picture} `), span(formatDuration(age)), ...progress, dim(`   ${how}`)];
+  return [span(`  ${spinner} `), span(formatDuration(age)), ...progress, dim(`   ${cancelHint}`)];
 }
 
 /** The rows of a reply: mark and value at the left; at the right, or below when there is no room, who answered; and the notes last. */
-export function replyRows(answered: Reply, width: number, look: Look): ScreenRow[] {
-  const notes = (answered.notes ?? []).flatMap((note) => noteRows(note, 'warn', width - INDENT * 2)).map(indented);
-  const trace = (answered.trace === undefined ? [] : formatTrace(answered.trace)).flatMap((line) =>
-    wrapRow([span(line)], width - INDENT * 2, look),
+export function replyRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
+  const notes = (reply.notes ?? []).flatMap((note) => noteRows(note, 'warn', width - INDENT * 2)).map(indentRow);
+  const trace = (reply.trace === undefined ? [] : formatTrace(reply.trace)).flatMap((line) =>
+    wrapRow([span(line)], width - INDENT * 2, theme),
   );
-  return [...(answered.ok ? answerRows : errorRows)(answered, width, look), ...trace.map(indented), ...notes];
+  return [...(reply.ok ? successRows : errorRows)(reply, width, theme), ...trace.map(indentRow), ...notes];
 }
 
-function answerRows(answered: Reply, width: number, look: Look): ScreenRow[] {
-  const reply = { ...answered, result: displayedResult(answered) };
-  const mark = answered.unwell
-    ? span(`  ${look.glyphs.flag} `, { tone: 'warn', bold: true })
-    : span(`  ${look.glyphs.ok} `, { tone: 'good', bold: true });
+function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] {
+  const reply = { ...original, result: displayedResult(original) };
+  const mark = original.unwell
+    ? span(`  ${theme.glyphs.flag} `, { tone: 'warn', bold: true })
+    : span(`  ${theme.glyphs.ok} `, { tone: 'good', bold: true });
   const isLong = isStoredValue(reply) && isLongValue(reply.result, width);
-  const sentence = isStoredValue(reply) && reply.found !== false ? '' : summarizeReply(answered);
-  const isSaid = isStoredValue(reply) || (sentence !== '' && !hasRows(answered));
-  const rest = reply.parsed !== undefined && isOnlyCopy(reply.parsed) ? takenRows : below;
-  const more = (isLong ? longValueRows : isSaid ? () => [] : rest)(reply.result, width - INDENT * 2, look);
-  const proof: ScreenRow = [dim(proofText(reply))];
-  const said = sentence === '' ? headline(reply) : sentenceRow(sentence);
-  const first: ScreenRow = [mark, ...(isLong ? [span(sizeOfValue(reply.result))] : said)];
-  const top = withProof(first, proof, width, look);
-  return [...top, ...more.map(indented)];
+  const sentence = isStoredValue(reply) && reply.found !== false ? '' : summarizeReply(original);
+  const isComplete = isStoredValue(reply) || (sentence !== '' && !hasRows(original));
+  const renderDetails = reply.parsed !== undefined && isOnlyCopy(reply.parsed) ? dequeuedRows : detailRows;
+  const details = (isLong ? longValueRows : isComplete ? () => [] : renderDetails)(
+    reply.result,
+    width - INDENT * 2,
+    theme,
+  );
+  const origin: ScreenRow = [dim(formatOrigin(reply))];
+  const summary = sentence === '' ? headlineRow(reply) : sentenceRow(sentence);
+  const first: ScreenRow = [mark, ...(isLong ? [span(formatValueSize(reply.result))] : summary)];
+  const top = withOrigin(first, origin, width, theme);
+  return [...top, ...details.map(indentRow)];
 }
 
-function indented(row: ScreenRow): ScreenRow {
+function indentRow(row: ScreenRow): ScreenRow {
   return [span(' '.repeat(INDENT * 2)), ...row];
 }
 
@@ -149,13 +153,13 @@ function sentenceRow(sentence: string): ScreenRow {
 }
 
 /** The text behind the mark when there is no sentence: the value, or a summary of it. */
-function headline(reply: Reply): ScreenRow {
+function headlineRow(reply: Reply): ScreenRow {
   const { result } = reply;
   if (isStoredValue(reply)) return valueRow(result);
   if (result === null || result === undefined) return [span('done')];
   if (Array.isArray(result) && result.length === 0) return [dim('none')];
   if (isTable(result)) return [span(`${result.length} ${result.length === 1 ? 'row' : 'rows'}`)];
-  if (isPage(result)) return [span(result.text.split('\n')[0] ?? '', { bold: true })];
+  if (isTextResult(result)) return [span(result.text.split('\n')[0] ?? '', { bold: true })];
   if (isPlainObject(result)) return recordRow(withoutTables(result));
   return valueRow(result);
 }
@@ -165,49 +169,49 @@ function withoutTables(result: Readonly<Record<string, unknown>>): Readonly<Reco
 }
 
 /** The rows below the first: a table, the tables in an object, each under its name, or the rest of a text. */
-function below(result: unknown, width: number, look: Look): ScreenRow[] {
-  if (isTable(result)) return listRows(result, width, look);
-  if (isPage(result))
+function detailRows(result: unknown, width: number, theme: Theme): ScreenRow[] {
+  if (isTable(result)) return listRows(result, width, theme);
+  if (isTextResult(result))
     return result.text
       .split('\n')
       .slice(1)
       .flatMap((line) => plainRows(line, width));
   if (!isPlainObject(result)) return [];
   return Object.entries(result).flatMap(([key, value]): ScreenRow[] =>
-    isTable(value) ? [[dim(key)], ...tableRows(value, width, look)] : [],
+    isTable(value) ? [[dim(key)], ...tableRows(value, width, theme)] : [],
   );
 }
 
 /** A table. A single object that a table would cut, such as a message with a long body, is shown by its fields. */
-function listRows(list: readonly Readonly<Record<string, unknown>>[], width: number, look: Look): ScreenRow[] {
+function listRows(list: readonly Readonly<Record<string, unknown>>[], width: number, theme: Theme): ScreenRow[] {
   const [first, ...others] = list;
-  if (first === undefined || others.length > 0 || isReadable(list, width)) return tableRows(list, width, look);
-  return wrapRow(recordRow(first), width, look);
+  if (first === undefined || others.length > 0 || fitsUntruncated(list, width)) return tableRows(list, width, theme);
+  return wrapRow(recordRow(first), width, theme);
 }
 
 /** True for a reply that people read from its beginning, such as that of `help`. */
-export function isText(reply: Reply): boolean {
-  return reply.ok && isPage(displayedResult(reply));
+export function isTextReply(reply: Reply): boolean {
+  return reply.ok && isTextResult(displayedResult(reply));
 }
 
 /** Messages that were taken out of their queue for good. Nothing of them is cut: if a table would cut them, each has rows of its own. */
-function takenRows(messages: unknown, width: number, look: Look): ScreenRow[] {
+function dequeuedRows(messages: unknown, width: number, theme: Theme): ScreenRow[] {
   if (!isTable(messages)) return [];
-  const isWhole =
+  const fitsTable =
     messages.length === 1
       ? !isLongValue(messages[0], width)
       : messages.length <= TABLE_ROWS_MAX &&
-        isReadable(messages, width) &&
+        fitsUntruncated(messages, width) &&
         messages.every(({ body }) => wholeValueRow(body) !== null);
-  if (isWhole) return listRows(messages, width, look);
+  if (fitsTable) return listRows(messages, width, theme);
   return messages.flatMap(({ body, ...rest }) => [
-    ...wrapRow(recordRow(rest), width, look),
+    ...wrapRow(recordRow(rest), width, theme),
     ...wholeValueRows(body, width),
   ]);
 }
 
 /** True for a result that is a text for people. */
-function isPage(result: unknown): result is { readonly text: string } {
+function isTextResult(result: unknown): result is { readonly text: string } {
   return isPlainObject(result) && typeof result['text'] === 'string';
 }
 
@@ -216,40 +220,42 @@ function plainRows(line: string, width: number): ScreenRow[] {
 }
 
 /** Who answered, and how fast: `n1 2.1ms`. */
-function proofText(reply: Reply): string {
+function formatOrigin(reply: Reply): string {
   return [reply.node, reply.ms === null ? null : formatLatency(reply.ms)].filter((part) => part !== null).join(' ');
 }
 
-function withProof(row: ScreenRow, proof: ScreenRow, width: number, look: Look): ScreenRow[] {
-  if (rowWidth(proof) === 0) return wrapRow(row, width, look);
-  if (rowWidth(row) + 3 + rowWidth(proof) <= width) return [spread(row, proof, width)];
-  const rows = wrapRow(row, width, look);
+function withOrigin(row: ScreenRow, origin: ScreenRow, width: number, theme: Theme): ScreenRow[] {
+  if (rowWidth(origin) === 0) return wrapRow(row, width, theme);
+  if (rowWidth(row) + 3 + rowWidth(origin) <= width) return [justify(row, origin, width)];
+  const rows = wrapRow(row, width, theme);
   const last = rows.at(-1) ?? [];
-  const fits = rowWidth(last) + 3 + rowWidth(proof) <= width;
-  return fits ? [...rows.slice(0, -1), spread(last, proof, width)] : [...rows, spread([{ text: '' }], proof, width)];
+  const fits = rowWidth(last) + 3 + rowWidth(origin) <= width;
+  return fits
+    ? [...rows.slice(0, -1), justify(last, origin, width)]
+    : [...rows, justify([{ text: '' }], origin, width)];
 }
 
 /** Breaks a long row between words, and indents what follows. Colours stay. Text beyond the last row is cut, with a mark. */
-function wrapRow(row: ScreenRow, width: number, look: Look): ScreenRow[] {
+function wrapRow(row: ScreenRow, width: number, theme: Theme): ScreenRow[] {
   const rows: ScreenRow[] = [];
   let rest = row;
   while (rowWidth(rest) > width) {
-    if (rows.length === TEXT_ROWS_MAX - 1) return [...rows, fitRow(rest, width, look)];
+    if (rows.length === TEXT_ROWS_MAX - 1) return [...rows, fitRow(rest, width, theme)];
     const text = rest.map((piece) => piece.text).join('');
     const [head = ''] = wrapText(text, width, 2);
-    rows.push(piecesOf(rest, 0, head.length));
+    rows.push(sliceRow(rest, 0, head.length));
     const left = text.slice(head.length).trimStart();
-    rest = [{ text: ' '.repeat(INDENT * 2) }, ...piecesOf(rest, text.length - left.length, text.length)];
+    rest = [{ text: ' '.repeat(INDENT * 2) }, ...sliceRow(rest, text.length - left.length, text.length)];
   }
   return [...rows, rest];
 }
 
-function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
+function errorRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   const { error } = reply;
-  if (!error) return [[span(`  ${look.glyphs.fail} `, { tone: 'bad', bold: true }), span('no response')]];
-  if (isCleanlyCancelled(reply)) return withProof([dim('    cancelled')], [dim(proofText(reply))], width, look);
+  if (!error) return [[span(`  ${theme.glyphs.fail} `, { tone: 'bad', bold: true }), span('no response')]];
+  if (isCleanlyCancelled(reply)) return withOrigin([dim('    cancelled')], [dim(formatOrigin(reply))], width, theme);
   const tone: Tone = error.definite ? 'bad' : 'warn';
-  const mark = error.definite ? look.glyphs.fail : look.glyphs.unsure;
+  const mark = error.definite ? theme.glyphs.fail : theme.glyphs.unsure;
   const head: ScreenRow = [
     span(`  ${mark} `, { tone, bold: true }),
     span(error.code, { tone, bold: true }),
@@ -258,26 +264,26 @@ function errorRows(reply: Reply, width: number, look: Look): ScreenRow[] {
   ];
   const hint = error.hint === '' ? [] : wrapText(span(error.hint).text, width - INDENT * 2, TEXT_ROWS_MAX);
   return [
-    ...withProof(head, [dim(proofText(reply))], width, look),
+    ...withOrigin(head, [dim(formatOrigin(reply))], width, theme),
     ...hint.map((line): ScreenRow => [dim(`    ${line}`)]),
   ];
 }
 
 /** Entries that are printed at the end. */
-const FAREWELL_ENTRIES_MAX = 20;
+const EXIT_ENTRIES_MAX = 20;
 /** Lines that are printed at the end. */
-const FAREWELL_LINES_MAX = 200;
+const EXIT_LINES_MAX = 200;
 
 /** The last entries as lines without codes, in `width` cells. */
-export function outputLines(entries: readonly OutputEntry[], width: number, look: Look, now: number): string[] {
-  const begun = entries.filter((entry) => entry.form !== 'queued').slice(-FAREWELL_ENTRIES_MAX);
-  return begun
-    .flatMap((entry) => outputRows([entry.form === 'running' ? unanswered(entry) : entry], width, look, now))
-    .slice(-FAREWELL_LINES_MAX)
-    .map((row) => rowText(row, look));
+export function exitOutputLines(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): string[] {
+  const started = entries.filter((entry) => entry.form !== 'queued').slice(-EXIT_ENTRIES_MAX);
+  return started
+    .flatMap((entry) => outputRows([entry.form === 'running' ? noResponseNote(entry) : entry], width, theme, now))
+    .slice(-EXIT_LINES_MAX)
+    .map((row) => rowText(row, theme));
 }
 
-function unanswered({ id, line }: Extract<OutputEntry, { form: 'running' }>): OutputEntry {
+function noResponseNote({ id, line }: Extract<OutputEntry, { form: 'running' }>): OutputEntry {
   return { form: 'note', id, text: `${line}: no response before exit`, tone: 'warn' };
 }
 
@@ -291,7 +297,7 @@ function isLongValue(value: unknown, width: number): boolean {
 }
 
 /** How much there is of a value. */
-function sizeOfValue(value: unknown): string {
+function formatValueSize(value: unknown): string {
   if (value instanceof Uint8Array) return formatSize(value.length);
   return formatSize(Buffer.byteLength(typeof value === 'string' ? value : formatValue(value)));
 }
@@ -306,5 +312,5 @@ function wholeValueRows(value: unknown, width: number): ScreenRow[] {
 /** The same, and behind its end how to get to its beginning. */
 function longValueRows(value: unknown, width: number): ScreenRow[] {
   const rows = wholeValueRows(value, width);
-  return [...rows, [dim(`${sizeOfValue(value)} in ${rows.length} rows: PgUp scrolls to the start`)]];
+  return [...rows, [dim(`${formatValueSize(value)} in ${rows.length} rows: PgUp scrolls to the start`)]];
 }

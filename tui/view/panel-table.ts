@@ -1,26 +1,26 @@
 /** All panels. Those with live rows stand on the screen as soon as they have one; each key opens its panel in a large form. */
 import type { PanelName } from '../session/state.js';
-import { CACHE } from './cache-panel.js';
-import { EVENTS } from './event-panel.js';
-import { FILES } from './file-panel.js';
+import { CACHE_PANEL } from './cache-panel.js';
+import { EVENT_PANEL } from './event-panel.js';
+import { FILE_PANEL } from './file-panel.js';
 import type { LivePanel } from './live-panel.js';
-import { LOCKS } from './lock-panel.js';
-import { MESSAGES } from './message-panel.js';
-import { QUEUES } from './queue-panel.js';
-import { RAFT } from './raft-panel.js';
-import { SLOWEST } from './slow-panel.js';
+import { LOCK_PANEL } from './lock-panel.js';
+import { MESSAGE_PANEL } from './message-panel.js';
+import { QUEUE_PANEL } from './queue-panel.js';
+import { RAFT_PANEL } from './raft-panel.js';
+import { SLOWEST_PANEL } from './slow-panel.js';
 
 /** In the order in which they stand on the screen. */
-export const LIVE_PANELS: readonly LivePanel[] = [MESSAGES, QUEUES, LOCKS, CACHE, FILES];
+export const LIVE_PANELS: readonly LivePanel[] = [MESSAGE_PANEL, QUEUE_PANEL, LOCK_PANEL, CACHE_PANEL, FILE_PANEL];
 
 /** By name, in the order of their keys. */
 export const PANELS: Readonly<Record<PanelName, LivePanel>> = {
-  raft: RAFT,
-  queues: QUEUES,
-  locks: LOCKS,
-  cache: CACHE,
-  files: FILES,
-  events: EVENTS,
-  slowest: SLOWEST,
-  messages: MESSAGES,
+  raft: RAFT_PANEL,
+  queues: QUEUE_PANEL,
+  locks: LOCK_PANEL,
+  cache: CACHE_PANEL,
+  files: FILE_PANEL,
+  events: EVENT_PANEL,
+  slowest: SLOWEST_PANEL,
+  messages: MESSAGE_PANEL,
 };

@@ -3,8 +3,8 @@ import type { EditorState } from '../editor/editor.js';
 import { AUTO } from '../session/view.js';
 import { displayWidth, truncateEnd, truncateStart } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
-import type { Look } from './look.js';
-import { dim, fitRow, rowWidth, type ScreenRow, type Span, span, spread } from './row.js';
+import type { Theme } from './look.js';
+import { dim, fitRow, justify, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 
 /** The row and the column of the cursor in it. */
 export interface PromptRow {
@@ -13,40 +13,47 @@ export interface PromptRow {
 }
 
 /** Cells kept free behind the cursor. */
-const AHEAD = 2;
+const CURSOR_MARGIN = 2;
 
 /** The prompt in `width` cells. `use` is the node that was chosen, or 'auto'. */
-export function promptRow(editor: EditorState, use: string, hint: string, width: number, look: Look): PromptRow {
-  const head = promptHead(editor, use, look);
+export function promptRow(editor: EditorState, use: string, hint: string, width: number, theme: Theme): PromptRow {
+  const prefix = promptPrefix(editor, use, theme);
   const { line } = editor;
-  return typedRow(head, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, look);
+  return inputRow(prefix, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, theme);
 }
 
 /** The prompt while a question waits for its answer. */
-export function answerRow(width: number, look: Look): PromptRow {
-  const head: ScreenRow = [span(`y for yes, Esc for no ${look.glyphs.prompt} `, { tone: 'warn', bold: true })];
-  return typedRow(head, '', '', '', width, look);
+export function confirmationPromptRow(width: number, theme: Theme): PromptRow {
+  const prefix: ScreenRow = [span(`y for yes, Esc for no ${theme.glyphs.prompt} `, { tone: 'warn', bold: true })];
+  return inputRow(prefix, '', '', '', width, theme);
 }
 
-function promptHead(editor: EditorState, use: string, look: Look): ScreenRow {
+function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow {
   const { search } = editor;
   if (search) {
     const style = search.failed ? ({ tone: 'bad' } as const) : ({ tone: 'command' } as const);
     return [span(`${search.failed ? 'not found' : 'search'} "${search.query}" `, style)];
   }
-  const node: readonly Span[] = use === AUTO ? [] : [span(use, { tone: 'command' })];
-  return [...node, span(`${look.glyphs.prompt} `, { tone: 'good', bold: true })];
+  const node: readonly TextSpan[] = use === AUTO ? [] : [span(use, { tone: 'command' })];
+  return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
 }
 
 /** A window on the line that keeps the cursor in sight. */
-function typedRow(head: ScreenRow, before: string, after: string, hint: string, width: number, look: Look): PromptRow {
-  const shownHead = rowWidth(head) > width / 2 ? fitRow(head, Math.floor(width / 2), look) : head;
-  const left = rowWidth(shownHead);
-  const room = Math.max(1, width - left - AHEAD);
-  const start = truncateStart(sanitize(before), room, look.glyphs.more);
-  const cursor = left + displayWidth(start);
-  const rest = truncateEnd(sanitize(after), Math.max(0, width - cursor), look.glyphs.more);
-  const typed: ScreenRow = [...shownHead, { text: start }, { text: rest }];
-  const ghost: ScreenRow = hint === '' ? [] : [dim(hint)];
-  return { row: spread(typed, ghost, width), cursor: Math.min(cursor, width - 1) };
+function inputRow(
+  prefix: ScreenRow,
+  before: string,
+  after: string,
+  hint: string,
+  width: number,
+  theme: Theme,
+): PromptRow {
+  const fittedPrefix = rowWidth(prefix) > width / 2 ? fitRow(prefix, Math.floor(width / 2), theme) : prefix;
+  const prefixWidth = rowWidth(fittedPrefix);
+  const available = Math.max(1, width - prefixWidth - CURSOR_MARGIN);
+  const start = truncateStart(sanitize(before), available, theme.glyphs.more);
+  const cursor = prefixWidth + displayWidth(start);
+  const rest = truncateEnd(sanitize(after), Math.max(0, width - cursor), theme.glyphs.more);
+  const input: ScreenRow = [...fittedPrefix, { text: start }, { text: rest }];
+  const hintRow: ScreenRow = hint === '' ? [] : [dim(hint)];
+  return { row: justify(input, hintRow, width), cursor: Math.min(cursor, width - 1) };
 }

@@ -2,17 +2,17 @@
 import { type QueueRow, selectQueues } from '../session/queues.js';
 import { formatCompact, formatRate } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { type Column, fittedColumn, listing } from './live-panel.js';
-import { dim, type Span, span } from './row.js';
+import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { dim, span, type TextSpan } from './row.js';
 
-export const QUEUES: LivePanel = {
+export const QUEUE_PANEL: LivePanel = {
   name: 'queues',
   example: 'enqueue 5',
-  ...listing(selectQueues, columnsOf, (queue) => [
+  ...listPanel(selectQueues, queueColumns, (queue) => [
     span(` ${queue.name}`, { bold: true }),
     span(` ${formatCompact(queue.ready)} ready`),
-    ...(delayedOf(queue) > 0 ? [span(` ${formatCompact(delayedOf(queue))} delayed`)] : []),
-    ...(blockedOf(queue) > 0 ? [span(` ${formatCompact(blockedOf(queue))} blocked`)] : []),
+    ...(delayedCount(queue) > 0 ? [span(` ${formatCompact(delayedCount(queue))} delayed`)] : []),
+    ...(blockedCount(queue) > 0 ? [span(` ${formatCompact(blockedCount(queue))} blocked`)] : []),
     ...(queue.taken > 0 ? [span(` ${formatCompact(queue.taken)} taken`)] : []),
     ...(queue.dead > 0 ? [span(` ${formatCompact(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
     dim(` ${formatRate(queue.out)}/s `),
@@ -20,55 +20,60 @@ export const QUEUES: LivePanel = {
 };
 
 /** In a narrower panel DELAYED gives way to BLOCKED, or DEAD would be cut off. */
-const BOTH_WAITING_FROM = 48;
+const BOTH_WAITING_WIDTH_MIN = 48;
 
-const WAITING = [
-  ['DELAYED', delayedOf],
-  ['BLOCKED', blockedOf],
+const WAITING_COLUMNS = [
+  ['DELAYED', delayedCount],
+  ['BLOCKED', blockedCount],
 ] as const;
 
-function columnsOf(width: number, shown: readonly QueueRow[]): Column<QueueRow>[] {
+function queueColumns(width: number, visible: readonly QueueRow[]): PanelColumn<QueueRow>[] {
   // The panel is narrow, so these columns appear only while they have a value, and displace the rates and the workers.
-  const waiting = WAITING.filter(([, count]) => shown.some((queue) => count(queue) > 0));
-  if (waiting.length > 1 && width < BOTH_WAITING_FROM) waiting.shift();
-  const extra = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
-  const number = (head: string, least: number, text: (queue: QueueRow) => string, from = 0): Column<QueueRow> => ({
-    ...{ head, width: least, align: 'right', from },
-    cell: (queue) => numberOf(text(queue)),
+  const waiting = WAITING_COLUMNS.filter(([, count]) => visible.some((queue) => count(queue) > 0));
+  if (waiting.length > 1 && width < BOTH_WAITING_WIDTH_MIN) waiting.shift();
+  const extraWidth = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
+  const numberColumn = (
+    header: string,
+    columnWidth: number,
+    text: (queue: QueueRow) => string,
+    panelWidthMin = 0,
+  ): PanelColumn<QueueRow> => ({
+    ...{ header, width: columnWidth, align: 'right', panelWidthMin },
+    cell: (queue) => numberSpan(text(queue)),
   });
   return [
-    fittedColumn('QUEUE', width - extra < 50 ? 10 : 24, (queue) => span(queue.name)),
-    number('READY', 5, ({ ready }) => formatCompact(ready)),
-    ...waiting.map(([head, count]) => number(head, head.length, (queue) => formatCompact(count(queue)))),
-    number('TAKEN', 5, ({ taken }) => formatCompact(taken)),
-    { head: 'DEAD', width: 4, align: 'right', cell: deadOf },
-    number('IN/S', 5, (queue) => formatRate(queue.in), 46 + extra),
-    number('OUT/S', 5, ({ out }) => formatRate(out), extra === 0 ? 0 : 38 + extra),
-    { head: 'WORKERS', width: 0, from: 54 + extra, cell: (queue) => span(workersOf(queue)) },
+    fittedColumn('QUEUE', width - extraWidth < 50 ? 10 : 24, (queue) => span(queue.name)),
+    numberColumn('READY', 5, ({ ready }) => formatCompact(ready)),
+    ...waiting.map(([head, count]) => numberColumn(head, head.length, (queue) => formatCompact(count(queue)))),
+    numberColumn('TAKEN', 5, ({ taken }) => formatCompact(taken)),
+    { header: 'DEAD', width: 4, align: 'right', cell: deadLetterSpan },
+    numberColumn('IN/S', 5, (queue) => formatRate(queue.in), 46 + extraWidth),
+    numberColumn('OUT/S', 5, ({ out }) => formatRate(out), extraWidth === 0 ? 0 : 38 + extraWidth),
+    { header: 'WORKERS', width: 0, panelWidthMin: 54 + extraWidth, cell: (queue) => span(describeWorkers(queue)) },
   ];
 }
 
 /** Nodes include blocked messages in `delayed`, for screens of release 0.2.0. */
-function delayedOf(queue: QueueRow): number {
-  return queue.delayed - blockedOf(queue);
+function delayedCount(queue: QueueRow): number {
+  return queue.delayed - blockedCount(queue);
 }
 
-function blockedOf({ blocked = 0 }: QueueRow): number {
+function blockedCount({ blocked = 0 }: QueueRow): number {
   return blocked;
 }
 
-function numberOf(text: string): Span {
+function numberSpan(text: string): TextSpan {
   return span(text, { dim: text === '0' });
 }
 
 /** Dead letters wait for a person. */
-function deadOf({ dead }: QueueRow): Span {
+function deadLetterSpan({ dead }: QueueRow): TextSpan {
   return dead === 0 ? dim('0') : span(`${formatCompact(dead)}!`, { tone: 'warn', bold: true });
 }
 
 /** Who works, and how far the jobs are that tell it. */
-function workersOf({ workers, clients, progress = [] }: QueueRow): string {
-  const more = workers - clients.length;
-  const far = progress.map((percent) => `${Math.round(percent)}%`);
-  return workers === 0 ? '-' : [...far, ...clients, ...(more > 0 ? [`+${more}`] : [])].join(' ');
+function describeWorkers({ workers, clients, progress = [] }: QueueRow): string {
+  const unlisted = workers - clients.length;
+  const percentages = progress.map((percent) => `${Math.round(percent)}%`);
+  return workers === 0 ? '-' : [...percentages, ...clients, ...(unlisted > 0 ? [`+${unlisted}`] : [])].join(' ');
 }

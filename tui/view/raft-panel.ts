@@ -5,104 +5,108 @@ import type { ScreenState } from '../session/state.js';
 import { formatCountOrDash, formatSize } from '../spelling.js';
 import { fitToWidth } from '../terminal/cells.js';
 import type { LivePanel } from './live-panel.js';
-import type { Look } from './look.js';
-import { type NodeWords, nodeWords } from './node-words.js';
+import type { Theme } from './look.js';
+import { describeNode, type NodeDisplay } from './node-words.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { tableRows } from './table.js';
 
 /** A row of the table. `means` explains the label. */
-function fact(label: string, means: string, of: (node: NodeWords) => string) {
-  return { label, means, of };
+function defineField(label: string, description: string, format: (node: NodeDisplay) => string) {
+  return { label, description, format };
 }
 
 /** Of a node without a replica of the group nothing is told. */
-const ofGroup = (index: 'term' | 'commit' | 'applied') => (node: NodeWords) =>
+const replicaValue = (index: 'term' | 'commit' | 'applied') => (node: NodeDisplay) =>
   formatCountOrDash(node.condition === 'no-replica' ? null : node[index]);
-const roleOf = ({ condition, mark, word }: NodeWords) =>
-  condition === 'no-replica' ? 'no replica' : `${mark} ${word}`;
-const leadsOf = ({ leads, holds }: NodeWords) => (leads === null ? '-' : `${leads} of ${holds}`);
-const logSizeOf = ({ log_bytes }: NodeWords) => (log_bytes === null ? '-' : formatSize(log_bytes));
+const formatRole = ({ condition, glyph, label }: NodeDisplay) =>
+  condition === 'no-replica' ? 'no replica' : `${glyph} ${label}`;
+const formatLedGroups = ({ ledCount, replicaCount }: NodeDisplay) =>
+  ledCount === null ? '-' : `${ledCount} of ${replicaCount}`;
+const formatLogSize = ({ log_bytes }: NodeDisplay) => (log_bytes === null ? '-' : formatSize(log_bytes));
 
-const FACTS = [
-  fact('role', 'the leader orders entries; followers replicate them', roleOf),
-  fact('term', 'election number; a higher term supersedes a lower one', ofGroup('term')),
-  fact('commit', 'last entry known to be on disk on a majority', ofGroup('commit')),
-  fact('applied', 'last entry that this node has applied to its state', ofGroup('applied')),
-  fact('lag', 'entries behind the highest known commit index', ({ lag }) => formatCountOrDash(lag)),
-  fact('leads', 'Raft groups that this node leads, of all that it hosts', leadsOf),
-  fact('log', 'size of the write-ahead log, shared by all groups', logSizeOf),
-  fact('uptime', 'time since the process started', ({ up }) => up ?? '-'),
-  fact('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
+const FIELDS = [
+  defineField('role', 'the leader orders entries; followers replicate them', formatRole),
+  defineField('term', 'election number; a higher term supersedes a lower one', replicaValue('term')),
+  defineField('commit', 'last entry known to be on disk on a majority', replicaValue('commit')),
+  defineField('applied', 'last entry that this node has applied to its state', replicaValue('applied')),
+  defineField('lag', 'entries behind the highest known commit index', ({ lag }) => formatCountOrDash(lag)),
+  defineField('leads', 'Raft groups that this node leads, of all that it hosts', formatLedGroups),
+  defineField('log', 'size of the write-ahead log, shared by all groups', formatLogSize),
+  defineField('uptime', 'time since the process started', ({ uptime }) => uptime ?? '-'),
+  defineField('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
 ];
 
 /** The title, the names of the nodes, a blank row, the head of the log. */
-const HEAD_ROWS = 4;
+const HEADER_ROWS = 4;
 const LABEL_WIDTH = 9;
 const VALUE_WIDTH = 13;
 
-export const RAFT: LivePanel = {
+export const RAFT_PANEL: LivePanel = {
   name: 'raft',
   title: 'Raft',
-  count: ({ log }) => FACTS.length + HEAD_ROWS + log.length,
-  table(state, { width, from, rows }, look) {
-    const means = isBeside(state, width)
+  count: ({ log }) => FIELDS.length + HEADER_ROWS + log.length,
+  renderTable(state, { width, offset, rows }, theme) {
+    const description = hasInlineDescriptions(state, width)
       ? []
-      : FACTS.map((fact): ScreenRow => [dim(`${fact.label}: `), span(fact.means)]);
-    return [...factRows(state, width, look), ...means, [], ...logRows(state, width, look)].slice(from, from + rows);
+      : FIELDS.map((field): ScreenRow => [dim(`${field.label}: `), span(field.description)]);
+    return [...fieldRows(state, width, theme), ...description, [], ...logRows(state, width, theme)].slice(
+      offset,
+      offset + rows,
+    );
   },
-  line: () => [],
+  renderSummary: () => [],
 };
 
 /** What the words mean stands beside the numbers where there is room, else below them. */
-const MEANS_WIDTH = 56;
+const DESCRIPTION_WIDTH = 56;
 
-function isBeside(state: ScreenState, width: number): boolean {
-  return width - LABEL_WIDTH - sortedNodes(state).length * VALUE_WIDTH >= MEANS_WIDTH;
+function hasInlineDescriptions(state: ScreenState, width: number): boolean {
+  return width - LABEL_WIDTH - sortedNodes(state).length * VALUE_WIDTH >= DESCRIPTION_WIDTH;
 }
 
-function factRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
+function fieldRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   const group = focusedGroup(state);
   const { term = 0, leader = '' } = selectGroup(state, group) ?? {};
-  const fits = Math.floor((width - LABEL_WIDTH) / VALUE_WIDTH);
+  const nodesMax = Math.floor((width - LABEL_WIDTH) / VALUE_WIDTH);
   const nodes = sortedNodes(state)
-    .slice(0, fits)
-    .map((node) => nodeWords(state, node, look));
-  const beside = isBeside(state, width);
-  const led = leader === '' ? 'no leader' : `led by ${leader} in term ${term}`;
-  const head: ScreenRow = [
+    .slice(0, nodesMax)
+    .map((node) => describeNode(state, node, theme));
+  const isInline = hasInlineDescriptions(state, width);
+  const leaderText = leader === '' ? 'no leader' : `led by ${leader} in term ${term}`;
+  const header: ScreenRow = [
     dim(fitToWidth('', LABEL_WIDTH)),
     ...nodes.map(({ id }) => span(fitToWidth(id, VALUE_WIDTH), { bold: true })),
-    ...(beside ? [dim('description')] : []),
+    ...(isInline ? [dim('description')] : []),
   ];
   const title: ScreenRow = [
     dim('Group '),
     span(group, { bold: true }),
-    span(`, ${led}.  `),
+    span(`, ${leaderText}.  `),
     span('focus c', { tone: 'command' }),
     dim(' switches group'),
   ];
   return [
     title,
-    head,
-    ...FACTS.map(
-      ({ label, means, of }): ScreenRow => [
+    header,
+    ...FIELDS.map(
+      ({ label, description, format }): ScreenRow => [
         dim(fitToWidth(label, LABEL_WIDTH)),
         ...nodes.map((node) =>
-          span(`${fitToWidth(span(of(node)).text, VALUE_WIDTH - 1)} `, label === 'role' ? { tone: node.tone } : {}),
+          span(`${fitToWidth(span(format(node)).text, VALUE_WIDTH - 1)} `, label === 'role' ? { tone: node.tone } : {}),
         ),
-        ...(beside ? [dim(means)] : []),
+        ...(isInline ? [dim(description)] : []),
       ],
     ),
   ];
 }
 
-function logRows(state: ScreenState, width: number, look: Look): ScreenRow[] {
+function logRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   if (state.log.length === 0) {
-    const isRead = state.past === null || state.past.meanwhile !== undefined;
-    return [[dim(isRead ? 'loading the log' : 'the log was not recorded at this time')]];
+    const canLoad = state.past === null || state.past.meanwhile !== undefined;
+    return [[dim(canLoad ? 'loading the log' : 'the log was not recorded at this time')]];
   }
   const rows = state.log
     .toReversed()
     .map(({ index, term, command, kind, on }) => ({ index, term, entry: command || kind, on }));
-  return tableRows(rows, width, look);
+  return tableRows(rows, width, theme);
 }

@@ -1,10 +1,10 @@
 /** Rows of the screen as data: pieces of text with a tone, fitted to a width and painted into terminal codes. */
 import { displayWidth, splitGraphemes, truncateEnd } from '../terminal/cells.js';
 import { sanitize } from '../terminal/sanitize.js';
-import { type Look, TONE_CODES, type Tone } from './look.js';
+import { type Theme, TONE_CODES, type Tone } from './look.js';
 
 /** A piece of a row. */
-export interface Span {
+export interface TextSpan {
   readonly text: string;
   readonly tone?: Tone;
   readonly bold?: boolean;
@@ -13,18 +13,18 @@ export interface Span {
 }
 
 /** A row, from left to right. */
-export type ScreenRow = readonly Span[];
+export type ScreenRow = readonly TextSpan[];
 
 /** How a piece looks. */
-export type Style = Omit<Span, 'text'>;
+export type SpanStyle = Omit<TextSpan, 'text'>;
 
 /** A piece of text; whatever it holds is made safe here, so that nothing can reach the screen another way. */
-export function span(text: string, style: Style = {}): Span {
+export function span(text: string, style: SpanStyle = {}): TextSpan {
   return { text: sanitize(text), ...style };
 }
 
 /** A piece in the background: labels, hints, what is out of date. */
-export function dim(text: string): Span {
+export function dim(text: string): TextSpan {
   return span(text, { dim: true });
 }
 
@@ -34,29 +34,29 @@ export function rowWidth(row: ScreenRow): number {
 }
 
 /** The row in exactly `width` cells: cut with a mark, or filled with blanks. */
-export function fitRow(row: ScreenRow, width: number, look: Look): ScreenRow {
-  const fitted: Span[] = [];
-  let room = width;
+export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
+  const fitted: TextSpan[] = [];
+  let remaining = width;
   for (const piece of row) {
-    const text = truncateEnd(piece.text, room, look.glyphs.more);
+    const text = truncateEnd(piece.text, remaining, theme.glyphs.more);
     if (text === piece.text) {
       fitted.push(piece);
-      room -= displayWidth(text);
+      remaining -= displayWidth(text);
       continue;
     }
     // Not even the mark fits: it takes the place of the last cell.
-    if (text === '' && room === 0) return markLast(fitted, look);
+    if (text === '' && remaining === 0) return endWithEllipsis(fitted, theme);
     fitted.push({ ...piece, text });
-    room -= displayWidth(text);
+    remaining -= displayWidth(text);
     break;
   }
-  if (room > 0) fitted.push({ text: ' '.repeat(room) });
+  if (remaining > 0) fitted.push({ text: ' '.repeat(remaining) });
   return fitted;
 }
 
 /** The letters `from` to `to` of a row's text, each as it looks. */
-export function piecesOf(row: ScreenRow, from: number, to: number): ScreenRow {
-  const pieces: Span[] = [];
+export function sliceRow(row: ScreenRow, from: number, to: number): ScreenRow {
+  const pieces: TextSpan[] = [];
   let at = 0;
   for (const piece of row) {
     const text = piece.text.slice(Math.max(0, from - at), Math.max(0, to - at));
@@ -66,101 +66,107 @@ export function piecesOf(row: ScreenRow, from: number, to: number): ScreenRow {
   return pieces;
 }
 
-function markLast(row: readonly Span[], look: Look): ScreenRow {
+function endWithEllipsis(row: readonly TextSpan[], theme: Theme): ScreenRow {
   const last = row.at(-1);
   if (!last) return row;
   const cells = splitGraphemes(last.text);
   const end = cells.at(-1);
   if (!end) return row;
   const head = cells.slice(0, -1).map((cell) => cell.text);
-  const mark = look.glyphs.more + ' '.repeat(end.width - 1);
-  return [...row.slice(0, -1), { ...last, text: head.join('') + mark }];
+  const ellipsis = theme.glyphs.more + ' '.repeat(end.width - 1);
+  return [...row.slice(0, -1), { ...last, text: head.join('') + ellipsis }];
 }
 
 /** Left and right part of a row, the right one at the right edge. Where both do not fit the right one goes. */
-export function spread(left: ScreenRow, right: ScreenRow, width: number): ScreenRow {
+export function justify(left: ScreenRow, right: ScreenRow, width: number): ScreenRow {
   const gap = width - rowWidth(left) - rowWidth(right);
   if (gap < 1 || right.length === 0) return left;
   return [...left, { text: ' '.repeat(gap) }, ...right];
 }
 
 /** The whole row in the background, its colours gone: for values that are out of date. */
-export function faded(row: ScreenRow): ScreenRow {
+export function fadeRow(row: ScreenRow): ScreenRow {
   return row.map(({ text }) => ({ text, dim: true }));
 }
 
 /** The row as a line of terminal codes. Neighbours that look the same share theirs. */
-export function paintRow(row: ScreenRow, look: Look): string {
+export function paintRow(row: ScreenRow, theme: Theme): string {
   let painted = '';
   let codes = '';
   for (const piece of row) {
-    const next = codesOf(piece, look);
+    const next = ansiCodeOf(piece, theme);
     if (piece.text === '') continue;
     if (next !== codes) painted += codes === '' ? next : RESET + next;
-    painted += look.ascii ? asciiOf(piece.text) : piece.text;
+    painted += theme.ascii ? toAscii(piece.text) : piece.text;
     codes = next;
   }
   return codes === '' ? painted : painted + RESET;
 }
 
 /** The row as plain text, without blanks at its end. */
-export function rowText(row: ScreenRow, look: Look): string {
+export function rowText(row: ScreenRow, theme: Theme): string {
   const text = row.map((piece) => piece.text).join('');
-  return (look.ascii ? asciiOf(text) : text).trimEnd();
+  return (theme.ascii ? toAscii(text) : text).trimEnd();
 }
 
 const RESET = '\u001b[0m';
 
 /** What gives a piece its look; '' for plain text. */
-function codesOf({ bold, dim, inverse, tone = 'plain' }: Span, look: Look): string {
-  const colour = look.colour ? TONE_CODES[tone] : null;
+function ansiCodeOf({ bold, dim, inverse, tone = 'plain' }: TextSpan, theme: Theme): string {
+  const colour = theme.colour ? TONE_CODES[tone] : null;
   const codes = [bold ? 1 : null, dim ? 2 : null, inverse ? 7 : null, colour].filter((code) => code !== null);
   return codes.length === 0 ? '' : `\u001b[${codes.join(';')}m`;
 }
 
-const NOT_ASCII = /[^\x20-\x7e]/;
+const NON_ASCII = /[^\x20-\x7e]/;
 
-function asciiOf(text: string): string {
-  if (!NOT_ASCII.test(text)) return text;
+function toAscii(text: string): string {
+  if (!NON_ASCII.test(text)) return text;
   return splitGraphemes(text)
-    .map((cell) => (NOT_ASCII.test(cell.text) ? '?'.repeat(cell.width) : cell.text))
+    .map((cell) => (NON_ASCII.test(cell.text) ? '?'.repeat(cell.width) : cell.text))
     .join('');
 }
 
 /** `width` bars, of which one of height `top` fills its cell. */
-export function sparkline(values: readonly number[], width: number, top: number, { glyphs: { spark } }: Look): string {
+export function sparkline(
+  values: readonly number[],
+  width: number,
+  peak: number,
+  { glyphs: { spark } }: Theme,
+): string {
   const bars = values.slice(-width).map((value) => {
-    const height = Math.ceil((value / Math.max(1, top)) * (spark.length - 1));
+    const height = Math.ceil((value / Math.max(1, peak)) * (spark.length - 1));
     return spark[Math.min(spark.length - 1, height)] ?? '';
   });
   return bars.join('').padStart(width, spark[0] ?? ' ');
 }
 
 /** A part of a row with its forms, longest first. */
-export interface Segment {
-  readonly forms: readonly ScreenRow[];
+export interface RowSegment {
+  readonly variants: readonly ScreenRow[];
   /** Those with the greatest number give way first; 0 never goes. */
-  readonly yields: number;
+  readonly dropPriority: number;
 }
 
 /** Joins segments with `mark`. If they exceed `width` cells, it first shortens them and then drops some. */
-export function joinSegments(segments: readonly Segment[], width: number, mark: string): ScreenRow {
-  const chosen = segments.map((segment) => ({ segment, form: 0, shown: true }));
-  const order = [...chosen].sort((a, b) => b.segment.yields - a.segment.yields);
-  const row = (): ScreenRow =>
-    joined(
-      chosen.filter((each) => each.shown).map((each) => each.segment.forms[each.form] ?? []),
-      mark,
+export function joinSegments(segments: readonly RowSegment[], width: number, separator: string): ScreenRow {
+  const choices = segments.map((segment) => ({ segment, variantIndex: 0, isVisible: true }));
+  const byDropPriority = [...choices].sort((a, b) => b.segment.dropPriority - a.segment.dropPriority);
+  const render = (): ScreenRow =>
+    joinRows(
+      choices.filter((choice) => choice.isVisible).map((choice) => choice.segment.variants[choice.variantIndex] ?? []),
+      separator,
     );
-  for (const each of order) {
-    while (each.form < each.segment.forms.length - 1 && rowWidth(row()) > width) each.form += 1;
+  for (const choice of byDropPriority) {
+    while (choice.variantIndex < choice.segment.variants.length - 1 && rowWidth(render()) > width)
+      choice.variantIndex += 1;
   }
-  for (const each of order) {
-    if (each.segment.yields > 0 && rowWidth(row()) > width) each.shown = false;
+  for (const choice of byDropPriority) {
+    if (choice.segment.dropPriority > 0 && rowWidth(render()) > width) choice.isVisible = false;
   }
-  return row();
+  return render();
 }
 
-function joined(rows: readonly ScreenRow[], mark: string): ScreenRow {
-  return rows.flatMap((row, nth) => (nth === 0 ? row : [dim(mark), ...row]));
+function joinRows(rows: readonly ScreenRow[], separator: string): ScreenRow {
+  return rows.flatMap((row, index) => (index === 0 ? row : [dim(separator), ...row]));
 }

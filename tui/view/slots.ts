@@ -4,15 +4,15 @@
  */
 
 /** The first of the private letters of Unicode: text from outside has none of them, they are made safe. */
-const FIRST = 0xe000;
+const PRIVATE_USE_START = 0xe000;
 
-export class Slots {
+export class RowPlaceholders {
   #rows: { readonly text: string; readonly width: number }[] = [];
 
   /** Takes a row of `width` cells, painted; gives what stands for it. */
   put(text: string, width: number): string {
     this.#rows.push({ text, width });
-    return String.fromCharCode(FIRST + this.#rows.length - 1);
+    return String.fromCharCode(PRIVATE_USE_START + this.#rows.length - 1);
   }
 
   /** The frame with all rows in their places. They are forgotten. */
@@ -25,7 +25,7 @@ export class Slots {
   #fillLine(line: string): string {
     let text = '';
     for (let at = 0; at < line.length; ) {
-      const row = this.#rows[line.charCodeAt(at) - FIRST];
+      const row = this.#rows[line.charCodeAt(at) - PRIVATE_USE_START];
       text += row === undefined ? line[at] : row.text;
       at += row?.width ?? 1;
     }

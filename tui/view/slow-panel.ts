@@ -4,24 +4,24 @@ import { describeWaits, takeSlowest } from '../session/slowest.js';
 import type { ScreenState } from '../session/state.js';
 import { formatLatency } from '../spelling.js';
 import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listing } from './live-panel.js';
+import { fittedColumn, listPanel } from './live-panel.js';
 import { dim, span } from './row.js';
 
-export const SLOWEST: LivePanel = {
+export const SLOWEST_PANEL: LivePanel = {
   name: 'slowest',
   title: 'slowest commands of the last hour',
-  ...listing(
-    slowestOn,
+  ...listPanel(
+    selectSlowest,
     (width) => [
-      { head: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
+      { header: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
       fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(slow.command)),
-      { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), from: 80 },
-      { head: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
+      { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), panelWidthMin: 80 },
+      { header: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
     ],
     (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
   ),
 };
 
-function slowestOn({ nodes }: ScreenState): SlowState[] {
+function selectSlowest({ nodes }: ScreenState): SlowState[] {
   return takeSlowest(Object.values(nodes).flatMap(({ told }) => told.slowest ?? []));
 }

@@ -1,8 +1,8 @@
 /** Values as people read them: JSON with the quotes only where they are needed, in one row of coloured pieces. */
 
 import { formatCount, formatDuration } from '../spelling.js';
-import type { Style } from './row.js';
-import { type ScreenRow, type Span, span } from './row.js';
+import type { SpanStyle } from './row.js';
+import { type ScreenRow, span, type TextSpan } from './row.js';
 
 /** Letters of a value in one row; the rest is cut. */
 const VALUE_LENGTH_MAX = 2000;
@@ -11,48 +11,48 @@ const BYTES_SHOWN_MAX = 32;
 /** Nesting shown; deeper parts are only hinted at. */
 const DEPTH_MAX = 6;
 
-const PLAIN: Style = {};
-const MARK: Style = { dim: true };
+const PLAIN_STYLE: SpanStyle = {};
+const PUNCTUATION_STYLE: SpanStyle = { dim: true };
 
 /** A value in one row, as it can be typed. */
 export function valueRow(value: unknown): ScreenRow {
-  return written(value).pieces;
+  return renderValue(value).spans;
 }
 
 /** The same, or null when a part of it would have to be left out. */
 export function wholeValueRow(value: unknown): ScreenRow | null {
-  const { pieces, isWhole } = written(value);
-  return isWhole ? pieces : null;
+  const { spans, isComplete } = renderValue(value);
+  return isComplete ? spans : null;
 }
 
-function written(value: unknown): { pieces: ScreenRow; isWhole: boolean } {
-  const pieces: Span[] = [];
-  const budget: Budget = { left: VALUE_LENGTH_MAX, isCut: false };
-  write(value, pieces, budget, 0);
-  return { pieces, isWhole: budget.left > 0 && !budget.isCut };
+function renderValue(value: unknown): { spans: ScreenRow; isComplete: boolean } {
+  const spans: TextSpan[] = [];
+  const budget: LengthBudget = { remaining: VALUE_LENGTH_MAX, isTruncated: false };
+  writeValue(value, spans, budget, 0);
+  return { spans, isComplete: budget.remaining > 0 && !budget.isTruncated };
 }
 
 /** A record in one row: its keys and values without braces around them. */
 export function recordRow(record: Readonly<Record<string, unknown>>): ScreenRow {
-  const pieces: Span[] = [];
-  writeEntries(record, pieces, { left: VALUE_LENGTH_MAX, isCut: false }, 0, '  ', true);
-  return pieces;
+  const spans: TextSpan[] = [];
+  writeEntries(record, spans, { remaining: VALUE_LENGTH_MAX, isTruncated: false }, 0, '  ', true);
+  return spans;
 }
 
-const DURATIONS: ReadonlySet<string> = new Set(['since', 'ttl', 'age', 'oldest', 'left', 'until', 'every']);
+const DURATION_FIELDS: ReadonlySet<string> = new Set(['since', 'ttl', 'age', 'oldest', 'left', 'until', 'every']);
 
 /** True for the milliseconds that stand in a field or a column of this name. */
 export function isDuration(key: string, value: unknown): value is number {
-  return typeof value === 'number' && DURATIONS.has(key);
+  return typeof value === 'number' && DURATION_FIELDS.has(key);
 }
 
 /** A value as plain text in one line: a cell of a table. Text stands without quotes. */
-export function valueText(value: unknown): string {
+export function formatCellValue(value: unknown): string {
   if (typeof value === 'string') return value;
-  if (typeof value === 'number') return numberText(value);
+  if (typeof value === 'number') return formatNumber(value);
   if (value === null || value === undefined) return '';
-  if (Array.isArray(value) && value.every((each) => typeof each === 'string' || typeof each === 'number')) {
-    return value.map(valueText).join(' ');
+  if (Array.isArray(value) && value.every((item) => typeof item === 'string' || typeof item === 'number')) {
+    return value.map(formatCellValue).join(' ');
   }
   return valueRow(value)
     .map((piece) => piece.text)
@@ -65,80 +65,81 @@ export function isPlainObject(value: unknown): value is Readonly<Record<string, 
   return !(value instanceof Uint8Array || value instanceof Date || value instanceof Map);
 }
 
-interface Budget {
+interface LengthBudget {
   /** Letters. */
-  left: number;
+  remaining: number;
   /** Something was left out for another reason than its length. */
-  isCut: boolean;
+  isTruncated: boolean;
 }
 
-function put(pieces: Span[], budget: Budget, text: string, style: Style): void {
-  if (budget.left <= 0) return;
-  const shown = text.length > budget.left ? `${text.slice(0, budget.left)}…` : text;
-  budget.left -= text.length;
-  pieces.push(span(shown, style));
+function writeText(spans: TextSpan[], budget: LengthBudget, text: string, style: SpanStyle): void {
+  if (budget.remaining <= 0) return;
+  const shown = text.length > budget.remaining ? `${text.slice(0, budget.remaining)}…` : text;
+  budget.remaining -= text.length;
+  spans.push(span(shown, style));
 }
 
-function write(value: unknown, pieces: Span[], budget: Budget, depth: number): void {
-  if (budget.left <= 0) return;
-  if (typeof value === 'string') put(pieces, budget, JSON.stringify(value.slice(0, VALUE_LENGTH_MAX)), PLAIN);
-  else if (typeof value === 'number') put(pieces, budget, numberText(value), PLAIN);
-  else if (value instanceof Date) put(pieces, budget, value.toISOString(), PLAIN);
-  else if (value instanceof Map) write({ $map: [...value] }, pieces, budget, depth);
+function writeValue(value: unknown, spans: TextSpan[], budget: LengthBudget, depth: number): void {
+  if (budget.remaining <= 0) return;
+  if (typeof value === 'string')
+    writeText(spans, budget, JSON.stringify(value.slice(0, VALUE_LENGTH_MAX)), PLAIN_STYLE);
+  else if (typeof value === 'number') writeText(spans, budget, formatNumber(value), PLAIN_STYLE);
+  else if (value instanceof Date) writeText(spans, budget, value.toISOString(), PLAIN_STYLE);
+  else if (value instanceof Map) writeValue({ $map: [...value] }, spans, budget, depth);
   else if (value instanceof Uint8Array) {
-    budget.isCut ||= value.length > BYTES_SHOWN_MAX;
-    put(pieces, budget, bytesText(value), PLAIN);
-  } else if (Array.isArray(value)) writeList(value, pieces, budget, depth);
+    budget.isTruncated ||= value.length > BYTES_SHOWN_MAX;
+    writeText(spans, budget, formatBytes(value), PLAIN_STYLE);
+  } else if (Array.isArray(value)) writeList(value, spans, budget, depth);
   else if (isPlainObject(value)) {
-    put(pieces, budget, '{', MARK);
-    if (depth >= DEPTH_MAX) hint(pieces, budget);
-    else writeEntries(value, pieces, budget, depth, ', ');
-    put(pieces, budget, '}', MARK);
-  } else put(pieces, budget, String(value), PLAIN);
+    writeText(spans, budget, '{', PUNCTUATION_STYLE);
+    if (depth >= DEPTH_MAX) writeEllipsis(spans, budget);
+    else writeEntries(value, spans, budget, depth, ', ');
+    writeText(spans, budget, '}', PUNCTUATION_STYLE);
+  } else writeText(spans, budget, String(value), PLAIN_STYLE);
 }
 
 /** Stands for what lies deeper. */
-function hint(pieces: Span[], budget: Budget): void {
-  budget.isCut = true;
-  put(pieces, budget, '…', MARK);
+function writeEllipsis(spans: TextSpan[], budget: LengthBudget): void {
+  budget.isTruncated = true;
+  writeText(spans, budget, '…', PUNCTUATION_STYLE);
 }
 
-function writeList(list: readonly unknown[], pieces: Span[], budget: Budget, depth: number): void {
-  put(pieces, budget, '[', MARK);
-  if (depth >= DEPTH_MAX && list.length > 0) hint(pieces, budget);
+function writeList(list: readonly unknown[], spans: TextSpan[], budget: LengthBudget, depth: number): void {
+  writeText(spans, budget, '[', PUNCTUATION_STYLE);
+  if (depth >= DEPTH_MAX && list.length > 0) writeEllipsis(spans, budget);
   else {
-    for (const [nth, each] of list.entries()) {
-      if (budget.left <= 0) break;
-      if (nth > 0) put(pieces, budget, ', ', MARK);
-      write(each, pieces, budget, depth + 1);
+    for (const [index, item] of list.entries()) {
+      if (budget.remaining <= 0) break;
+      if (index > 0) writeText(spans, budget, ', ', PUNCTUATION_STYLE);
+      writeValue(item, spans, budget, depth + 1);
     }
   }
-  put(pieces, budget, ']', MARK);
+  writeText(spans, budget, ']', PUNCTUATION_STYLE);
 }
 
 function writeEntries(
   value: Readonly<Record<string, unknown>>,
-  pieces: Span[],
-  budget: Budget,
+  spans: TextSpan[],
+  budget: LengthBudget,
   depth: number,
-  between: string,
+  separator: string,
   isRecord = false,
 ): void {
-  for (const [nth, [key, each]] of Object.entries(value).entries()) {
-    if (budget.left <= 0) break;
-    if (nth > 0) put(pieces, budget, between, MARK);
-    put(pieces, budget, `${/^[\w.-]+$/.test(key) ? key : JSON.stringify(key)}: `, MARK);
-    if (isRecord && isDuration(key, each)) put(pieces, budget, formatDuration(each), PLAIN);
-    else write(each, pieces, budget, depth + 1);
+  for (const [index, [key, item]] of Object.entries(value).entries()) {
+    if (budget.remaining <= 0) break;
+    if (index > 0) writeText(spans, budget, separator, PUNCTUATION_STYLE);
+    writeText(spans, budget, `${/^[\w.-]+$/.test(key) ? key : JSON.stringify(key)}: `, PUNCTUATION_STYLE);
+    if (isRecord && isDuration(key, item)) writeText(spans, budget, formatDuration(item), PLAIN_STYLE);
+    else writeValue(item, spans, budget, depth + 1);
   }
 }
 
 /** Exact, whatever the size: what is shown can be typed again. */
-function numberText(number: number): string {
+function formatNumber(number: number): string {
   return Object.is(number, -0) ? '0' : String(number);
 }
 
-function bytesText(bytes: Uint8Array): string {
-  const head = Buffer.from(bytes.subarray(0, BYTES_SHOWN_MAX)).toString('hex');
-  return bytes.length > BYTES_SHOWN_MAX ? `hex:${head}… (${formatCount(bytes.length)} bytes)` : `hex:${head}`;
+function formatBytes(bytes: Uint8Array): string {
+  const hex = Buffer.from(bytes.subarray(0, BYTES_SHOWN_MAX)).toString('hex');
+  return bytes.length > BYTES_SHOWN_MAX ? `hex:${hex}… (${formatCount(bytes.length)} bytes)` : `hex:${hex}`;
 }
