@@ -1,9 +1,9 @@
 /** `concord with-lock` without a cluster: a lock that is never lost, and the program in the arguments. Prints its own pid first. */
 import { shouldOutliveTerminal } from '../../tui/terminal/nohup.js';
 import { runGuarded } from '../../tui/with-lock/guarded.js';
-import { onOwnSignals, outliveSignals } from '../../tui/with-lock/signals.js';
+import { ignoreSignals, onDirectSignals } from '../../tui/with-lock/signals.js';
 
-outliveSignals();
+ignoreSignals();
 process.stdout.write(`with-lock ${process.pid}\n`);
 const lock = { name: 'k', token: 1, fence: 'k:1', signal: new AbortController().signal };
 const around = {
@@ -11,7 +11,7 @@ const around = {
   killAfter_ms: 5000,
   safeFor_ms: () => Number(process.env['SAFE_FOR_MS'] ?? Number.POSITIVE_INFINITY),
   outlivesTerminal: shouldOutliveTerminal(),
-  onSignal: onOwnSignals,
+  onSignal: onDirectSignals,
 };
 const { code } = await runGuarded(lock, process.argv.slice(2), around);
 process.exit(code);

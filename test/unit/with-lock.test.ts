@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { runGuarded, type Surroundings } from '../../tui/with-lock/guarded.js';
-import { parsePs, startedBy } from '../../tui/with-lock/started.js';
+import { type GuardOptions, runGuarded } from '../../tui/with-lock/guarded.js';
+import { parsePs, selectProcessTree } from '../../tui/with-lock/started.js';
 import { GrantedLock, GrantedLocks } from './granted-locks.js';
 
 /** Goes on for much longer than a test takes, but not for ever. */
@@ -22,7 +22,7 @@ describe('program run by `with-lock`', () => {
   afterEach(() => rmSync(folder, { recursive: true }));
 
   /** Runs a script of the shell, in which $OUT is a file. */
-  function run(script: string, around: Partial<Surroundings> = {}) {
+  function run(script: string, around: Partial<GuardOptions> = {}) {
     return runGuarded(lock, ['sh', '-c', script], {
       environment: { ...process.env, OUT: out() },
       killAfter_ms: 60_000,
@@ -137,8 +137,8 @@ function processesWith(file: string): number[] {
 }
 
 describe("detection of a program's descendant processes", () => {
-  const row = (pid: number, parent: number, marked = false) => ({ pid, parent, marked, start: '7' });
-  const pidsOf = (...given: Parameters<typeof startedBy>) => startedBy(...given).map(({ pid }) => pid);
+  const row = (pid: number, parent: number, isMarked = false) => ({ pid, parent, isMarked, start: '7' });
+  const pidsOf = (...given: Parameters<typeof selectProcessTree>) => selectProcessTree(...given).map(({ pid }) => pid);
 
   it("includes descendants, parents first, and processes with the program's environment marker", () => {
     const listed = [row(1, 0), row(9, 30, true), row(30, 20), row(20, 1), row(21, 1), row(50, 1, true), row(51, 50)];
@@ -154,7 +154,7 @@ describe("detection of a program's descendant processes", () => {
     const text =
       '  20     1 Ss   Sat Dec  5 09:01:02 2026     make A=mark\n  21    20 Z+   Sat Dec  5 09:01:03 2026     (cc)\n';
     expect(parsePs(text, 'mark')).to.deep.equal([
-      { pid: 20, parent: 1, start: 'Sat Dec  5 09:01:02 2026', marked: true },
+      { pid: 20, parent: 1, start: 'Sat Dec  5 09:01:02 2026', isMarked: true },
     ]);
   });
 });

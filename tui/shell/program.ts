@@ -11,7 +11,7 @@ import { isShellOnly } from '../grammar/topics.js';
 import { listCommands } from '../grammar/words.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../options.js';
 import { standardError, standardOutput } from '../plain/standard-streams.js';
-import { WITH_LOCK_DEFAULTS, type WithLockOptions, withLockCommand } from '../with-lock/options.js';
+import { createWithLockCommand, WITH_LOCK_DEFAULTS, type WithLockOptions } from '../with-lock/options.js';
 import { reportFailure } from './answered.js';
 import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
 import { formatExamples, formatProgramHelp } from './shell-help.js';
@@ -202,7 +202,7 @@ export function createProgram(
     (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }),
     false,
   );
-  addSubcommand(withLockCommand(), ([lock = '', ...args], options) =>
+  addSubcommand(createWithLockCommand(), ([lock = '', ...args], options) =>
     actions.withLock(lock, args, { ...WITH_LOCK_DEFAULTS, ...options }),
   );
   program.addCommand(

@@ -14,7 +14,7 @@ import type { ClusterHandle } from '../session/terminal.js';
 import { shouldOutliveTerminal } from '../terminal/nohup.js';
 import { runGuarded } from '../with-lock/guarded.js';
 import type { WithLockOptions } from '../with-lock/options.js';
-import { onOwnSignals, outliveSignals } from '../with-lock/signals.js';
+import { ignoreSignals, onDirectSignals } from '../with-lock/signals.js';
 import { reportFailure } from './answered.js';
 
 /** Runs `program` under the lock `name`. Resolves with the exit code; what goes wrong is told on stderr. */
@@ -27,7 +27,7 @@ export async function runWithLock(
   let handle: ClusterHandle | undefined;
   const reportError = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, stderr);
   // Whoever asks this process to end is heard where it has something to end; it must not go with the lock in its hands.
-  const stopIgnoring = outliveSignals();
+  const stopIgnoring = ignoreSignals();
   try {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
     handle = createClusterHandle(options);
@@ -101,7 +101,7 @@ async function runUnderLock(
     killAfter_ms: killAfter,
     safeFor_ms,
     outlivesTerminal: shouldOutliveTerminal(),
-    onSignal: onOwnSignals,
+    onSignal: onDirectSignals,
   });
   stopLockEvents();
   if (failure !== null) await stderr.writeLine(failure);

@@ -4,11 +4,11 @@ import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
 import type { Lock } from '../../protocol/client/types.js';
 import { ignoringSighup } from '../terminal/nohup.js';
-import { identify, Started } from './started.js';
+import { identifyProcess, ProcessTree } from './started.js';
 import { Watchdog } from './watchdog.js';
 
 /** What the program is run with. */
-export interface Surroundings {
+export interface GuardOptions {
   readonly environment: NodeJS.ProcessEnv;
   /** Time between SIGTERM and SIGKILL when the lock is lost, ms. */
   readonly killAfter_ms: number;
@@ -21,7 +21,7 @@ export interface Surroundings {
 }
 
 /** How the program ended. */
-export interface Ended {
+export interface ProgramExit {
   /** The exit code for the shell: that of the program, 128 + n if signal n ended the program, 126 or 127 if it never ran. */
   readonly code: number;
   /** Why the program never ran, or why the watchdog made it end; otherwise null. */
@@ -29,85 +29,94 @@ export interface Ended {
 }
 
 /** The exit codes of shells for a program that cannot be run, and for one that is not there. */
-const CANNOT_RUN = 126;
-const NOT_THERE = 127;
-const SIGNALLED = 128;
+const EXIT_CANNOT_RUN = 126;
+const EXIT_NOT_FOUND = 127;
+const EXIT_SIGNAL_BASE = 128;
 
 /** The part of a lock that is used here. */
-export type Guard = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
+export type GuardingLock = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
 
 /** The variable that marks the processes of this program, with a value of its own: see started.ts. If `with-lock` is nested, it has one value for each level. */
-const MARK = 'CONCORD_WITH_LOCK';
+const MARKER_VARIABLE = 'CONCORD_WITH_LOCK';
 
 /** Signals that ask a program to end. */
-const ENDING: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM']);
+const TERMINATION_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM']);
 
 /**
  * Runs the program to its end, on the streams of this process. Processes that it leaves behind go on; but when a signal or the loss of the lock has ended
  * the program, they are ended first. Never rejects. Does not release the lock.
  */
-export async function runGuarded(guard: Guard, program: readonly string[], around: Surroundings): Promise<Ended> {
-  const [file = '', ...words] = around.outlivesTerminal ? ignoringSighup(program) : program;
-  const { name, token, fence } = guard;
-  const mark = randomUUID();
-  const marks = `${around.environment[MARK] ?? ''} ${mark}`.trim();
-  const own = { CONCORD_LOCK: name, CONCORD_TOKEN: String(token), CONCORD_FENCE: fence, [MARK]: marks };
-  let started: Started | undefined;
-  let isAsked = false;
+export async function runGuarded(
+  lock: GuardingLock,
+  program: readonly string[],
+  options: GuardOptions,
+): Promise<ProgramExit> {
+  const [file = '', ...args] = options.outlivesTerminal ? ignoringSighup(program) : program;
+  const { name, token, fence } = lock;
+  const marker = randomUUID();
+  const markers = `${options.environment[MARKER_VARIABLE] ?? ''} ${marker}`.trim();
+  const lockVariables = {
+    CONCORD_LOCK: name,
+    CONCORD_TOKEN: String(token),
+    CONCORD_FENCE: fence,
+    [MARKER_VARIABLE]: markers,
+  };
+  let tree: ProcessTree | undefined;
+  let isExitRequested = false;
   // Listen before the program begins: it must never run while a signal could end or stop this process alone.
-  const stopPassing = around.onSignal((signal) => {
-    isAsked ||= ENDING.has(signal);
-    started?.signal(signal);
+  const stopForwarding = options.onSignal((signal) => {
+    isExitRequested ||= TERMINATION_SIGNALS.has(signal);
+    tree?.signal(signal);
   });
-  const end = () => started?.end(around.killAfter_ms);
+  const terminate = () => tree?.terminate(options.killAfter_ms);
   let watchdogFailure: string | null = null;
   // Start it first, so that there is no moment in which the program runs without it.
   const watchdog = new Watchdog({
-    mark,
-    killAfter_ms: around.killAfter_ms,
-    safeFor_ms: () => (guard.signal.aborted ? 0 : (around.safeFor_ms?.() ?? Number.POSITIVE_INFINITY)),
+    mark: marker,
+    killAfter_ms: options.killAfter_ms,
+    safeFor_ms: () => (lock.signal.aborted ? 0 : (options.safeFor_ms?.() ?? Number.POSITIVE_INFINITY)),
     onFailure(message) {
       watchdogFailure ??= message;
-      void end();
+      void terminate();
     },
   });
   try {
-    const child = spawn(file, words, { stdio: 'inherit', env: { ...around.environment, ...own } });
-    const ended = endOf(child, file);
+    const child = spawn(file, args, { stdio: 'inherit', env: { ...options.environment, ...lockVariables } });
+    const exited = waitForExit(child, file);
     if (child.pid !== undefined) {
-      const root = identify(child.pid);
+      const root = identifyProcess(child.pid);
       watchdog.watch(root);
-      started = new Started(root, mark);
+      tree = new ProcessTree(root, marker);
     }
-    if (guard.signal.aborted || watchdogFailure !== null) void end();
-    else guard.signal.addEventListener('abort', end, { once: true });
-    const { code, failure, bySignal } = await ended;
-    started?.rootEnded();
-    if (bySignal || isAsked || guard.signal.aborted || watchdogFailure !== null) await end();
+    if (lock.signal.aborted || watchdogFailure !== null) void terminate();
+    else lock.signal.addEventListener('abort', terminate, { once: true });
+    const { code, failure, bySignal } = await exited;
+    tree?.onRootExit();
+    if (bySignal || isExitRequested || lock.signal.aborted || watchdogFailure !== null) await terminate();
     return { code, failure: failure ?? watchdogFailure };
   } catch (error) {
-    return cannotRun(file, error as NodeJS.ErrnoException);
+    return toSpawnFailure(file, error as NodeJS.ErrnoException);
   } finally {
-    guard.signal.removeEventListener('abort', end);
+    lock.signal.removeEventListener('abort', terminate);
     watchdog.dismiss();
-    stopPassing();
+    stopForwarding();
   }
 }
 
-function endOf(child: ChildProcess, file: string): Promise<Ended & { readonly bySignal: boolean }> {
+function waitForExit(child: ChildProcess, file: string): Promise<ProgramExit & { readonly bySignal: boolean }> {
   return new Promise((resolve) => {
-    child.once('error', (error) => resolve({ ...cannotRun(file, error), bySignal: false }));
+    child.once('error', (error) => resolve({ ...toSpawnFailure(file, error), bySignal: false }));
     child.once('exit', (code, signal) => {
-      resolve({ code: code ?? codeOf(signal), failure: null, bySignal: signal !== null });
+      resolve({ code: code ?? signalExitCode(signal), failure: null, bySignal: signal !== null });
     });
   });
 }
 
-function cannotRun(file: string, error: NodeJS.ErrnoException): Ended {
-  if (error.code === 'ENOENT') return { code: NOT_THERE, failure: `program not found: ${file}` };
-  return { code: CANNOT_RUN, failure: `cannot run ${file}: ${error.message}` };
+function toSpawnFailure(file: string, error: NodeJS.ErrnoException): ProgramExit {
+  if (error.code === 'ENOENT') return { code: EXIT_NOT_FOUND, failure: `program not found: ${file}` };
+  return { code: EXIT_CANNOT_RUN, failure: `cannot run ${file}: ${error.message}` };
 }
 
-function codeOf(signal: NodeJS.Signals | null): number {
-  return SIGNALLED + (signal === null ? 0 : constants.signals[signal]);
+function signalExitCode(signal: NodeJS.Signals | null): number {
+  return EXIT_SIGNAL_BASE + (signal === null ? 0 : constants.signals[signal]);
 }

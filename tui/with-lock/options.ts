@@ -34,7 +34,7 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
 };
 
 /** The subcommand: `concord with-lock build -- make`. */
-export function withLockCommand(): Command {
+export function createWithLockCommand(): Command {
   const mode = new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)');
   const command = new Command('with-lock')
     .description('run a program while holding a lock')
@@ -42,7 +42,11 @@ export function withLockCommand(): Command {
     .argument('<lock>', 'the name of the lock')
     .argument('<program...>', 'the program to run and its arguments, after --')
     .addOption(mode.choices(Object.keys(LOCK_MODE_HELP)))
-    .option('--wait <time>', 'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)', waiting)
+    .option(
+      '--wait <time>',
+      'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)',
+      parseWait,
+    )
     .option(
       '--hold <time>',
       'maximum time to hold the lock, even if the program is still running (default: no limit)',
@@ -50,7 +54,7 @@ export function withLockCommand(): Command {
     )
     .option('--delay <time>', 'how long the lock stays unavailable to others if with-lock dies (default: 0)', duration)
     .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
-    .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', waiting)
+    .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', parseWait)
     .addHelpText('after', `\n${HELP}`);
   return addGlobalOptions(command);
 }
@@ -71,7 +75,7 @@ const HELP = [
   '3 cluster unreachable, 130 interrupted.',
 ].join('\n');
 
-const waiting = (text: string) => duration(text, parseWaitTime(text));
+const parseWait = (text: string) => duration(text, parseWaitTime(text));
 
 function duration(text: string, ms = parseDuration(text)): number {
   if (ms === undefined || ms > DURATION_MS_MAX)

@@ -12,32 +12,32 @@ import { onSignals } from '../control-flow.js';
 import { shouldOutliveTerminal } from '../terminal/nohup.js';
 
 /** Signals that ask something of a program. The others are about faults, children and pipes of the process itself, or cannot be caught. */
-const PASSED_ON: readonly NodeJS.Signals[] = [
+const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = [
   ...(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGTERM', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH', 'SIGCONT'] as const),
   ...(['SIGALRM', 'SIGVTALRM', 'SIGPROF', 'SIGXCPU', 'SIGURG', 'SIGIO', 'SIGPWR', 'SIGSTKFLT'] as const),
 ];
 
 /** Keeps this process alive through all of these signals. Returns the way to stop. */
-export function outliveSignals(): () => void {
-  return onSignals(PASSED_ON, () => {});
+export function ignoreSignals(): () => void {
+  return onSignals(FORWARDED_SIGNALS, () => {});
 }
 
 /** Calls back with each signal that was sent to this process and not to its whole group. Returns the way to stop. */
-export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => void {
-  const witness = new Witness();
-  const isProof = shouldOutliveTerminal();
+export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () => void {
+  const probe = new GroupSignalProbe();
+  const ignoresHangup = shouldOutliveTerminal();
   /** The signals of the last moment, each with whether it was sent to this process alone. */
   const recent = new Map<NodeJS.Signals, Promise<boolean>>();
-  const hear = async (signal: NodeJS.Signals) => {
-    const isOwn = witness.outlived();
-    const before = recent.get(signal);
-    if (before === undefined) {
-      recent.set(signal, isOwn);
+  const handleSignal = async (signal: NodeJS.Signals) => {
+    const isDirect = probe.hasSurvived();
+    const previous = recent.get(signal);
+    if (previous === undefined) {
+      recent.set(signal, isDirect);
       afterDuplicateSignals(() => recent.delete(signal));
     }
     // After a signal from the keyboard, which all have heard, npm sends this process the same signal once more.
-    const isEcho = before !== undefined && !(await before);
-    if ((await isOwn) && !isEcho && !(isProof && signal === 'SIGHUP')) listener(signal);
+    const isEcho = previous !== undefined && !(await previous);
+    if ((await isDirect) && !isEcho && !(ignoresHangup && signal === 'SIGHUP')) listener(signal);
   };
   // When this process is stopped, the program has to stop too: it would run on while the lock runs out.
   const suspend = () => {
@@ -49,14 +49,14 @@ export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => 
     process.off('SIGTSTP', suspend);
     process.on('SIGTSTP', suspend);
   };
-  const stopHearing = onSignals(PASSED_ON, (signal) => void hear(signal));
+  const unsubscribe = onSignals(FORWARDED_SIGNALS, (signal) => void handleSignal(signal));
   process.on('SIGCONT', resume);
   resume();
   return () => {
-    stopHearing();
+    unsubscribe();
     process.off('SIGCONT', resume);
     process.off('SIGTSTP', suspend);
-    witness.end();
+    probe.close();
   };
 }
 
@@ -64,27 +64,27 @@ export function onOwnSignals(listener: (signal: NodeJS.Signals) => void): () => 
  * A process in the group of this one, which answers each line that it gets. A signal to the whole group ends it. A signal to this process alone does not
  * reach it.
  */
-class Witness {
+class GroupSignalProbe {
   #cat = startCat();
-  #last = Promise.resolve(true);
+  #lastCheck = Promise.resolve(true);
 
   /** Resolves false when the signal that just came has reached the whole group. One look after another: each death stands for one signal. */
-  outlived(): Promise<boolean> {
-    this.#last = this.#last.then(() => this.#look());
-    return this.#last;
+  hasSurvived(): Promise<boolean> {
+    this.#lastCheck = this.#lastCheck.then(() => this.#ping());
+    return this.#lastCheck;
   }
 
-  async #look(): Promise<boolean> {
-    const { process, answers } = this.#cat;
+  async #ping(): Promise<boolean> {
+    const { process, echoes } = this.#cat;
     // Without a witness nobody can tell. A program that hears a signal twice is better off than one that never hears it.
     if (process.pid === undefined) return true;
     process.stdin.write('\n');
-    const { done } = await answers.next();
+    const { done } = await echoes.next();
     if (done) this.#cat = startCat();
     return !done;
   }
 
-  end(): void {
+  close(): void {
     this.#cat.process.stdin.end();
   }
 }
@@ -94,5 +94,5 @@ function startCat() {
   const process = spawn('cat', { cwd: '/', stdio: ['pipe', 'pipe', 'ignore'] });
   process.on('error', () => {});
   process.stdin.on('error', () => {});
-  return { process, answers: process.stdout[Symbol.asyncIterator]() };
+  return { process, echoes: process.stdout[Symbol.asyncIterator]() };
 }

@@ -12,7 +12,7 @@ import { tryOr } from '../control-flow.js';
 import { parseProcStat, readProcFile } from '../proc-text.js';
 
 /** Time between two looks at which processes are left, ms. */
-const LOOK_MS = 50;
+const POLL_INTERVAL_MS = 50;
 
 /** Identifies a process even after its pid has been reused. */
 export interface ProcessIdentity {
@@ -22,17 +22,20 @@ export interface ProcessIdentity {
 }
 
 /** A process as the system lists it. */
-export interface Listed extends ProcessIdentity {
+export interface ListedProcess extends ProcessIdentity {
   readonly parent: number;
-  readonly marked: boolean;
+  readonly isMarked: boolean;
 }
 
 /** The `known` processes, the marked ones, and all their descendants. Parents come first: a shell must not begin its next step. */
-export function startedBy(known: readonly ProcessIdentity[], listed: readonly Listed[]): Listed[] {
+export function selectProcessTree(
+  known: readonly ProcessIdentity[],
+  listed: readonly ListedProcess[],
+): ListedProcess[] {
   const starts = new Map(known.map(({ pid, start }) => [pid, start]));
-  const seeds = listed.filter(({ pid, start, marked }) => marked || starts.get(pid) === start);
+  const seeds = listed.filter(({ pid, start, isMarked }) => isMarked || starts.get(pid) === start);
   const found = new Set(seeds);
-  const addChildren = (set: Set<Listed>) => {
+  const addChildren = (set: Set<ListedProcess>) => {
     for (const { pid } of set) for (const other of listed) if (other.parent === pid) set.add(other);
     return set;
   };
@@ -41,102 +44,102 @@ export function startedBy(known: readonly ProcessIdentity[], listed: readonly Li
 }
 
 /** The identity of a child of this process whose exit has not been handled yet, so that its pid is still its own. */
-export function identify(pid: number): ProcessIdentity {
+export function identifyProcess(pid: number): ProcessIdentity {
   if (process.platform === 'linux') return { pid, start: parseProcStat(readProcFile(`${pid}/stat`)).start };
   return { pid, start: runPs('-o', 'lstart=', '-p', `${pid}`).trim() };
 }
 
 /** A running program with all processes that it has started. */
-export class Started {
-  readonly #mark: string;
+export class ProcessTree {
+  readonly #marker: string;
   #root: ProcessIdentity | null;
   /** The processes of the last look. One that has cleared its environment is thus still found after its parent has ended. */
   #known: readonly ProcessIdentity[];
-  #ending: Promise<void> | null = null;
+  #termination: Promise<void> | null = null;
 
   /** `mark`: a text that stands in the environment of this program, and of no other. */
-  constructor(root: ProcessIdentity | null, mark: string) {
+  constructor(root: ProcessIdentity | null, marker: string) {
     this.#root = root;
     this.#known = root === null ? [] : [root];
-    this.#mark = mark;
+    this.#marker = marker;
   }
 
   signal(name: NodeJS.Signals): void {
-    for (const pid of this.#all()) send(pid, name);
+    for (const pid of this.#scan()) sendSignal(pid, name);
   }
 
   /** To be called when the program itself has ended: another process may soon get its id. */
-  rootEnded(): void {
+  onRootExit(): void {
     this.#root = null;
   }
 
   /** Asks all processes to end, and kills those that are left after `killAfter_ms`. Resolves when none is left. */
-  end(killAfter_ms: number): Promise<void> {
-    this.#ending ??= this.#end(killAfter_ms);
-    return this.#ending;
+  terminate(killAfter_ms: number): Promise<void> {
+    this.#termination ??= this.#terminate(killAfter_ms);
+    return this.#termination;
   }
 
-  async #end(killAfter_ms: number): Promise<void> {
+  async #terminate(killAfter_ms: number): Promise<void> {
     const killAt = performance.now() + killAfter_ms;
-    const asked = new Set<number>();
-    for (let left = this.#all(); left.length > 0; left = this.#all()) {
+    const signalled = new Set<number>();
+    for (let remaining = this.#scan(); remaining.length > 0; remaining = this.#scan()) {
       if (performance.now() >= killAt) {
         // Processes of another user are out of reach.
-        if (!left.map((pid) => send(pid, 'SIGKILL')).includes(true)) return;
+        if (!remaining.map((pid) => sendSignal(pid, 'SIGKILL')).includes(true)) return;
       } else {
-        for (const pid of left.filter((one) => !asked.has(one))) {
-          asked.add(pid);
-          send(pid, 'SIGTERM');
+        for (const pid of remaining.filter((candidate) => !signalled.has(candidate))) {
+          signalled.add(pid);
+          sendSignal(pid, 'SIGTERM');
           // A stopped process gets SIGTERM only when it goes on.
-          send(pid, 'SIGCONT');
+          sendSignal(pid, 'SIGCONT');
         }
       }
-      await sleep(Math.min(LOOK_MS, Math.max(1, killAt - performance.now())));
+      await sleep(Math.min(POLL_INTERVAL_MS, Math.max(1, killAt - performance.now())));
     }
   }
 
-  #all(): number[] {
-    const listed = process.platform === 'linux' ? listProc(this.#mark) : listPs(this.#mark);
+  #scan(): number[] {
+    const listed = process.platform === 'linux' ? listFromProc(this.#marker) : listFromPs(this.#marker);
     const root = this.#root;
     // Without a process list, only the program itself can be signalled.
-    if (listed.length === 0) return root !== null && send(root.pid, 0) ? [root.pid] : [];
-    this.#known = startedBy(this.#known, listed);
+    if (listed.length === 0) return root !== null && sendSignal(root.pid, 0) ? [root.pid] : [];
+    this.#known = selectProcessTree(this.#known, listed);
     return this.#known.map(({ pid }) => pid);
   }
 }
 
 /** False when there is no such process, or it is another user's. */
-function send(pid: number, signal: NodeJS.Signals | 0): boolean {
+function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
   return tryOr(() => process.kill(pid, signal), false);
 }
 
-function listProc(mark: string): Listed[] {
+function listFromProc(marker: string): ListedProcess[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.flatMap((pid) => {
     const { state, parent, start } = parseProcStat(readProcFile(`${pid}/stat`));
     if ('ZX'.includes(state)) return [];
-    return [{ pid: Number(pid), parent, start, marked: readProcFile(`${pid}/environ`).includes(mark) }];
+    return [{ pid: Number(pid), parent, start, isMarked: readProcFile(`${pid}/environ`).includes(marker) }];
   });
 }
 
 /** For macOS and the BSDs, whose `ps` shows the environment behind the command. */
-function listPs(mark: string): Listed[] {
-  return parsePs(runPs('-A', '-E', '-ww', '-o', 'pid=,ppid=,state=,lstart=,command='), mark);
+function listFromPs(marker: string): ListedProcess[] {
+  return parsePs(runPs('-A', '-E', '-ww', '-o', 'pid=,ppid=,state=,lstart=,command='), marker);
 }
 
 /** Parses the columns pid, ppid, state, lstart and command. */
-export function parsePs(text: string, mark: string): Listed[] {
+export function parsePs(text: string, marker: string): ListedProcess[] {
   return text.split('\n').flatMap((line) => {
     const [, pid, parent, state, start = ''] = /^\s*(\d+)\s+(\d+)\s+(\S)\S*\s+(.*?\d:\d\d:\d\d \d{4})/.exec(line) ?? [];
     if (pid === undefined || state === 'Z') return [];
-    return [{ pid: Number(pid), parent: Number(parent), start, marked: line.includes(mark) }];
+    return [{ pid: Number(pid), parent: Number(parent), start, isMarked: line.includes(marker) }];
   });
 }
 
 /** '' if `ps` fails. */
-function runPs(...words: string[]): string {
+function runPs(...args: string[]): string {
   // The notation of the start time must not depend on the locale or the time zone.
   const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };
   const options = { env, encoding: 'latin1', maxBuffer: 2 ** 28 } as const;
-  return tryOr(() => execFileSync('ps', words, { ...options, stdio: ['ignore', 'pipe', 'ignore'] }), '');
+  return tryOr(() => execFileSync('ps', args, { ...options, stdio: ['ignore', 'pipe', 'ignore'] }), '');
 }

@@ -1,8 +1,8 @@
 /** The watchdog process of `with-lock`. See watchdog.ts. */
 import { machineUptimeMs } from '../../protocol/clock.js';
-import { outliveSignals } from './signals.js';
-import { Started } from './started.js';
-import type { Report } from './watchdog.js';
+import { ignoreSignals } from './signals.js';
+import { ProcessTree } from './started.js';
+import type { WatchdogReport } from './watchdog.js';
 
 const TICK_MS = 100;
 /**
@@ -13,43 +13,43 @@ const SILENT_TICKS_MAX = 7;
 /** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */
 const STOPPED_GRACE_MS = 1000;
 /** Time to find and kill the processes before the lock can expire. */
-const MARGIN_MS = 2 * TICK_MS;
+const KILL_MARGIN_MS = 2 * TICK_MS;
 
-let report: Report | undefined;
+let report: WatchdogReport | undefined;
 let partialLine = '';
 let silentTicks = 0;
-let isEnding = false;
+let isTerminating = false;
 
-function remainingTime({ safeUntil_ms }: Report): number {
-  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - MARGIN_MS - machineUptimeMs();
+function remainingTime({ safeUntil_ms }: WatchdogReport): number {
+  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - KILL_MARGIN_MS - machineUptimeMs();
 }
 
-async function endProgram(): Promise<void> {
-  if (isEnding) return;
-  isEnding = true;
+async function terminateProgram(): Promise<void> {
+  if (isTerminating) return;
+  isTerminating = true;
   if (report !== undefined) {
     const grace_ms = Math.max(0, Math.min(report.killAfter_ms, remainingTime(report)));
-    await new Started(report.root, report.mark).end(grace_ms);
+    await new ProcessTree(report.root, report.mark).terminate(grace_ms);
   }
   process.exit(0);
 }
 
 // `pkill -f with-lock` and `killall node` must not kill the watchdog together with `with-lock`.
 process.title = 'lock-watchdog';
-outliveSignals();
+ignoreSignals();
 process.stdout.on('error', () => {});
 process.stdin.setEncoding('utf8');
 process.stdin.on('data', (text: string) => {
   const lines = (partialLine + text).split('\n');
   partialLine = lines.pop() ?? '';
   const last = lines.at(-1);
-  if (last !== undefined) report = JSON.parse(last) as Report;
+  if (last !== undefined) report = JSON.parse(last) as WatchdogReport;
   silentTicks = 0;
 });
-process.stdin.on('end', endProgram).on('error', endProgram);
+process.stdin.on('end', terminateProgram).on('error', terminateProgram);
 setInterval(() => {
-  if (isEnding || report === undefined || ++silentTicks < SILENT_TICKS_MAX) return;
+  if (isTerminating || report === undefined || ++silentTicks < SILENT_TICKS_MAX) return;
   if (remainingTime(report) > Math.min(report.killAfter_ms, STOPPED_GRACE_MS)) return;
   process.stdout.write('ending\n');
-  void endProgram();
+  void terminateProgram();
 }, TICK_MS);

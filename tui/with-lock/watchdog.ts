@@ -8,14 +8,14 @@ import { fileURLToPath } from 'node:url';
 import { machineUptimeMs } from '../../protocol/clock.js';
 import type { ProcessIdentity } from './started.js';
 
-const PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
-const REPORT_MS = 200;
+const WATCHDOG_PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
+const REPORT_INTERVAL_MS = 200;
 /** A watchdog that is killed is restarted, unless it has died this often in a row, each time within `SHORT_LIFE_MS`. */
-const SHORT_LIVES_MAX = 10;
-const SHORT_LIFE_MS = 1000;
+const EARLY_EXITS_MAX = 10;
+const EARLY_EXIT_MS = 1000;
 
 /** One line of JSON to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
-export interface Report {
+export interface WatchdogReport {
   readonly mark: string;
   /** Null until the program has been spawned. The mark finds the program in that interval. */
   readonly root: ProcessIdentity | null;
@@ -24,7 +24,7 @@ export interface Report {
   readonly safeUntil_ms: number | null;
 }
 
-export interface WatchdogOptions extends Pick<Report, 'mark' | 'killAfter_ms'> {
+export interface WatchdogOptions extends Pick<WatchdogReport, 'mark' | 'killAfter_ms'> {
   /** Remaining time for which the lock cannot go to another holder, in milliseconds. */
   safeFor_ms(): number;
   /** The program must end: the watchdog cannot run, or has begun to end the program. */
@@ -36,18 +36,18 @@ export class Watchdog {
   readonly #timer: NodeJS.Timeout;
   #child: ChildProcessByStdio<Writable, Readable, null> | null = null;
   #root: ProcessIdentity | null = null;
-  #shortLives = 0;
+  #earlyExits = 0;
 
   /** Does not wait for the watchdog to start: the pipe keeps the reports, and the end of the pipe, until it reads. */
   constructor(options: WatchdogOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => this.#report(), REPORT_MS);
+    this.#timer = setInterval(() => this.#sendReport(), REPORT_INTERVAL_MS);
     this.#start();
   }
 
   watch(root: ProcessIdentity): void {
     this.#root = root;
-    this.#report();
+    this.#sendReport();
   }
 
   /** To be called once the program has ended. Processes that the program has left behind continue. */
@@ -63,7 +63,7 @@ export class Watchdog {
     try {
       // In a session of its own it gets no signal from the terminal or to the process group. It inherits no stream, so
       // it does not keep a pipeline open.
-      const child = spawn(process.execPath, [PROGRAM], {
+      const child = spawn(process.execPath, [WATCHDOG_PROGRAM], {
         cwd: '/',
         env,
         detached: true,
@@ -82,11 +82,11 @@ export class Watchdog {
       child.once('exit', (code, signal) => {
         if (this.#child !== child) return;
         this.#child = null;
-        this.#shortLives = performance.now() - started_ms < SHORT_LIFE_MS ? this.#shortLives + 1 : 0;
-        if (this.#shortLives < SHORT_LIVES_MAX) this.#start();
+        this.#earlyExits = performance.now() - started_ms < EARLY_EXIT_MS ? this.#earlyExits + 1 : 0;
+        if (this.#earlyExits < EARLY_EXITS_MAX) this.#start();
         else this.#fail(`it keeps exiting with ${signal ?? `code ${code}`}`);
       });
-      this.#report();
+      this.#sendReport();
     } catch (error) {
       this.#fail((error as Error).message);
     }
@@ -96,12 +96,12 @@ export class Watchdog {
     this.#options.onFailure(`the program was terminated because the with-lock watchdog cannot run: ${cause}`);
   }
 
-  #report(): void {
+  #sendReport(): void {
     const { mark, killAfter_ms, safeFor_ms } = this.#options;
     // In this order, a pause between the two clocks makes the time earlier and never later.
     const until_ms = machineUptimeMs() + safeFor_ms();
     const safeUntil_ms = Number.isFinite(until_ms) ? until_ms : null;
-    const report: Report = { mark, root: this.#root, killAfter_ms, safeUntil_ms };
+    const report: WatchdogReport = { mark, root: this.#root, killAfter_ms, safeUntil_ms };
     this.#child?.stdin.write(`${JSON.stringify(report)}\n`);
   }
 }
