@@ -8,7 +8,7 @@ import type { Recording } from '../../tui/session/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
 import { createTheme } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';
-import { metricTable } from '../../tui/words/metric-table.js';
+import { buildMetricTable } from '../../tui/words/metric-table.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { Onlooker } from '../simulation/onlooker.js';
 import { led } from '../simulation/words.js';
@@ -95,7 +95,7 @@ describe('resources named like Object.prototype members', () => {
 
 describe('the metrics table', () => {
   it('keeps the title of a row if a node is named metric', () => {
-    const rows = metricTable([{ node: 'metric', name: 'other', labels: {}, value: 1 }]);
+    const rows = buildMetricTable([{ node: 'metric', name: 'other', labels: {}, value: 1 }]);
     expect(rows).to.deep.equal([{ metric: 'other', 'node metric': '1' }]);
   });
 });

@@ -1,7 +1,7 @@
 /** The cron dialect, and daylight-saving changes. */
 import { expect } from 'chai';
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
-import { cronRuns } from '../../tui/words/next-runs.js';
+import { previewCronRuns } from '../../tui/words/next-runs.js';
 
 /** A Monday. */
 const NOW = Date.parse('2027-01-04T20:00:00Z');
@@ -29,7 +29,7 @@ describe('cron syntax', () => {
   for (const [cron, runs] of accepted)
     it(`runs \`${cron}\` at ${runs}`, () => {
       expect(findScheduleProblem(cron, '', NOW)).to.equal(undefined);
-      expect(cronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
+      expect(previewCronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
     });
 
   const translated = [
@@ -97,14 +97,14 @@ describe('time zone of a schedule', () => {
     for (const [zone, offset] of Object.entries(zones))
       for (const cron of ['0 3 1 7 *', '2027-07-01T03:00']) {
         expect(findScheduleProblem(cron, zone, NOW)).to.equal(undefined);
-        expect(cronRuns(cron, zone, NOW)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
+        expect(previewCronRuns(cron, zone, NOW)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
       }
   });
 });
 
 describe('cron schedule at a daylight-saving change', () => {
   const runs = (cron: string, after: string) =>
-    cronRuns(cron, 'Europe/Berlin', Date.parse(after))
+    previewCronRuns(cron, 'Europe/Berlin', Date.parse(after))
       .map((run) => run.slice(8, 16) + run.slice(19, 22))
       .join(' ');
   const [SPRING, AUTUMN] = ['2027-03-28T01:15+01:00', '2027-10-31T01:45+02:00'];

@@ -107,7 +107,7 @@ describe('remove command: checks before any change', () => {
 });
 
 describe('remove command: after the request is sent', () => {
-  const timing = { poll_ms: 0, survey_ms: 0, blocked_ms: 0, stalled_ms: 20 };
+  const timing = { mapPoll_ms: 0, statusPoll_ms: 0, blocked_ms: 0, stalled_ms: 20 };
   function wait(scene: Scene, signal = new AbortController().signal): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
     const call = new CommandCall(command, contextOf(clusterOf(scene)), signal, () => ({}));

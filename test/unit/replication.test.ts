@@ -11,7 +11,7 @@ import { parseCommand } from '../../tui/grammar/index.js';
 import type { ClusterStatus } from '../../tui/session/survey.js';
 import { computeTolerance } from '../../tui/session/tolerance.js';
 import { summarizeHealth } from '../../tui/session/verdict.js';
-import { toleranceLines } from '../../tui/words/tolerance-text.js';
+import { formatToleranceLines } from '../../tui/words/tolerance-text.js';
 import { SimulatedTime } from '../simulation/time.js';
 import { addressOf, group, leading, status } from '../terminal/screen-world.js';
 import { HOST, PEERS } from './keeping-world.js';
@@ -130,7 +130,7 @@ describe('failure tolerance reported by `status`', () => {
 
   function lines(scene: Scene): string[] {
     const nodes = FIVE.map((id, i) => ({ id, zone: scene.zones?.[i]?.replace('-', '') || null }));
-    return toleranceLines(computeTolerance(surveyOf(scene)), nodes);
+    return formatToleranceLines(computeTolerance(surveyOf(scene)), nodes);
   }
 
   it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {

@@ -24,8 +24,8 @@ import { openHistory } from '../../tui/session/history-file.js';
 import { buildRecording } from '../../tui/session/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
 import type { RecordedAction } from '../../tui/session/reducer.js';
-import { destinationOf } from '../../tui/words/local-file.js';
-import { BACKUP_FILE, RECORDING_FILE, savePrivate } from '../../tui/words/private-file.js';
+import { resolveDestination } from '../../tui/words/local-file.js';
+import { BACKUP_FILE, RECORDING_FILE, savePrivateFile } from '../../tui/words/private-file.js';
 import { until } from '../integration/until.js';
 
 const KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
@@ -107,7 +107,7 @@ describe('secrets and local files', () => {
     describe(`saving a ${kind.name}`, () => {
       const bytes = () => (kind === BACKUP_FILE ? new BackupWriter().begin('concord', 1) : recorded('size', 0));
       const write = async (name: string, force = false, read = () => Readable.from([bytes()])) =>
-        savePrivate(read, await destinationOf(name, path(name)), { kind, force }).catch(
+        savePrivateFile(read, await resolveDestination(name, path(name)), { kind, force }).catch(
           (error: Error) => error.message,
         );
 

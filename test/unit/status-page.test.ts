@@ -1,10 +1,10 @@
 /** `status` as people read it. */
 import { expect } from 'chai';
-import { statusPage } from '../../tui/words/status-page.js';
+import { summarizeStatus } from '../../tui/words/status-page.js';
 
 describe('human-readable output of `status`', () => {
   const on = (...addresses: string[]) =>
-    statusPage({ groups: [], nodes: addresses.map((address, i) => ({ id: `n${i + 1}`, address })) }).machines;
+    summarizeStatus({ groups: [], nodes: addresses.map((address, i) => ({ id: `n${i + 1}`, address })) }).machines;
 
   it('lists the nodes of each machine if there are several machines', () => {
     expect(on('10.0.0.11:7101', '10.0.0.12:7101', '10.0.0.12:7102')).to.equal('10.0.0.11 n1, 10.0.0.12 n2 n3');

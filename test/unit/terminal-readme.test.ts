@@ -12,7 +12,7 @@ import type { CommandSpec } from '../../tui/grammar/word.js';
 import { type CommandName, GLOBAL_FLAGS, getCommandDefinition } from '../../tui/grammar/words.js';
 import { createProgram, type ProgramActions } from '../../tui/shell/program.js';
 import { formatExamples, SHELL_EXAMPLES } from '../../tui/shell/shell-help.js';
-import type { Shown } from '../../tui/words/row.js';
+import type { ResultFormat } from '../../tui/words/row.js';
 import { projectRoot } from '../mutations/source.js';
 
 const PAGE = 'tui/docs/commands.md';
@@ -69,7 +69,7 @@ const SHELL_RESULTS: Readonly<Record<ShellOnlyName, { readonly output: string; r
   completion: { output: 'the completion script', codes: '0, 2' },
 };
 
-const PIPE: Readonly<Record<Extract<Shown, string>, string>> = {
+const PIPE: Readonly<Record<Extract<ResultFormat, string>, string>> = {
   value: 'the value',
   record: 'a record',
   rows: 'a table',
@@ -187,14 +187,14 @@ function optionRow({ flags, description }: Option): string[] {
 }
 
 function outputOf(name: CommandName): string {
-  const { shown } = getCommandDefinition(name);
+  const { format } = getCommandDefinition(name);
   const escaped = 'On a terminal, control characters are escaped and the limit is 1 MB';
   if (name === 'help') return 'the help text';
   if (name === 'get') return `a record; with \`-\` as the destination, the bytes of the file. ${escaped}`;
   if (name === 'cat') return `${PIPE.text}. ${escaped}`;
-  if (typeof shown !== 'string') return shown.is;
-  if (shown === 'value') return PIPE.value;
-  return `${PIPE[shown]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
+  if (typeof format !== 'string') return format.description;
+  if (format === 'value') return PIPE.value;
+  return `${PIPE[format]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
 }
 
 function effectsOf({ effect, arguments: wanted }: CommandSpec): (string | undefined)[] {

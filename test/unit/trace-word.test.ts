@@ -9,7 +9,7 @@ import { usageForLine } from '../../tui/grammar/help.js';
 import { parseCommand } from '../../tui/grammar/parse.js';
 import { renderJson } from '../../tui/plain/render.js';
 import { formatTrace } from '../../tui/session/trace-lines.js';
-import { otlpOf } from '../../tui/words/otlp.js';
+import { toOtlp } from '../../tui/words/otlp.js';
 import { failureOf } from './failure.js';
 import { type Asked, contextOf, FakeCluster, nodeState, reply } from './terminal-fakes.js';
 import { TRACED } from './traced.js';
@@ -122,8 +122,8 @@ describe('`slowest` command', () => {
 /** What opentelemetry-proto says of a span in JSON: ids in hex, 64-bit numbers as texts, enumerations as numbers. */
 describe('OpenTelemetry export of a trace', () => {
   let last = 0;
-  const id = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');
-  const document = otlpOf('trace enqueue 5', TRACED, { ended_at: 1_800_000_000_000, id }) as {
+  const randomHex = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');
+  const document = toOtlp('trace enqueue 5', TRACED, { ended_at: 1_800_000_000_000, randomHex }) as {
     resourceSpans: {
       resource: { attributes: { key: string; value: { stringValue: string } }[] };
       scopeSpans: { scope: { name: string }; spans: Record<string, unknown>[] }[];

@@ -1,9 +1,9 @@
 /** Who waits for whom, as text. */
 import { expect } from 'chai';
-import { chainLines, type Edge } from '../../tui/words/wait-chains.js';
+import { drawWaitGraph, type WaitEdge } from '../../tui/words/wait-chains.js';
 
 /** `14/1 a(x) 17/1(s)`: 14/1 waits in x for the lock a that 17/1 holds in s. */
-function edge(text: string): Edge {
+function edge(text: string): WaitEdge {
   const [, waiter, lock, asked, holder, held] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(text) as unknown as string[];
   const party = (name = '', mode = '') => {
     const [session, owner] = name.split('/').map(Number);
@@ -12,7 +12,7 @@ function edge(text: string): Edge {
   return { waiter: party(waiter, asked), holder: party(holder, held), lock: lock ?? '' };
 }
 
-const drawn = (...edges: string[]) => chainLines(edges.map(edge));
+const drawn = (...edges: string[]) => drawWaitGraph(edges.map(edge));
 
 describe('rendering of lock wait chains', () => {
   it('reports that no lock has waiters', () => {
@@ -35,11 +35,11 @@ describe('rendering of lock wait chains', () => {
   it('labels owners by client name, and adds IDs to distinguish owners of the same client', () => {
     const party = (client: string, session: number, owner: number, mode: string) => ({ session, client, owner, mode });
     const [ann, ben] = [party('ann', 20, 1, 'x'), party('ben', 17, 1, 's')];
-    expect(chainLines([{ waiter: ben, holder: ann, lock: 'a' }])).to.deep.equal([
+    expect(drawWaitGraph([{ waiter: ben, holder: ann, lock: 'a' }])).to.deep.equal([
       'ann holds a (x)',
       '  ben waits for a (s), held by ann (x)',
     ]);
-    expect(chainLines([{ waiter: party('ann', 20, 2, 's'), holder: ann, lock: 'a' }])).to.deep.equal([
+    expect(drawWaitGraph([{ waiter: party('ann', 20, 2, 's'), holder: ann, lock: 'a' }])).to.deep.equal([
       'ann (20/1) holds a (x)',
       '  ann (20/2) waits for a (s), held by ann (20/1) (x)',
     ]);

@@ -28,7 +28,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { renderText } from '../../tui/plain/render.js';
 import type { CommandContext, RawStreams } from '../../tui/session/call.js';
 import { executeLine } from '../../tui/session/execute.js';
-import { Meter } from '../../tui/words/meter.js';
+import { ProgressMeter } from '../../tui/words/meter.js';
 import { contextOf, FakeCluster } from './terminal-fakes.js';
 
 const NEVER = new AbortController().signal;
@@ -258,13 +258,13 @@ describe('CLI file commands', () => {
   });
 
   it('formats transfer progress with size, rate and remaining time', () => {
-    const meter = new Meter(0);
+    const meter = new ProgressMeter(0);
     const total = 100e6;
-    expect(meter.at(500, { bytes: 5e6, total })).to.equal('5.0 MB of 100 MB  10.0 MB/s');
-    expect(meter.at(550, { bytes: 6e6, total })).to.equal(null);
-    expect(meter.at(2000, { bytes: 20e6, total })).to.equal('20.0 MB of 100 MB  10.0 MB/s  8.0s left');
-    expect(meter.at(5950, { bytes: 99e6, total })).to.match(/^99\.0 MB of 100 MB/);
-    expect(meter.at(6000, { bytes: 100e6, total })).to.equal('100 MB of 100 MB  20.0 MB/s  0.0s left');
-    expect(new Meter(0).at(1000, { bytes: 3e6, total: null })).to.equal('3.0 MB  3.0 MB/s');
+    expect(meter.update(500, { bytes: 5e6, total })).to.equal('5.0 MB of 100 MB  10.0 MB/s');
+    expect(meter.update(550, { bytes: 6e6, total })).to.equal(null);
+    expect(meter.update(2000, { bytes: 20e6, total })).to.equal('20.0 MB of 100 MB  10.0 MB/s  8.0s left');
+    expect(meter.update(5950, { bytes: 99e6, total })).to.match(/^99\.0 MB of 100 MB/);
+    expect(meter.update(6000, { bytes: 100e6, total })).to.equal('100 MB of 100 MB  20.0 MB/s  0.0s left');
+    expect(new ProgressMeter(0).update(1000, { bytes: 3e6, total: null })).to.equal('3.0 MB  3.0 MB/s');
   });
 });

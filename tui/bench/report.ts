@@ -1,7 +1,7 @@
 /** What a bench found as tables for people, in 80 columns. */
 import { ownValue } from '../../protocol/records.js';
 import { formatSize } from '../spelling.js';
-import { type TableRow, table } from '../words/table.js';
+import { formatTable, type TableRow } from '../words/table.js';
 import { formatComparison } from './compare/text.js';
 import type {
   BenchResult,
@@ -56,13 +56,13 @@ export function formatBenchReport(results: readonly BenchResult[], profile: bool
 function formatLoad(results: readonly LoadResult[], profile: boolean): string {
   return [
     ...formatHeader(results),
-    table(results.map(toSpeedRow)),
+    formatTable(results.map(toSpeedRow)),
     '',
     'CPU time per command (us), CPU use (cores) and memory',
-    table(results.map(toCostRow)),
+    formatTable(results.map(toCostRow)),
     ...formatWarnings(results),
     ...(profile
-      ? ['', 'CPU time per command (us), compared with the budget', table(results.flatMap(toProfileRows))]
+      ? ['', 'CPU time per command (us), compared with the budget', formatTable(results.flatMap(toProfileRows))]
       : []),
   ].join('\n');
 }
@@ -164,7 +164,7 @@ function formatFailover(results: readonly FailoverResult[]): string {
     ...(interrupted ? [`! ${fault}: the measurement was interrupted`] : []),
   ]);
   const header = 'time from the fault to the next acknowledged command, default settings';
-  return [header, table(results.map(row)), ...notes].join('\n');
+  return [header, formatTable(results.map(row)), ...notes].join('\n');
 }
 
 function formatSteps(results: readonly BenchStepResult[]): string {
@@ -180,7 +180,7 @@ function formatSteps(results: readonly BenchStepResult[]): string {
   });
   return [
     `${results[0]?.bench === 'work' ? 'messages' : 'values'} of ${results[0]?.size ?? 0} B, ${roundForDisplay(results[0]?.seconds ?? 0)} s each`,
-    table(results.map(row)),
+    formatTable(results.map(row)),
   ].join('\n');
 }
 
@@ -196,7 +196,7 @@ function formatFiles(results: readonly FileBenchResult[]): string {
     'RssAnon MB': Object.values(result.rss_anon_bytes).map((bytes) => Math.round(bytes / MEGABYTE)),
     'load avg': [result.load_before, result.load_after].map(roundForDisplay),
   });
-  return table(results.map(row));
+  return formatTable(results.map(row));
 }
 
 function formatIdle(result: IdleResult): string {
@@ -213,7 +213,7 @@ function formatIdle(result: IdleResult): string {
   });
   return [
     `idle cluster, measured for ${roundForDisplay(seconds)} s after settling for ${rest} s`,
-    table(rows),
+    formatTable(rows),
     `total CPU ${cpu_percent ?? '-'} % of one core; elections ${elections}; other processes ${other_cores ?? '-'} cores`,
     ...(result.interrupted ? ['! the measurement was interrupted'] : []),
   ].join('\n');

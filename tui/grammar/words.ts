@@ -1,5 +1,5 @@
 /** The table of words, as the grammar looks into it. */
-import { type AnyRow, WORDS } from '../words/rows.js';
+import { type AnyCommandDefinition, CLI_COMMANDS } from '../words/rows.js';
 import type { CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from './word.js';
 
 /** Flags that all words take; but `fence` only words that a group serves, and `raw` only words that answer with values. */
@@ -16,15 +16,15 @@ export const GLOBAL_FLAGS = [
 ] as const satisfies readonly FlagSpec[];
 
 /** The name of a word: of `exit`, `quit` and `-1` it is `exit`. */
-export type CommandName = keyof typeof WORDS;
+export type CommandName = keyof typeof CLI_COMMANDS;
 
 /** A parsed command of the word `W`. */
 export interface ParsedCommandOf<Name extends CommandName> {
   readonly word: Name;
   /** The line as typed. */
   readonly line: string;
-  readonly arguments: ParsedArguments<(typeof WORDS)[Name]['arguments']>;
-  readonly flags: ParsedFlags<(typeof WORDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
+  readonly arguments: ParsedArguments<(typeof CLI_COMMANDS)[Name]['arguments']>;
+  readonly flags: ParsedFlags<(typeof CLI_COMMANDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
   /** The node named by a last token @id, else null. */
   readonly node: string | null;
   /** Notes on values that were not understood as they look: `3.10` is stored as the number 3.1. */
@@ -46,12 +46,12 @@ for (const [name, spec] of listCommands()) {
 
 /** Every word with its row, in the order of `help`. */
 export function listCommands(): [CommandName, CommandSpec][] {
-  return Object.entries(WORDS) as [CommandName, CommandSpec][];
+  return Object.entries(CLI_COMMANDS) as [CommandName, CommandSpec][];
 }
 
 /** The row of a word. */
-export function getCommandDefinition(name: CommandName): AnyRow {
-  return WORDS[name];
+export function getCommandDefinition(name: CommandName): AnyCommandDefinition {
+  return CLI_COMMANDS[name];
 }
 
 /** The flags that a word takes. */

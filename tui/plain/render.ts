@@ -2,8 +2,8 @@
 import { type CommandName, getCommandDefinition } from '../grammar/words.js';
 import { escapeHidden, formatValue, toJson } from '../grammar/write.js';
 import type { Reply } from '../session/reply.js';
-import type { Shown } from '../words/row.js';
-import { record, rowsText, type TableRow } from '../words/table.js';
+import type { ResultFormat } from '../words/row.js';
+import { formatRecord, formatTableOrNone, type TableRow } from '../words/table.js';
 
 /** The reply as one JSON object on one line, its keys in a fixed order, bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
@@ -59,8 +59,8 @@ type Renderer = (result: unknown, cell_max?: number) => string;
 
 const value: Renderer = (result) => formatValue(result);
 const renderRecord: Renderer = (result, cell_max) =>
-  Array.isArray(result) ? renderRows(result, cell_max) : record(result as TableRow, cell_max);
-const renderRows: Renderer = (result, cell_max) => rowsText(result as readonly TableRow[], cell_max);
+  Array.isArray(result) ? renderRows(result, cell_max) : formatRecord(result as TableRow, cell_max);
+const renderRows: Renderer = (result, cell_max) => formatTableOrNone(result as readonly TableRow[], cell_max);
 /** Stored text for people: line ends and tabs stay, all other control characters are escaped. */
 const escapeMultiline = (text: string) =>
   text
@@ -77,7 +77,7 @@ const text: Renderer = (result, cell_max) =>
       : renderRecord(result, cell_max);
 
 /** Renderers by `shown` in the row of a word. */
-const RENDERERS: Readonly<Record<Extract<Shown, string>, Renderer>> = {
+const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
   value,
   record: renderRecord,
   rows: renderRows,
@@ -85,6 +85,6 @@ const RENDERERS: Readonly<Record<Extract<Shown, string>, Renderer>> = {
 };
 
 function getRenderer(command: CommandName): Renderer {
-  const { shown } = getCommandDefinition(command);
-  return typeof shown === 'string' ? RENDERERS[shown] : shown.text;
+  const { format } = getCommandDefinition(command);
+  return typeof format === 'string' ? RENDERERS[format] : format.text;
 }

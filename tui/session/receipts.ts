@@ -9,8 +9,8 @@ export function findUnsettledReceipts(output: readonly OutputEntry[]): readonly 
     if (entry.form !== 'done' || !entry.reply.ok || entry.reply.parsed === undefined) continue;
     const { parsed, result } = entry.reply;
     const definition = getCommandDefinition(parsed.word);
-    for (const receipt of definition.taken?.(result) ?? []) unsettled.add(receipt);
-    for (const delivery of definition.settled?.(parsed) ?? []) unsettled.delete(formatReceipt(delivery));
+    for (const receipt of definition.consumedReceipts?.(result) ?? []) unsettled.add(receipt);
+    for (const delivery of definition.settledDeliveries?.(parsed) ?? []) unsettled.delete(formatReceipt(delivery));
   }
   return [...unsettled].reverse();
 }

@@ -1,6 +1,6 @@
 /** How a reply is presented, as declared in the row of its command. */
 import { getCommandDefinition, type ParsedCommand } from '../grammar/words.js';
-import type { AnyRow } from '../words/rows.js';
+import type { AnyCommandDefinition } from '../words/rows.js';
 import type { CommandOutcome } from './call.js';
 import type { Reply } from './reply.js';
 
@@ -9,33 +9,33 @@ export function summarizeReply(reply: Reply): string {
   const { parsed, found, result, node } = reply;
   if (parsed === undefined) return '';
   const definition = getCommandDefinition(parsed.word);
-  if (found === false) return definition.nothing?.(parsed) ?? 'not found';
-  return result == null ? '' : (definition.said?.(result, parsed, node) ?? '');
+  if (found === false) return definition.notFoundText?.(parsed) ?? 'not found';
+  return result == null ? '' : (definition.successText?.(result, parsed, node) ?? '');
 }
 
 /** The result as the screen shows it. */
 export function displayedResult(reply: Reply): unknown {
   const { result } = reply;
-  return result == null ? result : (definitionOf(reply)?.screen?.(result) ?? result);
+  return result == null ? result : (definitionOf(reply)?.screenResult?.(result) ?? result);
 }
 
 /** True when the rows of the result are worth their room below the sentence. */
 export function hasRows(reply: Reply): boolean {
-  return definitionOf(reply)?.listed === true;
+  return definitionOf(reply)?.showsRows === true;
 }
 
 /** True when the result is a stored value, which is shown as it is, whatever its shape. */
 export function isStoredValue(reply: Reply): boolean {
-  return definitionOf(reply)?.shown === 'value';
+  return definitionOf(reply)?.format === 'value';
 }
 
 /** True when the command was given up before it had any effect. */
 export function isCleanlyCancelled(reply: Reply): boolean {
   const { error } = reply;
-  return error?.code === 'CANCELLED' && (error.definite || definitionOf(reply)?.waits === true);
+  return error?.code === 'CANCELLED' && (error.definite || definitionOf(reply)?.canBlock === true);
 }
 
-function definitionOf({ parsed }: Reply): AnyRow | undefined {
+function definitionOf({ parsed }: Reply): AnyCommandDefinition | undefined {
   return parsed === undefined ? undefined : getCommandDefinition(parsed.word);
 }
 

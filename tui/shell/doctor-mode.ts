@@ -32,7 +32,7 @@ import { reachabilityNotes } from '../session/link-problems.js';
 import { fetchAuthorityStatus } from '../session/roots.js';
 import { fetchSettledStatus } from '../session/settled-survey.js';
 import type { ClusterStatus } from '../session/survey.js';
-import { metricsOf } from '../words/metric-table.js';
+import { fetchMetrics } from '../words/metric-table.js';
 import { runAndReport } from './answered.js';
 
 /** Of fewer syncs a slow one says nothing. */
@@ -157,7 +157,7 @@ async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
 
 /** How long one sync in a hundred takes each node at least, s; without those that have not done enough of them yet. */
 async function fetchSyncLatencies(call: CommandCall): Promise<ReadonlyMap<string, number>> {
-  const { result } = await metricsOf('concord_disk_sync_seconds', call);
+  const { result } = await fetchMetrics('concord_disk_sync_seconds', call);
   const counts = result.filter(({ name }) => name.endsWith('_count'));
   const sampledNodes = new Set(counts.flatMap(({ node, value }) => (value >= SYNC_SAMPLES_MIN ? [node] : [])));
   return new Map(

@@ -28,8 +28,8 @@ import { standardError, standardOutput } from '../plain/standard-streams.js';
 import { errorReply } from '../session/execute.js';
 import type { Recording } from '../session/recording.js';
 import { encodeRecording } from '../session/recording-file.js';
-import { destinationOf } from '../words/local-file.js';
-import { RECORDING_FILE, savePrivate } from '../words/private-file.js';
+import { resolveDestination } from '../words/local-file.js';
+import { RECORDING_FILE, savePrivateFile } from '../words/private-file.js';
 import {
   createSessions,
   detectStyle,
@@ -151,7 +151,11 @@ async function saveRecording(recording: Recording, file: string): Promise<string
       force: false,
       advice: 'remove it, or choose another directory with --recordings',
     };
-    await savePrivate(() => Readable.from([encodeRecording(recording)]), await destinationOf(file, file), options);
+    await savePrivateFile(
+      () => Readable.from([encodeRecording(recording)]),
+      await resolveDestination(file, file),
+      options,
+    );
     return file;
   } catch (error) {
     return error as Error;

@@ -5,7 +5,7 @@ import type { LocalNode, Supervisor } from '../cluster/types.js';
 import { formatList } from '../names.js';
 import { faultModeOf, type GlobalOptions } from '../options.js';
 import type { OutputWriter } from '../plain/output.js';
-import { table } from '../words/table.js';
+import { formatTable } from '../words/table.js';
 import { runAndReport } from './answered.js';
 
 /** Starts the local cluster, tells of its nodes when all are up or one has failed, and leaves it running. */
@@ -25,7 +25,7 @@ export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
     throwIfNodeFailed(nodes);
     return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
   };
-  return runAndReport('up', options, out, start, table);
+  return runAndReport('up', options, out, start, formatTable);
 }
 
 /** The nodes once none of them is starting any more. Those that had failed are tried again: what was wrong may be mended. */

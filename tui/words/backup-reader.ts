@@ -8,13 +8,13 @@ import { encode } from '../../protocol/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { CommandCall } from '../session/call.js';
-import { Meter } from './meter.js';
+import { ProgressMeter } from './meter.js';
 
 /** Bytes a second: commands come first. */
 const BYTES_PER_S_MAX = 24 << 20;
 /** Pause before a group is asked again that has no leader now, ms. */
-const AGAIN_MS = 100;
-const UNAVAILABLE: ReadonlySet<ErrorCode> = new Set([
+const RETRY_DELAY_MS = 100;
+const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_LEADER',
   'NO_LEADER',
   'MOVED',
@@ -24,19 +24,19 @@ const UNAVAILABLE: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
 ]);
 /** A probe that gets no response is repeated after this time, because another node may have become the leader. */
-const PROBE_MS = 2000;
+const PROBE_TIMEOUT_MS = 2000;
 
 /** The answers of a node to `backup`. */
-interface Begun {
+interface BackupStartResponse {
   readonly reading: number;
   readonly head: Buffer;
 }
-interface Part {
+interface BackupPartResponse {
   readonly rows: Buffer;
   readonly files: readonly FileRoot[];
 }
 
-export class BackupReader {
+export class ClusterBackupReader {
   bytes = 0;
   groups = 0;
   chunks = 0;
@@ -44,14 +44,14 @@ export class BackupReader {
   missingChunks = 0;
   readonly missingShards: string[] = [];
   /** Nodes whose caches could not be flushed. */
-  readonly unflushed: string[] = [];
+  readonly unflushedNodes: string[] = [];
   readonly #cluster: Cluster;
   readonly #call: CommandCall;
   readonly #allowsMissingShards: boolean;
   readonly #writer = new BackupWriter();
-  readonly #date = Date.now();
-  #since = performance.now();
-  readonly #meter = new Meter(this.#since);
+  readonly #takenAt = Date.now();
+  #startedAt = performance.now();
+  readonly #meter = new ProgressMeter(this.#startedAt);
 
   constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
     this.#cluster = cluster;
@@ -67,42 +67,42 @@ export class BackupReader {
     const { groups, members } = this.#cluster;
     const [isAvailable] = await Promise.all([
       Promise.all(groups.map((group) => this.#isAvailable(group))),
-      Promise.all(members.map(({ id }) => this.#flush(id))),
+      Promise.all(members.map(({ id }) => this.#flushCache(id))),
     ]);
-    this.unflushed.sort();
-    this.#leaveOut(groups.filter((_, i) => !isAvailable[i]));
+    this.unflushedNodes.sort();
+    this.#omitGroups(groups.filter((_, i) => !isAvailable[i]));
   }
 
-  async *pieces(): AsyncGenerator<Buffer, void, undefined> {
-    this.#since = performance.now();
+  async *readArchive(): AsyncGenerator<Buffer, void, undefined> {
+    this.#startedAt = performance.now();
     const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
-    yield await this.#paced(this.#writer.begin('concord', shards.length));
-    yield await this.#paced(this.#writer.addDate(this.#date));
+    yield await this.#throttle(this.#writer.begin('concord', shards.length));
+    yield await this.#throttle(this.#writer.addDate(this.#takenAt));
     const files: FileRoot[] = [];
     // What shards hold may name sessions and locks, which then have to be known: so those who know them come last.
     for (const group of [...shards, COORDINATION_GROUP])
-      for await (const piece of this.#group(group, files)) yield await this.#paced(piece);
-    for await (const chunk of readChunks(files, (hash) => this.#chunk(hash))) {
+      for await (const piece of this.#readGroup(group, files)) yield await this.#throttle(piece);
+    for await (const chunk of readChunks(files, (hash) => this.#fetchChunk(hash))) {
       if (chunk === null) this.missingChunks++;
       else {
-        yield await this.#paced(this.#writer.add(RECORD_KIND.chunk, chunk));
+        yield await this.#throttle(this.#writer.add(RECORD_KIND.chunk, chunk));
         this.chunks++;
       }
     }
-    yield await this.#paced(this.#writer.end());
+    yield await this.#throttle(this.#writer.end());
   }
 
   /** Has what is only in the memory of a cache written down. */
-  async #flush(node: string): Promise<void> {
+  async #flushCache(node: string): Promise<void> {
     await this.#cluster.admin('cache', { flush: true }, this.#call.callOptions(node)).catch((error: unknown) => {
       if (!(error instanceof ConcordError) || error.code === 'CANCELLED' || error.code === 'FORBIDDEN') throw error;
-      this.unflushed.push(node);
+      this.unflushedNodes.push(node);
     });
   }
 
   async #isAvailable(group: string): Promise<boolean> {
     try {
-      return (await this.#askLeader(group, { probe: group }, PROBE_MS)) !== null;
+      return (await this.#callLeader(group, { probe: group }, PROBE_TIMEOUT_MS)) !== null;
     } catch (error) {
       // Release 0.2.0 has no probes. An unavailable group is then found when its turn comes.
       if (error instanceof ConcordError && error.code === 'INVALID') return true;
@@ -111,58 +111,58 @@ export class BackupReader {
   }
 
   /** @throws ConcordError NO_LEADER unless the backup may lack these groups */
-  #leaveOut(groups: readonly string[]): void {
+  #omitGroups(groups: readonly string[]): void {
     const hasCoordination = groups.includes(COORDINATION_GROUP);
     if (!hasCoordination && (groups.length === 0 || this.#allowsMissingShards)) {
       this.missingShards.push(...groups);
       return;
     }
-    const next = hasCoordination
+    const advice = hasCoordination
       ? 'No backup is possible while the coordination group (c) is unavailable: start the nodes that are down, or use `concord-node recover` if they are lost'
       : 'Start the nodes that are down, or pass --allow-missing-shards to back up the other shards';
-    const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${next}`;
+    const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${advice}`;
     throw new ConcordError('NO_LEADER', message, { details: { groups } });
   }
 
-  async *#group(group: string, files: FileRoot[]): AsyncGenerator<Buffer, void, undefined> {
+  async *#readGroup(group: string, files: FileRoot[]): AsyncGenerator<Buffer, void, undefined> {
     const isMissing = this.missingShards.includes(group);
-    const begun = isMissing ? null : await this.#askLeader(group, { group }, this.#call.timeout_ms);
-    if (begun === null) {
-      if (!isMissing) this.#leaveOut([group]);
+    const response = isMissing ? null : await this.#callLeader(group, { group }, this.#call.timeout_ms);
+    if (response === null) {
+      if (!isMissing) this.#omitGroups([group]);
       yield this.#writer.addMissingShard(group);
       return;
     }
-    const { reading, head } = begun.value as Begun;
+    const { reading, head } = response.value as BackupStartResponse;
     yield this.#writer.add(RECORD_KIND.group, encode([group, head]));
     for (let part = 0; ; part++) {
-      const { rows, files: named } = (await this.#ask({ reading, part }, begun.node)) as Part;
+      const { rows, files: partFiles } = (await this.#callNode({ reading, part }, response.node)) as BackupPartResponse;
       if (rows.length > 0) yield this.#writer.add(RECORD_KIND.rows, rows);
-      else if (named.length === 0) break;
-      files.push(...named);
+      else if (partFiles.length === 0) break;
+      files.push(...partFiles);
     }
     this.groups++;
   }
 
   /** Follows leader changes. Returns null if no leader has responded within the command's timeout. */
-  async #askLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
-    const end = performance.now() + this.#call.timeout_ms;
-    for (let left = this.#call.timeout_ms; left > 0; left = Math.floor(end - performance.now())) {
-      const asking = this.#call.callOptions(this.#cluster.leaderOf(group) || undefined);
+  async #callLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
+    const deadline = performance.now() + this.#call.timeout_ms;
+    for (let left_ms = this.#call.timeout_ms; left_ms > 0; left_ms = Math.floor(deadline - performance.now())) {
+      const options = this.#call.callOptions(this.#cluster.leaderOf(group) || undefined);
       try {
-        return await this.#cluster.admin('backup', argument, { ...asking, timeout_ms: Math.min(left, attempt_ms) });
+        return await this.#cluster.admin('backup', argument, { ...options, timeout_ms: Math.min(left_ms, attempt_ms) });
       } catch (error) {
-        if (!(error instanceof ConcordError) || !UNAVAILABLE.has(error.code)) throw error;
+        if (!(error instanceof ConcordError) || !UNAVAILABLE_CODES.has(error.code)) throw error;
       }
-      await sleep(AGAIN_MS);
+      await sleep(RETRY_DELAY_MS);
     }
     return null;
   }
 
   /** Null if no node has the chunk. A node can be cut off from the node that has it, so all members are asked. */
-  async #chunk(hash: Buffer): Promise<Buffer | null> {
+  async #fetchChunk(hash: Buffer): Promise<Buffer | null> {
     const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
     for (const node of [undefined, ...members]) {
-      const data = (await this.#ask({ chunk: hash }, node).catch((error: unknown) => {
+      const data = (await this.#callNode({ chunk: hash }, node).catch((error: unknown) => {
         if (error instanceof ConcordError && error.code === 'NO_COPY') return null;
         throw error;
       })) as Buffer | null;
@@ -173,16 +173,16 @@ export class BackupReader {
     return null;
   }
 
-  async #ask(argument: object, node: string | undefined): Promise<unknown> {
+  async #callNode(argument: object, node: string | undefined): Promise<unknown> {
     return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
   /** The same piece, not before its time. */
-  async #paced(piece: Buffer): Promise<Buffer> {
+  async #throttle(piece: Buffer): Promise<Buffer> {
     this.bytes += piece.length;
-    const early = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#since);
-    if (early > 1) await sleep(early);
-    const text = this.#meter.at(performance.now(), { bytes: this.bytes, total: null });
+    const ahead_ms = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);
+    if (ahead_ms > 1) await sleep(ahead_ms);
+    const text = this.#meter.update(performance.now(), { bytes: this.bytes, total: null });
     if (text !== null) this.#call.updateMeter(text);
     return piece;
   }

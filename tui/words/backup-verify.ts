@@ -14,27 +14,27 @@ import { NODE_PROGRAM } from '../cluster/attach.js';
 import type { CommandCall } from '../session/call.js';
 
 /** The child inherits an opened file under this name: a path such as /dev/fd/63 means nothing in another process. */
-const INHERITED = '/dev/fd/3';
+const INHERITED_FD_PATH = '/dev/fd/3';
 const ERROR_PREFIX = 'concord-node verify-backup: ';
 
 /** @throws ConcordError LOCAL_FILE if the backup does not restore */
 export async function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
-  const failed = (what: string) => (error: unknown) => {
-    throw new ConcordError('LOCAL_FILE', `${what}: ${describeSystemError(error)}`);
+  const rethrowAs = (context: string) => (error: unknown) => {
+    throw new ConcordError('LOCAL_FILE', `${context}: ${describeSystemError(error)}`);
   };
-  const input = isStandardInput(file) ? takeInput(call) : null;
-  const handle = input === null ? await open(file).catch(failed(`${file} cannot be read`)) : null;
+  const input = isStandardInput(file) ? takeStdin(call) : null;
+  const handle = input === null ? await open(file).catch(rethrowAs(`${file} cannot be read`)) : null;
   try {
-    const scratch = await mkdtemp(join(resolve(tmpdir()), 'concord-verify-')).catch(
-      failed(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
+    const scratchDir = await mkdtemp(join(resolve(tmpdir()), 'concord-verify-')).catch(
+      rethrowAs(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
     );
     try {
       // Opening a FIFO a second time would wait for a writer that may be gone, so its bytes are passed on instead.
       const isFile = (await handle?.stat())?.isFile() === true;
       const source = handle === null || isFile ? (input ?? handle) : handle.createReadStream({ autoClose: false });
-      return await restoreInChild(file, source as Readable | FileHandle, scratch, call);
+      return await restoreInChild(file, source as Readable | FileHandle, scratchDir, call);
     } finally {
-      await rm(scratch, { recursive: true, force: true });
+      await rm(scratchDir, { recursive: true, force: true });
     }
   } finally {
     // Not awaited: closing waits for a read from a pipe whose writer is silent.
@@ -42,7 +42,7 @@ export async function verifyBackup(file: string, call: CommandCall): Promise<Bac
   }
 }
 
-function takeInput(call: CommandCall): Readable {
+function takeStdin(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null && !('isTTY' in input && input.isTTY)) return input;
   throw new ConcordError(
@@ -54,14 +54,18 @@ function takeInput(call: CommandCall): Readable {
 async function restoreInChild(
   file: string,
   source: Readable | FileHandle,
-  scratch: string,
+  scratchDir: string,
   call: CommandCall,
 ): Promise<BackupContents> {
   const isStream = 'pipe' in source;
-  const child = spawn(process.execPath, [NODE_PROGRAM, 'verify-backup', isStream ? '-' : INHERITED, scratch], {
-    stdio: isStream ? ['pipe', 'pipe', 'pipe'] : ['ignore', 'pipe', 'pipe', source.fd],
-  });
-  const ended = once(child, 'close');
+  const child = spawn(
+    process.execPath,
+    [NODE_PROGRAM, 'verify-backup', isStream ? '-' : INHERITED_FD_PATH, scratchDir],
+    {
+      stdio: isStream ? ['pipe', 'pipe', 'pipe'] : ['ignore', 'pipe', 'pipe', source.fd],
+    },
+  );
+  const childClosed = once(child, 'close');
   const { stdin } = child;
   let readError: Error | undefined;
   if (isStream && stdin !== null) {
@@ -74,7 +78,7 @@ async function restoreInChild(
     });
   }
   try {
-    const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), ended]);
+    const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), childClosed]);
     const [json, errors, [code, signal]] = await call.abortable(output, true);
     if (readError !== undefined)
       throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
@@ -93,6 +97,6 @@ async function restoreInChild(
     if (isStream) source.destroy();
     // The scratch directory can be removed only once the child has stopped writing to it.
     child.kill('SIGKILL');
-    await ended;
+    await childClosed;
   }
 }

@@ -10,15 +10,15 @@ import { isStandardOutput } from '../../protocol/standard-paths.js';
 import { formatList } from '../names.js';
 import type { CommandCall, CommandOutcome } from '../session/call.js';
 import { formatSize } from '../spelling.js';
-import { BackupReader } from './backup-reader.js';
+import { ClusterBackupReader } from './backup-reader.js';
 import { verifyBackup } from './backup-verify.js';
-import { destinationOf } from './local-file.js';
-import { BACKUP_FILE, savePrivate } from './private-file.js';
-import { row } from './row.js';
+import { resolveDestination } from './local-file.js';
+import { BACKUP_FILE, savePrivateFile } from './private-file.js';
+import { defineCommand } from './row.js';
 
 const CLOSED_PIPE_HINT = 'Check the program that reads the pipe, and run the backup again.';
 
-interface Written {
+interface BackupResult {
   readonly file: string;
   readonly bytes: number;
   readonly groups: number;
@@ -28,18 +28,18 @@ interface Written {
   readonly missing_shards: readonly string[];
 }
 
-type Verified = { readonly file: string } & BackupContents;
+type VerifyResult = { readonly file: string } & BackupContents;
 
 /** Where an archive goes. */
-interface Target {
+interface BackupTarget {
   readonly file: string;
   write(pieces: AsyncIterable<Buffer>): Promise<void>;
   /** Called if the backup fails, also before `write`. Never rejects. */
-  abandon?(): Promise<void>;
+  abort?(): Promise<void>;
 }
 
-export const BACKUP_WORDS = {
-  backup: row({
+export const BACKUP_COMMANDS = {
+  backup: defineCommand({
     section: 'cluster',
     arguments: [
       {
@@ -68,46 +68,48 @@ export const BACKUP_WORDS = {
     details:
       'The cluster keeps serving requests during the backup. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
-    shown: 'record',
+    format: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
-    async run({ arguments: { file }, flags }, call): Promise<CommandOutcome<Written | Verified>> {
+    async run({ arguments: { file }, flags }, call): Promise<CommandOutcome<BackupResult | VerifyResult>> {
       const { force = false, verify = false, 'allow-missing-shards': allowsMissingShards = false } = flags;
       if (verify && (force || allowsMissingShards))
         throw new ConcordError('USAGE', '--verify cannot be combined with --force or --allow-missing-shards');
-      if (verify) return verified(file, call);
-      const target = isStandardOutput(file) ? outputTarget(call) : await fileTarget(file, force, call);
-      return backUp(target, allowsMissingShards, call).catch(async (error: unknown) => {
-        await target.abandon?.();
+      if (verify) return runVerify(file, call);
+      const target = isStandardOutput(file) ? createStdoutTarget(call) : await createFileTarget(file, force, call);
+      return runBackup(target, allowsMissingShards, call).catch(async (error: unknown) => {
+        await target.abort?.();
         throw error;
       });
     },
-    said(result: Written | Verified) {
+    successText(result: BackupResult | VerifyResult) {
       const { file, bytes, missing_shards } = result;
       if ('date' in result)
         return `${file} can be restored: ${formatSize(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
-      const lacks = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
-      return `backed up ${lacks === '' ? 'all data' : `everything except the missing ${lacks}`} to ${file} (${formatSize(bytes)})`;
+      const missingKind = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
+      return `backed up ${missingKind === '' ? 'all data' : `everything except the missing ${missingKind}`} to ${file} (${formatSize(bytes)})`;
     },
   }),
 } as const;
 
-async function backUp(
-  target: Target,
+async function runBackup(
+  target: BackupTarget,
   allowsMissingShards: boolean,
   call: CommandCall,
-): Promise<CommandOutcome<Written>> {
+): Promise<CommandOutcome<BackupResult>> {
   const cluster = await call.cluster();
-  const reader = new BackupReader(cluster, call, allowsMissingShards);
+  const reader = new ClusterBackupReader(cluster, call, allowsMissingShards);
   await reader.prepare();
   try {
-    await target.write(reader.pieces());
+    await target.write(reader.readArchive());
   } finally {
     call.updateMeter('');
   }
-  const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushed } = reader;
+  const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushedNodes } = reader;
   const notes = describeMissingShards(missingShards);
-  if (unflushed.length > 0)
-    notes.push(`the cache of ${formatList(unflushed)} could not be flushed: its last writes may not be in the backup`);
+  if (unflushedNodes.length > 0)
+    notes.push(
+      `the cache of ${formatList(unflushedNodes)} could not be flushed: its last writes may not be in the backup`,
+    );
   if (missing > 0)
     notes.push(
       `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: run \`verify\` to list the affected files`,
@@ -133,7 +135,7 @@ async function recordCompletion(cluster: Cluster, call: CommandCall): Promise<st
   }
 }
 
-async function verified(file: string, call: CommandCall): Promise<CommandOutcome<Verified>> {
+async function runVerify(file: string, call: CommandCall): Promise<CommandOutcome<VerifyResult>> {
   const contents = await verifyBackup(file, call);
   const notes = describeMissingShards(contents.missing_shards);
   if (contents.missing_chunks > 0)
@@ -147,7 +149,7 @@ function describeMissingShards(shards: readonly string[]): string[] {
   return shards.length === 0 ? [] : [`the backup lacks these shards, which are restored empty: ${shards.join(', ')}`];
 }
 
-function outputTarget({ output }: CommandCall): Target {
+function createStdoutTarget({ output }: CommandCall): BackupTarget {
   if (output === null)
     throw new ConcordError(
       'USAGE',
@@ -168,22 +170,25 @@ function outputTarget({ output }: CommandCall): Target {
   };
 }
 
-async function fileTarget(file: string, force: boolean, call: CommandCall): Promise<Target> {
-  const destination = await destinationOf('concord.backup', file);
-  if (destination.there?.isCharacterDevice() && (await isTerminal(file)))
+async function createFileTarget(file: string, force: boolean, call: CommandCall): Promise<BackupTarget> {
+  const destination = await resolveDestination('concord.backup', file);
+  if (destination.existing?.isCharacterDevice() && (await isTtyDevice(file)))
     throw new ConcordError('USAGE', `${file} is a terminal: name a file or a pipe`);
   const options = { kind: BACKUP_FILE, force, signal: call.callOptions(undefined).signal };
   return {
     file: destination.file,
     write: (pieces) =>
-      savePrivate(() => Readable.from(pieces, { objectMode: false }), destination, options).catch((error: unknown) => {
-        const isPipeError = destination.there?.isFIFO() && error instanceof ConcordError && error.code === 'LOCAL_FILE';
-        throw isPipeError && /EPIPE|broken pipe/i.test(error.message)
-          ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
-          : error;
-      }),
-    async abandon() {
-      if (!destination.there?.isFIFO()) return;
+      savePrivateFile(() => Readable.from(pieces, { objectMode: false }), destination, options).catch(
+        (error: unknown) => {
+          const isPipeError =
+            destination.existing?.isFIFO() && error instanceof ConcordError && error.code === 'LOCAL_FILE';
+          throw isPipeError && /EPIPE|broken pipe/i.test(error.message)
+            ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
+            : error;
+        },
+      ),
+    async abort() {
+      if (!destination.existing?.isFIFO()) return;
       // The reader of a FIFO waits until a writer has opened and closed it.
       const handle = await open(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => null);
       await handle?.close();
@@ -191,9 +196,9 @@ async function fileTarget(file: string, force: boolean, call: CommandCall): Prom
   };
 }
 
-async function isTerminal(device: string): Promise<boolean> {
+async function isTtyDevice(device: string): Promise<boolean> {
   const handle = await open(device, constants.O_WRONLY | constants.O_NOCTTY).catch(() => null);
-  const is = handle !== null && isatty(handle.fd);
+  const isTty = handle !== null && isatty(handle.fd);
   await handle?.close();
-  return is;
+  return isTty;
 }

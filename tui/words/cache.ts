@@ -7,8 +7,8 @@ import { formatList } from '../names.js';
 import { outcomeOf, runWithReceipt } from '../session/call.js';
 import { fetchClientNames } from '../session/sessions.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../session/survey.js';
-import { PARTIAL_HELP, withSilentNodes } from './partial.js';
-import { row } from './row.js';
+import { markFailedNodes, PARTIAL_HELP } from './partial.js';
+import { defineCommand } from './row.js';
 
 const key = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
 const value = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
@@ -19,26 +19,26 @@ const ifVersion = {
 } as const;
 
 /** The states of a copy, by the letters that stand for them. */
-const LETTERS = {
+const MESI_STATES = {
   M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
   E: { help: 'exclusive: only this node has a cached copy of the key', effect: 'reads' },
   S: { help: 'shared: other nodes may also have a cached copy of the key', effect: 'reads' },
   I: { help: 'invalid: the key was written elsewhere, so the next read fetches it', effect: 'reads' },
 } as const;
-type Letter = keyof typeof LETTERS;
+type MesiState = keyof typeof MESI_STATES;
 
-const STATES = Object.entries(LETTERS)
-  .map(([letter, { help }]) => `${letter}: ${help}.`)
+const MESI_HELP = Object.entries(MESI_STATES)
+  .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
   .join(' ');
 
 /** How many lines `lines` asks each node for, in the order of their names. */
-const LINES_MAX = 500;
+const LISTED_LINES_MAX = 500;
 
 /** A line as one node has it. */
-type LineOfNode = readonly [key: string, letter: Letter, version: number];
+type ReportedCacheLine = readonly [key: string, mesiState: MesiState, version: number];
 
-export const CACHE_WORDS = {
-  read: row({
+export const CACHE_COMMANDS = {
+  read: defineCommand({
     section: 'cache',
     arguments: [key],
     flags: [
@@ -55,7 +55,7 @@ export const CACHE_WORDS = {
     details:
       'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
     examples: ['read city', 'read city @n2', 'read city --full'],
-    shown: 'value',
+    format: 'value',
     async run({ arguments: { key }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().entry(key, options),
@@ -65,9 +65,9 @@ export const CACHE_WORDS = {
       return toOutcome(flags.full ? { value, version, state, source } : value);
     },
     rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
-    nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
-  write: row({
+  write: defineCommand({
     section: 'cache',
     arguments: [key, value],
     flags: [
@@ -93,7 +93,7 @@ export const CACHE_WORDS = {
     ],
     tooManyMessage:
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { key, value }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().set(key, value, {
@@ -105,9 +105,9 @@ export const CACHE_WORDS = {
       );
       return toOutcome({ key, ...entry });
     },
-    said: writtenText,
+    successText: describeWrite,
   }),
-  cas: row({
+  cas: defineCommand({
     section: 'cache',
     arguments: [
       key,
@@ -126,16 +126,16 @@ export const CACHE_WORDS = {
     details:
       'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { key, old, new: next } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().cas(key, old ?? undefined, next, options),
       );
       return toOutcome({ key, version: entry.version });
     },
-    said: writtenText,
+    successText: describeWrite,
   }),
-  del: row({
+  del: defineCommand({
     section: 'cache',
     arguments: [key],
     flags: [ifVersion],
@@ -146,7 +146,7 @@ export const CACHE_WORDS = {
     details: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['del city', 'del city --if-version 3'],
     tooManyMessage: '`del` deletes one key: run it once for each key',
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { key }, flags }, call) {
       if (!flags['if-version']) {
         const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
@@ -162,10 +162,10 @@ export const CACHE_WORDS = {
       );
       return toOutcome({ key, version: entry.version });
     },
-    said: ({ key }) => `deleted key ${key}`,
-    nothing: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
+    successText: ({ key }) => `deleted key ${key}`,
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
   }),
-  evict: row({
+  evict: defineCommand({
     section: 'cache',
     arguments: [key],
     flags: [],
@@ -175,15 +175,15 @@ export const CACHE_WORDS = {
     details:
       'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: ['evict city @n1'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.admin('evict', { key }, call.callOptions(call.node));
       return outcomeOf(receipt, { key, state: receipt.value });
     },
-    said: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
+    successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
   }),
-  lines: row({
+  lines: defineCommand({
     section: 'cache',
     arguments: [
       {
@@ -191,68 +191,68 @@ export const CACHE_WORDS = {
         kind: 'choice',
         help: 'list only keys that a node has cached in this state (default: all)',
         optional: true,
-        choices: LETTERS,
+        choices: MESI_STATES,
       },
     ],
     flags: [],
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
     help: 'list cached keys and their cache state on each node',
-    details: `Each node reports at most ${LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
     failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { state } }, call) {
-      const asked = await queryMembers(
+      const responses = await queryMembers(
         call,
-        adminQuery('lines', { limit: LINES_MAX, ...(state === undefined ? {} : { state }) }),
+        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
       );
       const cluster = await call.cluster();
-      return withSilentNodes({ result: linesOf(asked, cluster.groups.length - 1) }, asked);
+      return markFailedNodes({ result: toCacheLineRows(responses, cluster.groups.length - 1) }, responses);
     },
   }),
-  line: row({
+  line: defineCommand({
     section: 'cache',
     arguments: [key],
     flags: [],
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',
     help: 'show which nodes cache a key or have requested a copy',
-    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${STATES}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
     examples: ['line city'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
-      const [receipt, asked] = await Promise.all([
+      const [receipt, responses] = await Promise.all([
         cluster.read('line.find', [], { ...call.callOptions(undefined), queue: key }),
         queryMembers(call, adminQuery('lines', { key, limit: 1 })),
       ]);
-      const states = statesOf(asked).get(key)?.states ?? {};
+      const states = mergeCacheLines(responses).get(key)?.states ?? {};
       if (receipt.value === null) return { ...outcomeOf(receipt, { key, version: 0, states }), found: false };
       const [version, , owner, backup, sharers, waiting] = receipt.value as NonNullable<ResultOf<'line.find'>>;
       const clients = await fetchClientNames(call);
-      const nameOf = (session: number) => {
+      const cacheNameOf = (session: number) => {
         const client = clients.get(session) ?? `session ${session}`;
         return nodeOfCache(client) ?? client;
       };
       return outcomeOf(receipt, {
         key,
         group: receipt.group,
-        owner: owner === 0 ? null : nameOf(owner),
-        backup: backup === 0 ? null : nameOf(backup),
-        sharers: sharers.map(nameOf).sort(),
+        owner: owner === 0 ? null : cacheNameOf(owner),
+        backup: backup === 0 ? null : cacheNameOf(backup),
+        sharers: sharers.map(cacheNameOf).sort(),
         version,
         waiting,
         states,
       });
     },
-    said({ key, states }) {
-      const copies = Object.entries(states).map(([node, letter]) => `${letter} on ${node}`);
+    successText({ key, states }) {
+      const copies = Object.entries(states).map(([node, mesiState]) => `${mesiState} on ${node}`);
       return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
     },
-    nothing: ({ arguments: { key } }) => `key ${key} does not exist`,
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
-  cache: row({
+  cache: defineCommand({
     section: 'cache',
     arguments: [
       {
@@ -284,34 +284,34 @@ export const CACHE_WORDS = {
       'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
     failsIf: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { action, value } }, call) {
-      const order = orderOf(action, value);
+      const request = toCacheRequest(action, value);
       if (call.namedNode !== undefined) {
         const cluster = await call.cluster();
-        const receipt = await cluster.admin('cache', order, call.callOptions(call.namedNode));
-        return outcomeOf(receipt, [countsOf(receipt.node, receipt.value)]);
+        const receipt = await cluster.admin('cache', request, call.callOptions(call.namedNode));
+        return outcomeOf(receipt, [toCacheStatsRow(receipt.node, receipt.value)]);
       }
-      const asked = await queryMembers(call, adminQuery('cache', order));
-      const result = asked.flatMap(({ id, response }) =>
-        response instanceof ConcordError ? [] : [countsOf(id, response)],
+      const responses = await queryMembers(call, adminQuery('cache', request));
+      const result = responses.flatMap(({ id, response }) =>
+        response instanceof ConcordError ? [] : [toCacheStatsRow(id, response)],
       );
-      return withSilentNodes({ result }, asked);
+      return markFailedNodes({ result }, responses);
     },
   }),
 } as const;
 
-function writtenText(_: unknown, __: unknown, node: string | null): string {
+function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;
 }
 
 /** The row of a node in `cache`. */
-function countsOf(node: string, told: unknown): object {
-  const { hits, misses, invalidations, lines, dirty, backup } = told as Readonly<Record<string, unknown>>;
+function toCacheStatsRow(node: string, stats: unknown): object {
+  const { hits, misses, invalidations, lines, dirty, backup } = stats as Readonly<Record<string, unknown>>;
   return { node, hits, misses, invalidations, lines, dirty, backup: backup || null };
 }
 
-function orderOf(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {
+function toCacheRequest(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {
   switch (action) {
     case 'flush':
       return { flush: value ?? true };
@@ -328,36 +328,36 @@ function orderOf(action: string | undefined, value: string | undefined): Readonl
   }
 }
 
-interface Known {
+interface MergedCacheLine {
   version: number;
-  readonly states: Record<string, Letter>;
+  readonly states: Record<string, MesiState>;
 }
 
 /** The lines of all nodes, by key. */
-function statesOf(asked: readonly MemberResponse[]): Map<string, Known> {
-  const lines = new Map<string, Known>();
-  for (const { id, response } of asked) {
+function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
+  const lines = new Map<string, MergedCacheLine>();
+  for (const { id, response } of responses) {
     if (response instanceof ConcordError) continue;
-    for (const [name, letter, version] of response as readonly LineOfNode[]) {
+    for (const [name, mesiState, version] of response as readonly ReportedCacheLine[]) {
       const line = lines.get(name) ?? { version, states: {} };
       line.version = Math.max(line.version, version);
-      line.states[id] = letter;
+      line.states[id] = mesiState;
       lines.set(name, line);
     }
   }
   return lines;
 }
 
-function linesOf(asked: readonly MemberResponse[], shards: number): object[] {
+function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
   // A node that told as many lines as it may can have others behind the last. So nothing behind that key is complete.
-  const [end] = asked
+  const [lastCompleteKey] = responses
     .flatMap(({ response }) => {
-      const lines = response instanceof ConcordError ? [] : (response as readonly LineOfNode[]);
-      return lines.length < LINES_MAX ? [] : lines.slice(-1).map(([name]) => name);
+      const lines = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
+      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(([name]) => name);
     })
     .sort();
-  return [...statesOf(asked)]
-    .filter(([name]) => end === undefined || name <= end)
+  return [...mergeCacheLines(responses)]
+    .filter(([name]) => lastCompleteKey === undefined || name <= lastCompleteKey)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
 }

@@ -18,12 +18,12 @@ import { type ClusterStatus, fetchClusterStatus, findLeader, findLeaderId } from
 import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../session/survey-rows.js';
 import { computeTolerance, type FailureTolerance } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';
-import { add, remove } from './members.js';
-import { metricsOf, metricTable } from './metric-table.js';
-import { row } from './row.js';
-import { type StatusResult, statusPage, zonesIfAny } from './status-page.js';
-import { record, rowsText, type TableRow, table } from './table.js';
-import { toleranceLines } from './tolerance-text.js';
+import { addNode, removeNode } from './members.js';
+import { buildMetricTable, fetchMetrics } from './metric-table.js';
+import { defineCommand } from './row.js';
+import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-page.js';
+import { formatRecord, formatTable, formatTableOrNone, type TableRow } from './table.js';
+import { formatToleranceLines } from './tolerance-text.js';
 
 const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 const group = {
@@ -32,8 +32,8 @@ const group = {
   help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the group selected with the `focus` command)',
 } as const;
 
-export const CLUSTER_WORDS = {
-  status: row({
+export const CLUSTER_COMMANDS = {
+  status: defineCommand({
     section: 'cluster',
     synonyms: ['info', 'state', 'overview'],
     arguments: [],
@@ -44,36 +44,36 @@ export const CLUSTER_WORDS = {
     details:
       'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}, the failures that the current placement survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum.',
     examples: ['status', 'status --json'],
-    shown: { is: 'a summary line, and tables of nodes and Raft groups', text: statusText },
+    format: { description: 'a summary line, and tables of nodes and Raft groups', text: formatStatus },
     async run(_, call) {
-      const found = await fetchSettledStatus(call);
+      const status = await fetchSettledStatus(call);
       const result = {
-        cluster: found.cluster,
-        quorum: memberQuorum(found),
-        groups: groupRows(found, found.groups),
-        nodes: nodeRows(found, await resolveGroupOrFocus(undefined, call)),
-        warnings: describeProblems(found),
-        tolerance: computeTolerance(found),
+        cluster: status.cluster,
+        quorum: memberQuorum(status),
+        groups: groupRows(status, status.groups),
+        nodes: nodeRows(status, await resolveGroupOrFocus(undefined, call)),
+        warnings: describeProblems(status),
+        tolerance: computeTolerance(status),
       };
-      return { result, ...notesOn(found) };
+      return { result, ...getStatusNotes(status) };
     },
-    said(result) {
-      const { quorum, groups } = statusPage(result);
-      const led = typeof groups === 'string' ? groups : groups.length;
-      return `${quorum.up} of ${pluralize(quorum.of, 'node')} up; groups: ${led}`;
+    successText(result) {
+      const { quorum, groups } = summarizeStatus(result);
+      const groupSummary = typeof groups === 'string' ? groups : groups.length;
+      return `${quorum.up} of ${pluralize(quorum.of, 'node')} up; groups: ${groupSummary}`;
     },
-    listed: true,
-    screen: (result) => ({
-      ...statusPage(result),
-      nodes: zonesIfAny(result.nodes),
+    showsRows: true,
+    screenResult: (result) => ({
+      ...summarizeStatus(result),
+      nodes: omitEmptyZones(result.nodes),
       warnings: result.warnings.map((warning) => ({ warning })),
       // A recording of release 0.2.0 has no tolerance.
       ...(result.tolerance && {
-        tolerance: toleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
+        tolerance: formatToleranceLines(result.tolerance, result.nodes).map((tolerance) => ({ tolerance })),
       }),
     }),
   }),
-  health: row({
+  health: defineCommand({
     section: 'cluster',
     arguments: [],
     flags: [],
@@ -83,17 +83,17 @@ export const CLUSTER_WORDS = {
     details: '',
     failsIf: 'the cluster is not healthy',
     examples: ['health', 'health --json'],
-    shown: { is: '`healthy`, or `not healthy` and a line for each problem', text: healthText },
+    format: { description: '`healthy`, or `not healthy` and a line for each problem', text: formatHealth },
     async run(_, call) {
-      const found = await fetchSettledStatus(call);
-      const problems = describeProblems(found);
+      const status = await fetchSettledStatus(call);
+      const problems = describeProblems(status);
       const healthy = problems.length === 0;
-      return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...notesOn(found) };
+      return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...getStatusNotes(status) };
     },
-    said: ({ healthy }) => (healthy ? 'all nodes are up and connected, and every group has a leader' : ''),
-    screen: (result) => (result.healthy ? result : { text: healthText(result) }),
+    successText: ({ healthy }) => (healthy ? 'all nodes are up and connected, and every group has a leader' : ''),
+    screenResult: (result) => (result.healthy ? result : { text: formatHealth(result) }),
   }),
-  nodes: row({
+  nodes: defineCommand({
     section: 'cluster',
     synonyms: ['members', 'peers', 'ps'],
     arguments: [],
@@ -104,14 +104,14 @@ export const CLUSTER_WORDS = {
     details:
       "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.",
     examples: ['nodes', 'nodes --group c'],
-    shown: { is: 'a table', text: (rows: readonly NodeRow[]) => rowsText(zonesIfAny(rows)) },
+    format: { description: 'a table', text: (rows: readonly NodeRow[]) => formatTableOrNone(omitEmptyZones(rows)) },
     async run({ flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
       return { result: nodeRows(await fetchClusterStatus(call), group), group };
     },
-    screen: (rows: readonly NodeRow[]) => zonesIfAny(rows),
+    screenResult: (rows: readonly NodeRow[]) => omitEmptyZones(rows),
   }),
-  node: row({
+  node: defineCommand({
     section: 'cluster',
     arguments: [node],
     flags: [group],
@@ -121,7 +121,7 @@ export const CLUSTER_WORDS = {
     details:
       '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.',
     examples: ['node n2'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { node }, flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
       const rows = nodeRows(await fetchClusterStatus(call), group);
@@ -129,7 +129,7 @@ export const CLUSTER_WORDS = {
       return { result: rows.find((row) => row.id === node) ?? null, group };
     },
   }),
-  groups: row({
+  groups: defineCommand({
     section: 'cluster',
     synonyms: ['shards', 'partitions'],
     arguments: [
@@ -147,14 +147,14 @@ export const CLUSTER_WORDS = {
     details:
       'The coordination group `c` stores members, users, sessions, locks and file names. The shards `s0`, `s1` and so on store the queues and keys.\n`replicas`: the voting members.\n`learners`: the members that receive the log but do not vote.\n`doing`: a membership change or replica catch-up in progress.\n`bytes`: always null, because the groups share one write-ahead log.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.',
     examples: ['groups', 'groups s0', 'groups jobs'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { group } }, call) {
-      const wanted = group === undefined ? null : [await resolveGroup(group, call)];
-      const found = await fetchClusterStatus(call);
-      return { result: groupRows(found, wanted ?? found.groups) };
+      const selected = group === undefined ? null : [await resolveGroup(group, call)];
+      const status = await fetchClusterStatus(call);
+      return { result: groupRows(status, selected ?? status.groups) };
     },
   }),
-  ring: row({
+  ring: defineCommand({
     section: 'cluster',
     arguments: [
       {
@@ -171,22 +171,24 @@ export const CLUSTER_WORDS = {
     details:
       "With a queue name, shows the queue's shard and the nodes that the shard is assigned to.\n`share`: the node's fraction of all replicas, from 0 to 1.\n`leads`: the number of shards that the node leads.\n`epoch`: the version of the shard's placement, which rises whenever its assigned replicas or leader change.\n`why`: an explanation of the placement.",
     examples: ['ring', 'ring jobs'],
-    shown: { is: 'a table; with a queue name, one line', text: ringText },
+    format: { description: 'a table; with a queue name, one line', text: formatRing },
     async run({ arguments: { name = '' } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.admin('ring', { name }, call.callOptions(call.node));
-      const told = receipt.value as { readonly group: string } | { readonly nodes: readonly { readonly id: string }[] };
+      const placement = receipt.value as
+        | { readonly group: string }
+        | { readonly nodes: readonly { readonly id: string }[] };
       const shards = cluster.groups.slice(1);
       const leads = (id: string) => shards.filter((group) => cluster.leaderOf(group) === id).length;
       // The map says which node shall lead; the node that leads may be another.
       const result =
-        'nodes' in told
-          ? { nodes: told.nodes.map((row) => ({ ...row, leads: leads(row.id) })) }
-          : { ...told, leader: cluster.leaderOf(told.group) || null };
+        'nodes' in placement
+          ? { nodes: placement.nodes.map((row) => ({ ...row, leads: leads(row.id) })) }
+          : { ...placement, leader: cluster.leaderOf(placement.group) || null };
       return outcomeOf(receipt, result);
     },
   }),
-  log: row({
+  log: defineCommand({
     section: 'cluster',
     arguments: [
       {
@@ -204,7 +206,7 @@ export const CLUSTER_WORDS = {
     details:
       "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.",
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { n }, flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
       const cluster = await call.cluster();
@@ -214,7 +216,7 @@ export const CLUSTER_WORDS = {
       return { ...outcomeOf(receipt, receipt.value), group };
     },
   }),
-  metrics: row({
+  metrics: defineCommand({
     section: 'cluster',
     synonyms: ['stats', 'top'],
     arguments: [
@@ -232,11 +234,14 @@ export const CLUSTER_WORDS = {
     details:
       'Histograms of times and sizes are shown as quantiles (0.5, 0.99, and 1 for the maximum), a sum and a count since the node started. Buckets are shown only if the pattern names them. A metric that has a limit is accompanied by <name>_limit. The pattern can omit the prefix concord_. A node that does not respond has the single row concord_up 0.',
     examples: ['metrics', 'metrics elections', 'metrics disk_*_seconds', 'metrics commands @n2'],
-    shown: { is: 'a table with a column for each node', text: (values) => rowsText(metricTable(values)) },
-    run: ({ arguments: { pattern = '' } }, call) => metricsOf(pattern, call),
-    screen: metricTable,
+    format: {
+      description: 'a table with a column for each node',
+      text: (values) => formatTableOrNone(buildMetricTable(values)),
+    },
+    run: ({ arguments: { pattern = '' } }, call) => fetchMetrics(pattern, call),
+    screenResult: buildMetricTable,
   }),
-  transfer: row({
+  transfer: defineCommand({
     section: 'cluster',
     synonyms: ['stepdown', 'elect'],
     arguments: [node],
@@ -250,14 +255,14 @@ export const CLUSTER_WORDS = {
     details:
       'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
-    said: (result, { arguments: { node } }) =>
+    successText: (result, { arguments: { node } }) =>
       Array.isArray(result)
         ? `transferred the leadership of ${pluralize(result.length, 'group')} to ${node}`
         : `${result.to} is now the leader of ${result.group}`,
   }),
-  add: row({
+  add: defineCommand({
     section: 'cluster',
     synonyms: ['join'],
     arguments: [
@@ -276,11 +281,11 @@ export const CLUSTER_WORDS = {
     details:
       'Returns when the node is a member. Its share of the shards then moves to it in the background; `groups` shows the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
     examples: ['add', 'add n5', 'add 127.0.0.1:7110'],
-    shown: 'record',
-    run: ({ arguments: { node = '' } }, call) => add(node, call),
-    said: ({ node, moved }) => `${node} joined the cluster and has ${pluralize(moved, 'shard')} so far`,
+    format: 'record',
+    run: ({ arguments: { node = '' } }, call) => addNode(node, call),
+    successText: ({ node, moved }) => `${node} joined the cluster and has ${pluralize(moved, 'shard')} so far`,
   }),
-  remove: row({
+  remove: defineCommand({
     section: 'cluster',
     synonyms: ['leave', 'forget'],
     arguments: [node],
@@ -297,11 +302,11 @@ export const CLUSTER_WORDS = {
     details:
       "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.",
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
-    shown: 'record',
-    run: ({ arguments: { node }, flags }, call) => remove(node, flags.force === true, call),
-    said: ({ node, moved }) => `removed ${node}; its ${pluralize(moved, 'shard')} moved to other nodes`,
+    format: 'record',
+    run: ({ arguments: { node }, flags }, call) => removeNode(node, flags.force === true, call),
+    successText: ({ node, moved }) => `removed ${node}; its ${pluralize(moved, 'shard')} moved to other nodes`,
   }),
-  sessions: row({
+  sessions: defineCommand({
     section: 'cluster',
     synonyms: ['clients', 'who'],
     arguments: [],
@@ -312,10 +317,10 @@ export const CLUSTER_WORDS = {
     details:
       "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['sessions'],
-    shown: 'rows',
+    format: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),
   }),
-  session: row({
+  session: defineCommand({
     section: 'cluster',
     arguments: [
       { name: 'id', kind: 'session', help: 'the session ID, as listed by `sessions`' },
@@ -334,10 +339,10 @@ export const CLUSTER_WORDS = {
     details:
       "A killed session cannot be resumed: its client gets SESSION_EXPIRED.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
     examples: ['session 14', 'session 14 kill --yes'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { id, action } }, call) {
       const listed = await listSessions(call, call.namedNode);
-      const row = listed.result.find((one) => one.id === id);
+      const row = listed.result.find((session) => session.id === id);
       if (row === undefined) throw new ConcordError('INVALID', `session ${id} does not exist`);
       if (action === undefined) return { ...listed, result: row };
       const cluster = await call.cluster();
@@ -347,13 +352,13 @@ export const CLUSTER_WORDS = {
   }),
 } as const;
 
-function notesOn(found: ClusterStatus): Pick<CommandOutcome, 'notes'> {
-  const notes = reachabilityNotes(found);
+function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
+  const notes = reachabilityNotes(status);
   return notes.length === 0 ? {} : { notes };
 }
 
 /** A group whose leadership was handed over. */
-interface Transferred {
+interface TransferResult {
   readonly group: string;
   readonly from: string;
   readonly to: string;
@@ -363,32 +368,32 @@ interface Transferred {
 /** Hands over one group, or with `all` every group in which the node `to` has a vote. */
 async function transfer(
   to: string,
-  { group: named, all }: { readonly group?: string; readonly all?: true },
+  { group: groupName, all }: { readonly group?: string; readonly all?: true },
   call: CommandCall,
-): Promise<CommandOutcome<Transferred | Transferred[]>> {
+): Promise<CommandOutcome<TransferResult | TransferResult[]>> {
   const cluster = await call.cluster();
   requireNode(to, cluster.members);
-  const found = await fetchSettledStatus(call);
-  const hand = async (group: string) => {
-    const leader = findLeaderId(found, group);
+  const status = await fetchSettledStatus(call);
+  const transferGroup = async (group: string) => {
+    const leader = findLeaderId(status, group);
     if (leader === null) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
     const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
-    return outcomeOf(receipt, receipt.value as Transferred);
+    return outcomeOf(receipt, receipt.value as TransferResult);
   };
   if (all !== true) {
-    const group = await resolveGroupOrFocus(named, call);
-    return { ...(await hand(group)), group };
+    const group = await resolveGroupOrFocus(groupName, call);
+    return { ...(await transferGroup(group)), group };
   }
-  const results: Transferred[] = [];
-  for (const group of found.groups) {
-    const { id = to, state } = findLeader(found, group) ?? {};
-    if (id !== to && state?.voters.includes(to)) results.push((await hand(group)).result);
+  const results: TransferResult[] = [];
+  for (const group of status.groups) {
+    const { id = to, state } = findLeader(status, group) ?? {};
+    if (id !== to && state?.voters.includes(to)) results.push((await transferGroup(group)).result);
   }
   return { result: results };
 }
 
 /** What `status` answers. */
-interface Status extends StatusResult {
+interface StatusCommandResult extends StatusSummaryInput {
   readonly cluster: string;
   readonly quorum: { readonly up: number; readonly needed: number; readonly of: number };
   readonly nodes: readonly NodeRow[];
@@ -396,16 +401,16 @@ interface Status extends StatusResult {
   readonly tolerance: FailureTolerance;
 }
 
-function statusText(result: Status): string {
-  const { cluster, quorum, groups, nodes, warnings, odd, machines } = statusPage(result);
-  const rows = typeof groups === 'string' ? [`groups ${groups}`, table(odd ?? [])] : [table(groups)];
-  const head = `cluster ${escapeHidden(cluster)}  up ${quorum.up} of ${quorum.of}, ${quorum.needed} needed`;
-  const places = machines === undefined ? [] : [`machines ${escapeHidden(machines)}`];
-  const tolerance = toleranceLines(result.tolerance, nodes).map(escapeHidden);
+function formatStatus(result: StatusCommandResult): string {
+  const { cluster, quorum, groups, nodes, warnings, odd, machines } = summarizeStatus(result);
+  const rows = typeof groups === 'string' ? [`groups ${groups}`, formatTable(odd ?? [])] : [formatTable(groups)];
+  const header = `cluster ${escapeHidden(cluster)}  up ${quorum.up} of ${quorum.of}, ${quorum.needed} needed`;
+  const machineLines = machines === undefined ? [] : [`machines ${escapeHidden(machines)}`];
+  const tolerance = formatToleranceLines(result.tolerance, nodes).map(escapeHidden);
   return [
-    head,
-    table(zonesIfAny(nodes)),
-    ...places,
+    header,
+    formatTable(omitEmptyZones(nodes)),
+    ...machineLines,
     ...rows,
     ...tolerance,
     ...warnings.map((warning) => `! ${escapeHidden(warning)}`),
@@ -414,7 +419,7 @@ function statusText(result: Status): string {
     .join('\n');
 }
 
-function healthText({
+function formatHealth({
   healthy,
   problems,
 }: {
@@ -424,6 +429,6 @@ function healthText({
   return healthy ? 'healthy' : ['not healthy', ...problems.map(escapeHidden)].join('\n  ');
 }
 
-function ringText(result: { readonly nodes?: readonly TableRow[] }): string {
-  return result.nodes === undefined ? record(result) : rowsText(result.nodes);
+function formatRing(result: { readonly nodes?: readonly TableRow[] }): string {
+  return result.nodes === undefined ? formatRecord(result) : formatTableOrNone(result.nodes);
 }

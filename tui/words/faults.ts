@@ -5,17 +5,17 @@ import { formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../session/call.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../session/survey.js';
 import { pluralize } from '../spelling.js';
-import { row } from './row.js';
-import { table } from './table.js';
+import { defineCommand } from './row.js';
+import { formatTable } from './table.js';
 
 const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 
-const FAULTS = { is: 'a table, or `no faults`', text: faultsText } as const;
-const NEEDS_FAULTS =
+const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
+const NEEDS_FAULTS_HELP =
   'Requires nodes started with --faults, which --temp implies. The fault lasts until `heal`, or until the node exits.';
 
-export const FAULT_WORDS = {
-  partition: row({
+export const FAULT_COMMANDS = {
+  partition: defineCommand({
     section: 'nodes',
     synonyms: ['cut', 'isolate', 'disconnect', 'split'],
     arguments: [
@@ -36,28 +36,31 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a network partition between nodes',
-    details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS}`,
+    details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
     examples: ['partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     run({ arguments: { sides }, flags }, call) {
       const { left, right } = sides;
       const oneWay = flags['one-way'] === true;
-      const cut = (node: string, peers: readonly string[], way: string): Order => ({ node, argument: { peers, way } });
+      const toRequest = (node: string, peers: readonly string[], way: string): FaultRequest => ({
+        node,
+        argument: { peers, way },
+      });
       // Both sides get the order, so that each of them shows its fault.
-      return breaking('partition', [...left, ...right], call, [
-        ...left.map((node) => cut(node, right, oneWay ? 'out' : 'both')),
-        ...right.map((node) => cut(node, left, oneWay ? 'in' : 'both')),
+      return injectFault('partition', [...left, ...right], call, [
+        ...left.map((node) => toRequest(node, right, oneWay ? 'out' : 'both')),
+        ...right.map((node) => toRequest(node, left, oneWay ? 'in' : 'both')),
       ]);
     },
-    said(_, { arguments: { sides }, flags }) {
+    successText(_, { arguments: { sides }, flags }) {
       const [left, right] = [formatList(sides.left), formatList(sides.right)];
-      const cut = flags['one-way']
+      const summary = flags['one-way']
         ? `messages from ${left} to ${right} are dropped`
         : `${left} partitioned from ${right}`;
-      return `${cut} until \`heal\``;
+      return `${summary} until \`heal\``;
     },
   }),
-  slow: row({
+  slow: defineCommand({
     section: 'nodes',
     synonyms: ['lag', 'latency'],
     arguments: [node, { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' }],
@@ -71,16 +74,16 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: "add latency to a node's network or disk",
-    details: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS}`,
+    details: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS_HELP}`,
     examples: ['slow n2 200ms', 'slow n2 10ms --disk', 'slow n2 0'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     run({ arguments: { node, time }, flags }, call) {
       const argument = { ms: time, disk: flags.disk === true, peers: null };
-      return breaking('slow', [node], call, [{ node, argument }]);
+      return injectFault('slow', [node], call, [{ node, argument }]);
     },
-    said: inForceText,
+    successText: summarizeFaults,
   }),
-  lose: row({
+  lose: defineCommand({
     section: 'nodes',
     arguments: [
       node,
@@ -95,27 +98,27 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'drop some of the messages that a node sends to its peers',
-    details: NEEDS_FAULTS,
+    details: NEEDS_FAULTS_HELP,
     examples: ['lose n2 10%'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     run: ({ arguments: { node, part } }, call) =>
-      breaking('lose', [node], call, [{ node, argument: { percent: part, peers: null } }]),
-    said: inForceText,
+      injectFault('lose', [node], call, [{ node, argument: { percent: part, peers: null } }]),
+    successText: summarizeFaults,
   }),
-  fill: row({
+  fill: defineCommand({
     section: 'nodes',
     arguments: [node],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a full disk on a node',
-    details: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS}`,
+    details: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS_HELP}`,
     examples: ['fill n2'],
-    shown: FAULTS,
-    run: ({ arguments: { node } }, call) => breaking('fill', [node], call, [{ node, argument: {} }]),
-    said: inForceText,
+    format: FAULTS_FORMAT,
+    run: ({ arguments: { node } }, call) => injectFault('fill', [node], call, [{ node, argument: {} }]),
+    successText: summarizeFaults,
   }),
-  throw: row({
+  throw: defineCommand({
     section: 'nodes',
     arguments: [
       { name: 'operation', kind: 'text', help: 'the name of a wire protocol operation, such as queue.produce' },
@@ -125,17 +128,18 @@ export const FAULT_WORDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'make an operation throw an exception, as a bug would',
-    details: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS}`,
+    details: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS_HELP}`,
     examples: ['throw queue.produce', 'throw lock.acquire n2'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     async run({ arguments: { operation, node } }, call) {
-      const nodes = node === undefined ? takingFaults(await fetchClusterStatus(call)).map(({ id }) => id) : [node];
-      const orders = nodes.map((id) => ({ node: id, argument: { operation } }));
-      return breaking('throw', nodes, call, orders);
+      const nodes =
+        node === undefined ? getFaultableMembers(await fetchClusterStatus(call)).map(({ id }) => id) : [node];
+      const requests = nodes.map((id) => ({ node: id, argument: { operation } }));
+      return injectFault('throw', nodes, call, requests);
     },
-    said: inForceText,
+    successText: summarizeFaults,
   }),
-  heal: row({
+  heal: defineCommand({
     section: 'nodes',
     synonyms: ['reconnect', 'unpartition', 'mend'],
     arguments: [
@@ -151,11 +155,11 @@ export const FAULT_WORDS = {
     help: 'remove injected faults',
     details: 'The result lists the faults that are still active.',
     examples: ['heal', 'heal n2'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     run: ({ arguments: { node } }, call) => heal(node, call),
-    said: inForceText,
+    successText: summarizeFaults,
   }),
-  faults: row({
+  faults: defineCommand({
     section: 'nodes',
     arguments: [{ ...node, help: 'list only the faults of this node (default: all nodes)', optional: true }],
     flags: [],
@@ -165,16 +169,16 @@ export const FAULT_WORDS = {
     details:
       'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
     examples: ['faults', 'faults n2'],
-    shown: FAULTS,
+    format: FAULTS_FORMAT,
     async run({ arguments: { node } }, call) {
-      const found = await fetchClusterStatus(call);
-      if (node === undefined) return { result: { faults: rowsOf(takingFaults(found)) } };
-      requireNode(node, found.members);
-      const asked = found.members.filter(({ id }) => id === node);
-      for (const member of asked) requireFaults(member);
-      return { result: { faults: rowsOf(asked) } };
+      const status = await fetchClusterStatus(call);
+      if (node === undefined) return { result: { faults: toFaultRows(getFaultableMembers(status)) } };
+      requireNode(node, status.members);
+      const selected = status.members.filter(({ id }) => id === node);
+      for (const member of selected) requireFaultsEnabled(member);
+      return { result: { faults: toFaultRows(selected) } };
     },
-    said: (result) => (result.faults.length === 0 ? inForceText(result) : ''),
+    successText: (result) => (result.faults.length === 0 ? summarizeFaults(result) : ''),
   }),
 } as const;
 
@@ -186,98 +190,98 @@ interface FaultRow extends Omit<Fault, 'operation'> {
 }
 
 /** An order to one node. */
-interface Order {
+interface FaultRequest {
   readonly node: string;
   readonly argument: Readonly<Record<string, unknown>>;
 }
 
 /** What the words about faults answer: the faults that are in force. */
-interface InForce {
+interface ActiveFaults {
   readonly faults: readonly FaultRow[];
 }
 
-function faultsText({ faults }: InForce): string {
-  return faults.length === 0 ? 'no faults' : table(faults);
+function formatFaults({ faults }: ActiveFaults): string {
+  return faults.length === 0 ? 'no faults' : formatTable(faults);
 }
 
-function inForceText({ faults }: InForce): string {
+function summarizeFaults({ faults }: ActiveFaults): string {
   return faults.length === 0
     ? 'no active faults'
     : `${pluralize(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
 }
 
 /** Ends faults, and answers with those that are left. A node that is down has none; a node that is there and does not answer keeps its faults. */
-async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<InForce>> {
-  const found = await fetchClusterStatus(call);
-  if (node !== undefined) requireNode(node, found.members);
-  const members = takingFaults(found, node);
-  const orders = members.map(({ id }) => ({
+async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
+  const status = await fetchClusterStatus(call);
+  if (node !== undefined) requireNode(node, status.members);
+  const members = getFaultableMembers(status, node);
+  const requests = members.map(({ id }) => ({
     node: id,
     argument: { peers: node === undefined || node === id ? null : [node] },
   }));
-  const result = await carryOut('heal', orders, found, call);
-  const deaf = await silent(found, call);
-  const missed = deaf.filter((id) => node === undefined || node === id);
-  if (missed.length === 0) return { result };
+  const result = await sendFaultRequests('heal', requests, status, call);
+  const unresponsive = await findUnresponsive(status, call);
+  const unhealed = unresponsive.filter((id) => node === undefined || node === id);
+  if (unhealed.length === 0) return { result };
   throw new ConcordError(
     'UNREACHABLE',
-    `no response from ${missed.join(', ')}, so the faults there are still active; the other nodes are healed`,
+    `no response from ${unhealed.join(', ')}, so the faults there are still active; the other nodes are healed`,
     {
-      details: { nodes: missed },
+      details: { nodes: unhealed },
     },
   );
 }
 
 /** The members that are paused or connected, and do not answer. */
-async function silent(found: ClusterStatus, call: CommandCall): Promise<string[]> {
+async function findUnresponsive(status: ClusterStatus, call: CommandCall): Promise<string[]> {
   const { members } = await call.cluster();
   const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
-  return found.members
+  return status.members
     .filter(({ id, condition, state }) => state === null && (condition === 'paused' || connected.has(id)))
     .map(({ id }) => id);
 }
 
 /** Gives the orders once it is known that all nodes in `concerned` answer and take faults. */
-async function breaking(
-  word: string,
-  concerned: readonly string[],
+async function injectFault(
+  command: string,
+  targets: readonly string[],
   call: CommandCall,
-  orders: readonly Order[],
-): Promise<CommandOutcome<InForce>> {
-  const found = await fetchClusterStatus(call);
-  for (const node of concerned) requireNode(node, found.members);
-  for (const member of found.members) if (concerned.includes(member.id)) requireFaults(member);
-  return { result: await carryOut(word, orders, found, call) };
+  requests: readonly FaultRequest[],
+): Promise<CommandOutcome<ActiveFaults>> {
+  const status = await fetchClusterStatus(call);
+  for (const node of targets) requireNode(node, status.members);
+  for (const member of status.members) if (targets.includes(member.id)) requireFaultsEnabled(member);
+  return { result: await sendFaultRequests(command, requests, status, call) };
 }
 
 /** Sends the orders, and answers with the faults that are in force on all nodes then. */
-async function carryOut(
-  word: string,
-  orders: readonly Order[],
-  found: ClusterStatus,
+async function sendFaultRequests(
+  command: string,
+  requests: readonly FaultRequest[],
+  status: ClusterStatus,
   call: CommandCall,
-): Promise<InForce> {
+): Promise<ActiveFaults> {
   const cluster = await call.cluster();
-  const now = new Map<string, readonly Fault[]>();
-  const order = async ({ node, argument }: Order) => {
-    const { value } = await cluster.admin(word, argument, call.callOptions(node));
-    now.set(node, (value as { readonly faults: readonly Fault[] }).faults);
+  const faultsByNode = new Map<string, readonly Fault[]>();
+  const send = async ({ node, argument }: FaultRequest) => {
+    const { value } = await cluster.admin(command, argument, call.callOptions(node));
+    faultsByNode.set(node, (value as { readonly faults: readonly Fault[] }).faults);
   };
-  await Promise.all(orders.map(order));
-  return { faults: rowsOf(found.members, (member) => now.get(member.id) ?? inForce(member)) };
+  await Promise.all(requests.map(send));
+  return { faults: toFaultRows(status.members, (member) => faultsByNode.get(member.id) ?? activeFaultsOf(member)) };
 }
 
 /** The members that answered and take faults. @throws ConcordError FAULTS_OFF when no member takes any, or `node` answered and takes none */
-function takingFaults(found: ClusterStatus, node?: string): readonly MemberStatus[] {
-  const members = found.members.filter(({ state }) => state?.faults !== undefined);
-  const named = found.members.find(({ id }) => id === node);
-  const without = named?.state != null ? named : found.members.find(({ state }) => state !== null);
-  if (members.length === 0 || named?.state != null) requireFaults(without);
+function getFaultableMembers(status: ClusterStatus, node?: string): readonly MemberStatus[] {
+  const members = status.members.filter(({ state }) => state?.faults !== undefined);
+  const target = status.members.find(({ id }) => id === node);
+  const memberToCheck = target?.state != null ? target : status.members.find(({ state }) => state !== null);
+  if (members.length === 0 || target?.state != null) requireFaultsEnabled(memberToCheck);
   return members;
 }
 
 /** @throws ConcordError UNREACHABLE, FAULTS_OFF */
-function requireFaults(member: MemberStatus | undefined): void {
+function requireFaultsEnabled(member: MemberStatus | undefined): void {
   if (member === undefined) throw new ConcordError('UNREACHABLE');
   const { id, condition, state } = member;
   const details = { node: id };
@@ -289,14 +293,14 @@ function requireFaults(member: MemberStatus | undefined): void {
     throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
 }
 
-function rowsOf(members: readonly MemberStatus[], faultsOf = inForce): FaultRow[] {
-  const all = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
-  const hasThrow = all.some(({ operation }) => operation !== undefined);
-  return all.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
+function toFaultRows(members: readonly MemberStatus[], faultsOf = activeFaultsOf): FaultRow[] {
+  const rows = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
+  const hasThrow = rows.some(({ operation }) => operation !== undefined);
+  return rows.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
     return { node, fault, peer, way, ms, percent, ...(hasThrow ? { operation } : {}) };
   });
 }
 
-function inForce({ state }: MemberStatus): readonly Fault[] {
+function activeFaultsOf({ state }: MemberStatus): readonly Fault[] {
   return state?.faults ?? [];
 }

@@ -4,17 +4,17 @@ import { compareNames, formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, requireNode } from '../session/call.js';
 import { isStoppedOrPaused } from '../session/survey.js';
 import { formatSize } from '../spelling.js';
-import { row } from './row.js';
+import { defineCommand } from './row.js';
 
 const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
 
-const FOUND =
+const FIELDS_HELP =
   '\n`checked`: the number of file chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.\n`bytes`: the number of bytes checked.';
-const UNWELL = 'a chunk is still missing or corrupt, or a node could not be reached';
-const RETURNS = '[{node, checked, bad, repaired, bytes}]';
+const FAILURE_CONDITION = 'a chunk is still missing or corrupt, or a node could not be reached';
+const RESULT_SHAPE = '[{node, checked, bad, repaired, bytes}]';
 
 /** What a node has found so far. */
-interface Found {
+interface FileCheckProgress {
   readonly checked: number;
   readonly bad: number;
   readonly repaired: number;
@@ -22,34 +22,34 @@ interface Found {
   readonly done: boolean;
 }
 
-export const FILE_CARE_WORDS = {
-  verify: row({
+export const FILE_REPAIR_COMMANDS = {
+  verify: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [],
     effect: 'reads',
-    returns: RETURNS,
-    failsIf: UNWELL,
+    returns: RESULT_SHAPE,
+    failsIf: FAILURE_CONDITION,
     help: 'check the stored files on every node for corruption',
-    details: `Reports problems without repairing them.${FOUND}`,
+    details: `Reports problems without repairing them.${FIELDS_HELP}`,
     examples: ['verify', 'verify docs/notes.txt @n2'],
-    shown: 'rows',
-    run: ({ arguments: { path } }, call) => cared('verify', { path: path ?? '' }, call),
+    format: 'rows',
+    run: ({ arguments: { path } }, call) => runFileCheck('verify', { path: path ?? '' }, call),
   }),
-  repair: row({
+  repair: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [],
     effect: 'changes',
-    returns: RETURNS,
-    failsIf: UNWELL,
+    returns: RESULT_SHAPE,
+    failsIf: FAILURE_CONDITION,
     help: 'check files and restore corrupt chunks from other nodes',
-    details: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${FOUND}`,
+    details: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${FIELDS_HELP}`,
     examples: ['repair', 'repair docs/notes.txt'],
-    shown: 'rows',
-    run: ({ arguments: { path } }, call) => cared('repair', { path: path ?? '' }, call),
+    format: 'rows',
+    run: ({ arguments: { path } }, call) => runFileCheck('repair', { path: path ?? '' }, call),
   }),
-  scrub: row({
+  scrub: defineCommand({
     section: 'files',
     arguments: [
       {
@@ -65,15 +65,15 @@ export const FILE_CARE_WORDS = {
     ],
     flags: [],
     effect: 'changes',
-    returns: RETURNS,
-    failsIf: UNWELL,
+    returns: RESULT_SHAPE,
+    failsIf: FAILURE_CONDITION,
     help: 'scan all files on every node and repair them',
-    details: FOUND.trimStart(),
+    details: FIELDS_HELP.trimStart(),
     examples: ['scrub', 'scrub light @n2'],
-    shown: 'rows',
-    run: ({ arguments: { how } }, call) => cared('scrub', { deep: how !== 'light' }, call),
+    format: 'rows',
+    run: ({ arguments: { how } }, call) => runFileCheck('scrub', { deep: how !== 'light' }, call),
   }),
-  rot: row({
+  rot: defineCommand({
     section: 'nodes',
     arguments: [
       { name: 'node', kind: 'node', help: 'the node on whose disk to corrupt the file' },
@@ -86,39 +86,40 @@ export const FILE_CARE_WORDS = {
     details:
       "Reads from that node still return the correct bytes, and the node repairs its copy. Requires nodes started with --faults.\n`offset`: the position of the changed byte in the node's storage file.\n`before`, `after`: the value of that byte before and after the bit was flipped.",
     examples: ['rot n2 docs/notes.txt'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { node, path } }, call) => rot(node, path, call),
-    said: ({ path, node }) => `flipped a bit of ${path} on the disk of ${node}`,
+    successText: ({ path, node }) => `flipped a bit of ${path} on the disk of ${node}`,
   }),
 } as const;
 
 /** Has all nodes, or the one that the command names, check their files, and waits until they are through. */
-async function cared(word: string, argument: object, call: CommandCall): Promise<CommandOutcome<object[]>> {
+async function runFileCheck(command: string, argument: object, call: CommandCall): Promise<CommandOutcome<object[]>> {
   const cluster = await call.cluster();
   const nodes =
     call.namedNode === undefined ? cluster.members.map(({ id }) => id).sort(compareNames) : [call.namedNode];
-  const found = new Map<string, Found>();
-  const tell = () => {
-    const sum = (of: (one: Found) => number) => [...found.values()].reduce((all, one) => all + of(one), 0);
+  const progressByNode = new Map<string, FileCheckProgress>();
+  const reportProgress = () => {
+    const sum = (select: (progress: FileCheckProgress) => number) =>
+      [...progressByNode.values()].reduce((total, progress) => total + select(progress), 0);
     call.updateMeter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
   };
   // The keeper knows which local nodes are stopped. Any other node is asked even when it is not connected: the command may be faster than the connection.
-  const local = (await call.supervisor())?.nodes ?? [];
-  const stopped = new Set(local.filter(isStoppedOrPaused).map(({ id }) => id));
+  const localNodes = (await call.supervisor())?.nodes ?? [];
+  const stopped = new Set(localNodes.filter(isStoppedOrPaused).map(({ id }) => id));
   try {
     await Promise.all(
       nodes.map(async (node) => {
         if (call.namedNode === undefined && stopped.has(node)) return;
         try {
           do {
-            const { value } = await cluster.admin(word, argument, call.callOptions(node));
-            found.set(node, value as Found);
-            tell();
-          } while (found.get(node)?.done !== true);
+            const { value } = await cluster.admin(command, argument, call.callOptions(node));
+            progressByNode.set(node, value as FileCheckProgress);
+            reportProgress();
+          } while (progressByNode.get(node)?.done !== true);
         } catch (error) {
           // What the other nodes find counts all the same.
-          if (call.namedNode !== undefined || !hasGone(error)) throw error;
-          found.delete(node);
+          if (call.namedNode !== undefined || !isNodeUnreachable(error)) throw error;
+          progressByNode.delete(node);
         }
       }),
     );
@@ -127,22 +128,23 @@ async function cared(word: string, argument: object, call: CommandCall): Promise
   }
   const rows = nodes.map((node) => {
     // null: the node could not be asked.
-    const { checked = null, bad = null, repaired = null, bytes = null } = found.get(node) ?? {};
+    const { checked = null, bad = null, repaired = null, bytes = null } = progressByNode.get(node) ?? {};
     return { node, checked, bad, repaired, bytes };
   });
-  const away = nodes.filter((node) => !found.has(node));
-  const isWell = away.length === 0 && [...found.values()].every(({ bad, repaired }) => bad <= repaired);
+  const unreachable = nodes.filter((node) => !progressByNode.has(node));
+  const isHealthy =
+    unreachable.length === 0 && [...progressByNode.values()].every(({ bad, repaired }) => bad <= repaired);
   return {
     result: rows,
-    ...(isWell ? {} : { unwell: true }),
-    ...(away.length === 0
+    ...(isHealthy ? {} : { unwell: true }),
+    ...(unreachable.length === 0
       ? {}
-      : { notes: [`${formatList(away)} could not be reached: the files there were not checked`] }),
+      : { notes: [`${formatList(unreachable)} could not be reached: the files there were not checked`] }),
   };
 }
 
 /** True for an error that means that the node went away before it was through. */
-function hasGone(error: unknown): boolean {
+function isNodeUnreachable(error: unknown): boolean {
   return error instanceof ConcordError && ['UNREACHABLE', 'STOPPING', 'TIMEOUT', 'DEADLINE'].includes(error.code);
 }
 
@@ -150,9 +152,9 @@ async function rot(node: string, path: string, call: CommandCall) {
   const cluster = await call.cluster();
   requireNode(node, cluster.members);
   const { value } = await cluster.admin('locate', { path }, call.callOptions(node));
-  const place = value as { readonly file: string; readonly offset: number; readonly bytes: number };
-  const offset = place.offset + Math.floor(place.bytes / 2);
-  const receipt = await cluster.admin('flip', { file: place.file, offset, bit: 0 }, call.callOptions(node));
+  const location = value as { readonly file: string; readonly offset: number; readonly bytes: number };
+  const offset = location.offset + Math.floor(location.bytes / 2);
+  const receipt = await cluster.admin('flip', { file: location.file, offset, bit: 0 }, call.callOptions(node));
   const { before, after } = receipt.value as { readonly before: number; readonly after: number };
   return outcomeOf(receipt, { node, path, offset, before, after });
 }

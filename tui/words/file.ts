@@ -5,21 +5,21 @@ import { LIMITS } from '../../protocol/limits.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 
 /** The bytes of a file, reading no more than can be sent. @throws ConcordError INVALID, TOO_BIG */
-export async function bytesOfFile(path: string): Promise<Buffer> {
+export async function readBodyFile(path: string): Promise<Buffer> {
   const buffer = Buffer.alloc(LIMITS.body_bytes_max + 1);
   let length = 0;
   try {
     await using file = await open(path);
-    for (let read = -1; read !== 0 && length < buffer.length; length += read) {
-      read = (await file.read(buffer, length, buffer.length - length, null)).bytesRead;
+    for (let readLength = -1; readLength !== 0 && length < buffer.length; length += readLength) {
+      readLength = (await file.read(buffer, length, buffer.length - length, null)).bytesRead;
     }
   } catch (error) {
     throw new ConcordError('INVALID', `${path} cannot be read: ${describeSystemError(error)}`);
   }
-  if (length === buffer.length) throw tooBig(`${path} is larger`);
+  if (length === buffer.length) throw bodyTooBigError(`${path} is larger`);
   return buffer.subarray(0, length);
 }
 
-export function tooBig(what: string): ConcordError {
-  return new ConcordError('TOO_BIG', `a message body is limited to ${LIMITS.body_bytes_max} bytes: ${what}`);
+export function bodyTooBigError(detail: string): ConcordError {
+  return new ConcordError('TOO_BIG', `a message body is limited to ${LIMITS.body_bytes_max} bytes: ${detail}`);
 }

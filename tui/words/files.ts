@@ -16,15 +16,15 @@ import { formatValue } from '../grammar/write.js';
 import { compareNames, formatList } from '../names.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../session/call.js';
 import { formatSize } from '../spelling.js';
-import { destinationOf, save } from './local-file.js';
-import { Meter } from './meter.js';
-import { row } from './row.js';
+import { resolveDestination, saveToDestination } from './local-file.js';
+import { ProgressMeter } from './meter.js';
+import { defineCommand } from './row.js';
 
 /** Names for the standard output of this process. */
-const STANDARD_OUTPUT: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
+const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
 
 /** Most bytes of a file that an answer shows. */
-const SHOWN_BYTES_MAX = 1_000_000;
+const INLINE_BYTES_MAX = 1_000_000;
 
 const path = {
   name: 'path',
@@ -49,8 +49,8 @@ const copies = {
   choices: { quorum: { help: 'a majority', effect: 'none' }, all: { help: 'every node', effect: 'none' } },
 } as const;
 
-export const FILE_WORDS = {
-  put: row({
+export const FILE_COMMANDS = {
+  put: defineCommand({
     section: 'files',
     arguments: [local, path],
     flags: [
@@ -81,7 +81,7 @@ export const FILE_WORDS = {
       'put logo.png img/logo.png --content-type image/png --metadata {owner: "ada"}',
     ],
     badPathAdvice: '`put` uploads a file; to set a key, use `write <key> <value>`',
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { local, path }, flags }, call) {
       if (flags.create && flags['if-version'] !== undefined)
         throw new ConcordError(
@@ -90,23 +90,23 @@ export const FILE_WORDS = {
         );
       const ifVersion = flags.create ? 0 : flags['if-version'];
       const options = {
-        ...copiesIn(flags.w),
+        ...copiesOption(flags.w),
         ...(ifVersion === undefined ? {} : { ifVersion }),
         ...(flags['content-type'] === undefined ? {} : { contentType: flags['content-type'] }),
         // The library says what is wrong with it.
         ...(flags.metadata === undefined ? {} : { metadata: flags.metadata as Record<string, string> }),
       };
-      const answer = await written(local, call, async (source, more) =>
-        (await call.cluster()).files.put(path, source, { ...options, ...more }),
+      const answer = await upload(local, call, async (source, transferOptions) =>
+        (await call.cluster()).files.put(path, source, { ...options, ...transferOptions }),
       ).catch((error: unknown) => {
         throw withWriteAdvice(error, local);
       });
-      const lost = await emptied(answer.result, call);
-      return lost === null ? answer : { ...answer, notes: [lost] };
+      const warning = await warnIfEmptied(answer.result, call);
+      return warning === null ? answer : { ...answer, notes: [warning] };
     },
-    said: storedText,
+    successText: describeStoredFile,
   }),
-  append: row({
+  append: defineCommand({
     section: 'files',
     arguments: [local, path],
     flags: [copies],
@@ -117,14 +117,14 @@ export const FILE_WORDS = {
     details:
       'Creates the file if it does not exist. Concurrent appends are applied one after the other.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.',
     examples: ['append today.log logs/all.log', 'append - logs/all.log'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { local, path }, flags }, call) =>
-      written(local, call, async (source, more) =>
-        (await call.cluster()).files.append(path, source, { ...copiesIn(flags.w), ...more }),
+      upload(local, call, async (source, transferOptions) =>
+        (await call.cluster()).files.append(path, source, { ...copiesOption(flags.w), ...transferOptions }),
       ),
-    said: storedText,
+    successText: describeStoredFile,
   }),
-  get: row({
+  get: defineCommand({
     section: 'files',
     arguments: [
       path,
@@ -144,18 +144,18 @@ export const FILE_WORDS = {
       'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
     badPathAdvice: '`get` downloads a file; to get the value of a key, use `read <key>`',
-    shown: 'text',
+    format: 'text',
     run({ arguments: { path, local }, flags: { version } }, call) {
-      if (STANDARD_OUTPUT.has(local ?? '')) return printed(path, version, call);
-      return saved(path, local, version, call).catch((error: unknown) => {
+      if (STDOUT_PATHS.has(local ?? '')) return printFile(path, version, call);
+      return download(path, local, version, call).catch((error: unknown) => {
         throw local === undefined && version === undefined ? withReadAdvice(error, path) : error;
       });
     },
-    rawValues: contentIn,
-    said: ({ size: bytes, from, to }) =>
+    rawValues: getRawContent,
+    successText: ({ size: bytes, from, to }) =>
       to === undefined ? '' : `downloaded ${formatSize(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
   }),
-  cat: row({
+  cat: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [version],
@@ -166,11 +166,11 @@ export const FILE_WORDS = {
     details:
       'In a shell, writes the bytes unchanged. On the interactive screen, in a batch file and with --json, the limit is 1 MB, and binary content is returned in `bytes` instead of `text`.\n`from`: the node that served the file.\n`size`: the file size in bytes.',
     examples: ['cat docs/notes.txt', 'cat docs/notes.txt @n3'],
-    shown: 'text',
-    run: ({ arguments: { path }, flags }, call) => printed(path, flags.version, call),
-    rawValues: contentIn,
+    format: 'text',
+    run: ({ arguments: { path }, flags }, call) => printFile(path, flags.version, call),
+    rawValues: getRawContent,
   }),
-  ls: row({
+  ls: defineCommand({
     section: 'files',
     arguments: [
       {
@@ -187,19 +187,19 @@ export const FILE_WORDS = {
     details:
       '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have the file yet.\n`at`: when the version was written, as an ISO 8601 time.\n`size`: the file size in bytes.',
     examples: ['ls', 'ls docs/'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { prefix = '' } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
-        const rows: ReturnType<typeof rowOf>[] = [];
-        for await (const file of files.list(prefix, options)) rows.push(rowOf(file));
+        const rows: ReturnType<typeof toFileRow>[] = [];
+        for await (const file of files.list(prefix, options)) rows.push(toFileRow(file));
         return rows;
       });
       return toOutcome(entry);
     },
     // `stat` has the hash.
-    screen: (rows) => rows.map(({ sha256: _, ...row }) => row),
+    screenResult: (rows) => rows.map(({ sha256: _, ...row }) => row),
   }),
-  stat: row({
+  stat: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [version],
@@ -210,17 +210,17 @@ export const FILE_WORDS = {
     details:
       '`contentType`, `metadata`: the values that were set with `put`.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['stat docs/notes.txt'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { path }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
-        files.stat(path, { ...options, ...versionIn(flags.version) }),
+        files.stat(path, { ...options, ...versionOption(flags.version) }),
       );
       if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`);
       const { contentType, metadata } = entry;
-      return toOutcome({ ...rowOf(entry), contentType: contentType || null, metadata });
+      return toOutcome({ ...toFileRow(entry), contentType: contentType || null, metadata });
     },
   }),
-  rm: row({
+  rm: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [ifVersion],
@@ -230,17 +230,17 @@ export const FILE_WORDS = {
     help: 'delete a file',
     details: 'For 24 hours, `revert` can restore the file.',
     examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { path }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
-        files.remove(path, { ...options, ...ifVersionIn(flags['if-version']) }),
+        files.remove(path, { ...options, ...ifVersionOption(flags['if-version']) }),
       );
       return toOutcome({ path, version: entry });
     },
-    said: ({ path }) =>
+    successText: ({ path }) =>
       `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${formatValue(path)}\``,
   }),
-  mv: row({
+  mv: defineCommand({
     section: 'files',
     arguments: [
       { name: 'from', kind: 'file', help: 'the current path of the file in the cluster' },
@@ -255,16 +255,16 @@ export const FILE_WORDS = {
     help: 'rename a file',
     details: 'An existing file at the new path is replaced.',
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { from, to }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
-        files.move(from, to, { ...options, ...ifVersionIn(flags['if-version']) }),
+        files.move(from, to, { ...options, ...ifVersionOption(flags['if-version']) }),
       );
       return toOutcome({ path: to, version: entry });
     },
-    said: ({ path }) => `renamed to ${path}`,
+    successText: ({ path }) => `renamed to ${path}`,
   }),
-  versions: row({
+  versions: defineCommand({
     section: 'files',
     arguments: [path],
     flags: [],
@@ -274,15 +274,15 @@ export const FILE_WORDS = {
     details:
       'Lists the last six versions, newest first. Also works for a file that was deleted in the last 24 hours. A version without a sha256 marks a deletion.\n`size`: the file size in bytes.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['versions docs/notes.txt'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { path } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) => files.versions(path, options));
       return toOutcome(
-        entry.map(({ version, size, sha256, age_ms }) => ({ version, size, sha256, at: timeOf(age_ms) })),
+        entry.map(({ version, size, sha256, age_ms }) => ({ version, size, sha256, at: ageToIsoTime(age_ms) })),
       );
     },
   }),
-  revert: row({
+  revert: defineCommand({
     section: 'files',
     arguments: [path, { ...version, help: 'the file version to restore, as listed by `versions`' }],
     flags: [],
@@ -293,46 +293,53 @@ export const FILE_WORDS = {
     details:
       'The restored content becomes the newest version. Also works for a file that was deleted in the last 24 hours.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
     examples: ['revert docs/notes.txt 7'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { path, version } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.revert(path, version, options),
       );
-      return toOutcome(rowOf(entry));
+      return toOutcome(toFileRow(entry));
     },
-    said: storedText,
+    successText: describeStoredFile,
   }),
 } as const;
 
-function storedText({ path, size: bytes, on, missing }: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
-  const there = `stored ${path} (${formatSize(bytes)}) on ${formatList(on)}`;
-  return missing.length === 0 ? there : `${there}; not yet on ${formatList(missing)}`;
+function describeStoredFile({
+  path,
+  size: bytes,
+  on,
+  missing,
+}: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
+  const summary = `stored ${path} (${formatSize(bytes)}) on ${formatList(on)}`;
+  return missing.length === 0 ? summary : `${summary}; not yet on ${formatList(missing)}`;
 }
 
 /** Stores a file of this machine, or the bytes of standard input. */
-async function written(
+async function upload(
   local: string,
   call: CommandCall,
   write: (source: FileSource, options: PutOptions) => Promise<StoredFile>,
 ): Promise<CommandOutcome<StoredFile>> {
-  const source = isStandardInput(local) ? inputOf(call) : { file: local };
-  return metered(call, (onProgress) => runWithReceipt(call, (options) => write(source, { ...options, onProgress })));
+  const source = isStandardInput(local) ? takeStdin(call) : { file: local };
+  return withProgress(call, (onProgress) =>
+    runWithReceipt(call, (options) => write(source, { ...options, onProgress })),
+  );
 }
 
 /** A warning when an empty file has replaced one with content, as after `false | concord put - backup.sql`; else null. */
-async function emptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<string | null> {
+async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<string | null> {
   if (bytes > 0) return null;
   // The file is stored already: an error of this question must not make the command fail.
   const versions = await (await call.cluster()).files.versions(path, call.callOptions(call.node)).catch(() => []);
-  const before = versions.find((one) => one.version < version && (one.size > 0 || one.sha256 === null));
-  if (before === undefined || before.sha256 === null) return null;
+  const previous = versions.find((stored) => stored.version < version && (stored.size > 0 || stored.sha256 === null));
+  if (previous === undefined || previous.sha256 === null) return null;
   const name = formatValue(path);
-  const what = `version ${before.version} of ${name}, ${formatSize(before.size)}, was replaced by an empty file`;
-  return `${what}: \`revert ${name} ${before.version}\` restores it`;
+  const summary = `version ${previous.version} of ${name}, ${formatSize(previous.size)}, was replaced by an empty file`;
+  return `${summary}: \`revert ${name} ${previous.version}\` restores it`;
 }
 
 /** @throws ConcordError USAGE */
-function inputOf(call: CommandCall): Readable {
+function takeStdin(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null) return input;
   throw new ConcordError(
@@ -342,7 +349,7 @@ function inputOf(call: CommandCall): Readable {
 }
 
 /** A file from the cluster. `to` is the local file that it was written to, `text` or `bytes` its content when the answer shows it. */
-interface Got extends Omit<StoredFile, 'on' | 'missing'> {
+interface DownloadResult extends Omit<StoredFile, 'on' | 'missing'> {
   /** The node that gave it. */
   readonly from: string | null;
   readonly to?: string;
@@ -351,38 +358,38 @@ interface Got extends Omit<StoredFile, 'on' | 'missing'> {
 }
 
 /** Gets a file to this machine. */
-async function saved(
+async function download(
   path: string,
   local: string | undefined,
   version: number | undefined,
   call: CommandCall,
-): Promise<CommandOutcome<Got>> {
-  const destination = await destinationOf(path, local);
-  return metered(call, (onProgress) =>
+): Promise<CommandOutcome<DownloadResult>> {
+  const destination = await resolveDestination(path, local);
+  return withProgress(call, (onProgress) =>
     runWithReceipt(call, async (options, { files }) => {
-      const read = () => files.get(path, { ...options, ...versionIn(version), onProgress });
-      const stream = await save(read, destination, options.signal);
-      return { ...(await shownOf(stream)), to: destination.file };
+      const read = () => files.get(path, { ...options, ...versionOption(version), onProgress });
+      const stream = await saveToDestination(read, destination, options.signal);
+      return { ...(await toDownloadResult(stream)), to: destination.file };
     }),
   );
 }
 
 /** The content of a file for --raw; null when the command has written it elsewhere. */
-function contentIn(got: Got | null): unknown[] | null {
-  const content = got?.text ?? got?.bytes;
+function getRawContent(result: DownloadResult | null): unknown[] | null {
+  const content = result?.text ?? result?.bytes;
   return content === undefined ? null : [content];
 }
 
 /** Writes a file to standard output. Where that takes only replies, the content is in the answer. */
-async function printed(
+async function printFile(
   path: string,
   version: number | undefined,
   call: CommandCall,
-): Promise<CommandOutcome<Got | null>> {
+): Promise<CommandOutcome<DownloadResult | null>> {
   const { output } = call;
   const { entry, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
-    const stream = files.get(path, { ...options, ...versionIn(version) });
-    if (output === null) return withContent(stream);
+    const stream = files.get(path, { ...options, ...versionOption(version) });
+    if (output === null) return readWithContent(stream);
     for await (const bytes of stream) {
       await output.write(bytes);
       if (output.closed) break;
@@ -393,9 +400,9 @@ async function printed(
 }
 
 /** @throws ConcordError TOO_BIG */
-async function withContent(stream: FileStream): Promise<Got> {
+async function readWithContent(stream: FileStream): Promise<DownloadResult> {
   const file = await stream.file;
-  if (file.size > SHOWN_BYTES_MAX) {
+  if (file.size > INLINE_BYTES_MAX) {
     stream.destroy();
     throw new ConcordError(
       'TOO_BIG',
@@ -406,23 +413,23 @@ async function withContent(stream: FileStream): Promise<Got> {
   for await (const bytes of stream) parts.push(bytes);
   const bytes = Buffer.concat(parts);
   const text = bytes.toString();
-  return { ...(await shownOf(stream)), ...(Buffer.from(text).equals(bytes) ? { text } : { bytes }) };
+  return { ...(await toDownloadResult(stream)), ...(Buffer.from(text).equals(bytes) ? { text } : { bytes }) };
 }
 
-async function shownOf(stream: FileStream): Promise<Got> {
+async function toDownloadResult(stream: FileStream): Promise<DownloadResult> {
   const { path, version, size, sha256 } = await stream.file;
   return { path, version, size, sha256, from: stream.node || null };
 }
 
 /** Tells people how far a transfer is while it runs. */
-async function metered<R>(
+async function withProgress<R>(
   call: CommandCall,
   run: (onProgress: (progress: FileProgress) => void) => ReturnType<typeof runWithReceipt<R>>,
 ): Promise<CommandOutcome<R>> {
-  const meter = new Meter(performance.now());
+  const meter = new ProgressMeter(performance.now());
   try {
     const { entry, toOutcome } = await run((progress) => {
-      const text = meter.at(performance.now(), progress);
+      const text = meter.update(performance.now(), progress);
       if (text !== null) call.updateMeter(text);
     });
     // The time of the receipt is that of the last question only. Without it the reply has the time of the whole command.
@@ -433,31 +440,31 @@ async function metered<R>(
   }
 }
 
-function rowOf({ path, version, size, sha256, on, missing, age_ms }: FileState) {
+function toFileRow({ path, version, size, sha256, on, missing, age_ms }: FileState) {
   return {
     path,
     version,
     size,
     on: [...on].sort(compareNames),
     missing: [...missing].sort(compareNames),
-    at: timeOf(age_ms),
+    at: ageToIsoTime(age_ms),
     sha256,
   };
 }
 
-function timeOf(age_ms: number): string {
+function ageToIsoTime(age_ms: number): string {
   return new Date(Date.now() - age_ms).toISOString().replace(/\.\d+/, '');
 }
 
-function copiesIn(w: string | undefined): { copies?: 'quorum' | 'all' } {
+function copiesOption(w: string | undefined): { copies?: 'quorum' | 'all' } {
   return w === undefined ? {} : { copies: w as 'quorum' | 'all' };
 }
 
-function versionIn(version: number | undefined): { version?: number } {
+function versionOption(version: number | undefined): { version?: number } {
   return version === undefined ? {} : { version };
 }
 
-function ifVersionIn(ifVersion: number | undefined): { ifVersion?: number } {
+function ifVersionOption(ifVersion: number | undefined): { ifVersion?: number } {
   return ifVersion === undefined ? {} : { ifVersion };
 }
 

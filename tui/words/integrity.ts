@@ -7,16 +7,16 @@ import { type CommandCall, type CommandOutcome, outcomeOf, resolveGroup } from '
 import { fetchClusterStatus, replicasOf } from '../session/survey.js';
 import { pluralize } from '../spelling.js';
 import { markPartial } from './partial.js';
-import { row } from './row.js';
-import { table } from './table.js';
+import { defineCommand } from './row.js';
+import { formatTable } from './table.js';
 
 /** Default time limit for the comparison of one Raft group, ms. A node hashes at most 16 MB/s. */
-const COMPARE_MS = 600_000;
+const COMPARE_TIMEOUT_MS = 600_000;
 /** Interval at which `skip` checks whether the replicas have resumed, ms. */
-const POLL_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
-export const INTEGRITY_WORDS = {
-  compare: row({
+export const INTEGRITY_COMMANDS = {
+  compare: defineCommand({
     section: 'cluster',
     arguments: [
       {
@@ -34,30 +34,30 @@ export const INTEGRITY_WORDS = {
       'A follower whose state differs in two comparisons is rebuilt automatically; `health` shows the remaining differences.\n`result`: equal, differs, or unknown if fewer than two replicas were compared.\n`absent`: replicas that were down, stopped or busy.\n`differ`: replicas that disagree with the majority, or all replicas if there is no majority.\n`index`: the log index at which the replicas were compared.\n`tables`: the names of the state tables that differ.',
     failsIf: 'replicas differ, or a Raft group is unavailable',
     examples: ['compare', 'compare s0'],
-    shown: { is: 'a table of the groups that need attention, and a summary', text: comparisonText },
+    format: { description: 'a table of the groups that need attention, and a summary', text: formatComparison },
     async run({ arguments: { group } }, call) {
       const groups = group === undefined ? (await call.cluster()).groups : [await resolveGroup(group, call)];
-      const result: Compared[] = [];
-      const missing: string[] = [];
-      for (const one of groups) {
+      const result: GroupComparison[] = [];
+      const unavailable: string[] = [];
+      for (const item of groups) {
         try {
           // After one group has used up the timeout, other elections have had their time too.
-          result.push(await compare(one, missing.length === 0 ? call.timeout_ms : 0, call));
+          result.push(await compare(item, unavailable.length === 0 ? call.timeout_ms : 0, call));
         } catch (error) {
-          if (!isUnavailable(error) || missing.push(one) === groups.length) throw error;
-          result.push({ group: one, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
+          if (!isUnavailable(error) || unavailable.push(item) === groups.length) throw error;
+          result.push({ group: item, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
         }
       }
-      const answer: CommandOutcome<Compared[]> = {
+      const answer: CommandOutcome<GroupComparison[]> = {
         result,
-        ...(result.some((one) => one.result === 'differs') && { unwell: true }),
+        ...(result.some((item) => item.result === 'differs') && { unwell: true }),
       };
-      return markPartial(answer, { groups: missing, nodes: [] });
+      return markPartial(answer, { groups: unavailable, nodes: [] });
     },
-    said: (result) => (result.every(isClean) ? comparisonText(result) : ''),
-    screen: (result) => (result.every(isClean) ? result : { text: comparisonText(result) }),
+    successText: (result) => (result.every(isEqualAndComplete) ? formatComparison(result) : ''),
+    screenResult: (result) => (result.every(isEqualAndComplete) ? result : { text: formatComparison(result) }),
   }),
-  skip: row({
+  skip: defineCommand({
     section: 'cluster',
     arguments: [
       { name: 'group', kind: 'group', help: 'the Raft group that `health` reports as stopped' },
@@ -76,26 +76,26 @@ export const INTEGRITY_WORDS = {
     details:
       'Every replica durably records the entry as skipped and applies it as an INTERNAL error, so the entry has no effect. `skip` is rejected if a replica has already applied the entry.\n`resumed`: the replicas that have moved past the entry.\n`operation`: the operation in the skipped log entry.',
     examples: ['skip s3 1042 --yes'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { group, index }, flags }, call) => skip(group, index, flags.force === true, call),
-    said: ({ group, index, operation, resumed }) =>
+    successText: ({ group, index, operation, resumed }) =>
       `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${formatList(resumed)}` : ''}: check \`health\``,
   }),
 } as const;
 
-interface Compared extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
+interface GroupComparison extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
   readonly group: string;
   readonly result: 'equal' | 'differs' | 'unknown';
   readonly differ: readonly string[];
 }
 
 /** `wait_ms`: how long to wait for a reachable leader. */
-async function compare(group: string, wait_ms: number, call: CommandCall): Promise<Compared> {
+async function compare(group: string, leaderWait_ms: number, call: CommandCall): Promise<GroupComparison> {
   const cluster = await call.cluster();
-  const giveUpAt = performance.now() + wait_ms;
+  const deadline = performance.now() + leaderWait_ms;
   for (;;) {
     const leader = cluster.leaderOf(group);
-    const options = call.callOptions(leader, call.explicit_timeout_ms === undefined ? COMPARE_MS : 0);
+    const options = call.callOptions(leader, call.explicit_timeout_ms === undefined ? COMPARE_TIMEOUT_MS : 0);
     try {
       // Otherwise the request would wait for a leader during the whole time limit of the comparison.
       if (!cluster.members.some(({ id, connected }) => id === leader && connected))
@@ -106,26 +106,28 @@ async function compare(group: string, wait_ms: number, call: CommandCall): Promi
       return { group, result, index, compared, absent, differ, tables };
     } catch (error) {
       const isElection = error instanceof ConcordError && ['NOT_LEADER', 'NO_LEADER'].includes(error.code);
-      if (!isElection || performance.now() > giveUpAt) throw error;
-      await call.abortable(sleep(POLL_MS), false);
+      if (!isElection || performance.now() > deadline) throw error;
+      await call.abortable(sleep(POLL_INTERVAL_MS), false);
     }
   }
 }
 
-function isClean({ result, absent }: Compared): boolean {
+function isEqualAndComplete({ result, absent }: GroupComparison): boolean {
   return result === 'equal' && absent.length === 0;
 }
 
-function comparisonText(results: readonly Compared[]): string {
+function formatComparison(results: readonly GroupComparison[]): string {
   const equal = results.filter(({ result }) => result === 'equal').length;
-  const absent = [...new Set(results.flatMap((one) => (one.result === 'equal' ? one.absent : [])))];
+  const absent = [...new Set(results.flatMap((item) => (item.result === 'equal' ? item.absent : [])))];
   const [only] = results;
-  const where = equal === 1 && results.length === 1 ? only?.group : `${equal} of ${pluralize(results.length, 'group')}`;
-  const summary = `replicas are equal in ${where}${absent.length > 0 ? `, not counting ${formatList(absent)}` : ''}`;
-  return results.every(isClean) ? summary : `${table(results.filter((one) => !isClean(one)))}\n${summary}`;
+  const scope = equal === 1 && results.length === 1 ? only?.group : `${equal} of ${pluralize(results.length, 'group')}`;
+  const summary = `replicas are equal in ${scope}${absent.length > 0 ? `, not counting ${formatList(absent)}` : ''}`;
+  return results.every(isEqualAndComplete)
+    ? summary
+    : `${formatTable(results.filter((item) => !isEqualAndComplete(item)))}\n${summary}`;
 }
 
-interface Skipped {
+interface SkipResult {
   readonly group: string;
   readonly index: number;
   readonly term: number;
@@ -133,7 +135,12 @@ interface Skipped {
   readonly resumed: readonly string[];
 }
 
-async function skip(group: string, index: number, force: boolean, call: CommandCall): Promise<CommandOutcome<Skipped>> {
+async function skip(
+  group: string,
+  index: number,
+  force: boolean,
+  call: CommandCall,
+): Promise<CommandOutcome<SkipResult>> {
   // Other commands accept a queue for its group, but a mistyped name must not select what is destroyed.
   const { groups } = await call.groups();
   if (!groups.includes(group))
@@ -145,20 +152,20 @@ async function skip(group: string, index: number, force: boolean, call: CommandC
   );
   const node = stopped.find(({ state }) => state.stopped?.index === index)?.id;
   if (node === undefined) {
-    const at = stopped[0]?.state.stopped?.index;
+    const stoppedIndex = stopped[0]?.state.stopped?.index;
     const reason =
-      at === undefined
+      stoppedIndex === undefined
         ? 'no log entry is blocking this Raft group (the entry may already have been skipped)'
-        : `the group is stopped at entry ${at}`;
+        : `the group is stopped at entry ${stoppedIndex}`;
     throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
   }
   const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.callOptions(node));
-  const giveUpAt = performance.now() + call.timeout_ms;
+  const deadline = performance.now() + call.timeout_ms;
   for (;;) {
     const replicas = replicasOf(await fetchClusterStatus(call), group);
     const resumed = replicas.filter(({ state }) => state.applied >= index).map(({ id }) => id);
-    if (resumed.length === replicas.length || performance.now() > giveUpAt)
-      return outcomeOf(receipt, { ...(receipt.value as Omit<Skipped, 'resumed'>), resumed });
-    await call.abortable(sleep(POLL_MS), false);
+    if (resumed.length === replicas.length || performance.now() > deadline)
+      return outcomeOf(receipt, { ...(receipt.value as Omit<SkipResult, 'resumed'>), resumed });
+    await call.abortable(sleep(POLL_INTERVAL_MS), false);
   }
 }

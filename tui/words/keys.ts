@@ -2,13 +2,13 @@
 import { formatValue } from '../grammar/write.js';
 import { runWithReceipt } from '../session/call.js';
 import { PARTIAL_HELP, ShardListing } from './partial.js';
-import { row } from './row.js';
+import { defineCommand } from './row.js';
 
 /** How many keys are told without a number. */
-const ROWS = 100;
+const LISTED_KEYS_DEFAULT = 100;
 
-export const KEY_WORDS = {
-  keys: row({
+export const KEY_COMMANDS = {
+  keys: defineCommand({
     section: 'cache',
     synonyms: ['scan'],
     arguments: [
@@ -20,7 +20,7 @@ export const KEY_WORDS = {
       },
     ],
     flags: [
-      { name: 'n', kind: 'count', help: `the maximum number of keys to list (default: ${ROWS})` },
+      { name: 'n', kind: 'count', help: `the maximum number of keys to list (default: ${LISTED_KEYS_DEFAULT})` },
       { name: 'after', kind: 'key', help: 'list only keys that sort after this key, to continue an earlier listing' },
     ],
     effect: 'reads',
@@ -29,26 +29,29 @@ export const KEY_WORDS = {
     details: 'A key that is written or deleted during the listing may or may not be included.',
     failsIf: PARTIAL_HELP,
     examples: ['keys', 'keys user: --n 500', 'keys user: --after user:7'],
-    shown: 'rows',
-    async run({ arguments: { prefix = '' }, flags: { n = ROWS, after } }, call) {
+    format: 'rows',
+    async run({ arguments: { prefix = '' }, flags: { n = LISTED_KEYS_DEFAULT, after } }, call) {
       const cluster = await call.cluster();
       const listing = new ShardListing(cluster, call);
-      const { entry, toOutcome } = await runWithReceipt(call, async (asking) => {
-        const options = { ...asking, ...listing.options, onUnavailable: listing.onUnavailable };
+      const { entry, toOutcome } = await runWithReceipt(call, async (callOptions) => {
+        const options = { ...callOptions, ...listing.options, onUnavailable: listing.onUnavailable };
         const keys: string[] = [];
-        const listed = cluster.cache().keys(prefix, after === undefined ? options : { ...options, after });
+        const keyStream = cluster.cache().keys(prefix, after === undefined ? options : { ...options, after });
         // One more tells whether there are more.
-        for await (const key of listed) if (keys.push(key) > n) break;
+        for await (const key of keyStream) if (keys.push(key) > n) break;
         return keys;
       });
-      const told = toOutcome(entry.slice(0, n).map((key) => ({ key })));
+      const page = toOutcome(entry.slice(0, n).map((key) => ({ key })));
       if (entry.length === 0 && prefix.includes('*'))
-        return listing.finish({ ...told, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
-      if (entry.length <= n) return listing.finish(told);
-      const on = ['keys', ...(prefix === '' ? [] : [formatValue(prefix)]), '--after', formatValue(entry[n - 1])].join(
-        ' ',
-      );
-      return listing.finish({ ...told, notes: [`more keys exist: continue with \`${on}\``] });
+        return listing.finish({ ...page, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
+      if (entry.length <= n) return listing.finish(page);
+      const nextCommand = [
+        'keys',
+        ...(prefix === '' ? [] : [formatValue(prefix)]),
+        '--after',
+        formatValue(entry[n - 1]),
+      ].join(' ');
+      return listing.finish({ ...page, notes: [`more keys exist: continue with \`${nextCommand}\``] });
     },
     rawValues: (rows) => rows.map(({ key }) => key),
   }),

@@ -11,59 +11,59 @@ import { promisify } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
 
-const openNumber = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
+const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
 /** Where a file goes that is called `path` in the cluster. */
-export interface Destination {
+export interface LocalDestination {
   readonly file: string;
   /** What is there; undefined where nothing is. */
-  readonly there: Stats | undefined;
+  readonly existing: Stats | undefined;
   /** That is no file to be replaced but something that takes bytes: a pipe, a device, what a shell has opened. */
-  readonly isOpen: boolean;
+  readonly isStream: boolean;
 }
 
 /** What a shell has opened for this process, as `5> all.log` and `>(gzip > a.gz)` do: its number. */
-function descriptorIn(file: string | undefined): number | undefined {
-  const [, number] = /^\/dev\/fd\/(\d+)$/.exec(file === '/dev/stderr' ? '/dev/fd/2' : (file ?? '')) ?? [];
-  return number === undefined ? undefined : Number(number);
+function parseDescriptorPath(file: string | undefined): number | undefined {
+  const [, digits] = /^\/dev\/fd\/(\d+)$/.exec(file === '/dev/stderr' ? '/dev/fd/2' : (file ?? '')) ?? [];
+  return digits === undefined ? undefined : Number(digits);
 }
 
 /**
  * `local`: a name or a folder. Without it the file keeps the last part of its path and goes into the working folder, where it replaces nothing.
  * @throws ConcordError LOCAL_FILE
  */
-export async function destinationOf(path: string, local: string | undefined): Promise<Destination> {
+export async function resolveDestination(path: string, local: string | undefined): Promise<LocalDestination> {
   const name = basename(path);
-  const there = await about(local ?? name);
-  if (local === undefined && there !== undefined)
+  const existing = await statIfExists(local ?? name);
+  if (local === undefined && existing !== undefined)
     throw new ConcordError(
       'LOCAL_FILE',
       `local file ${name} already exists: to overwrite it, name the destination, as in \`get ${path} ./${name}\``,
     );
-  if (local !== undefined && there?.isDirectory()) return destinationOf(path, join(local, name));
-  const isOpen = there !== undefined && (!there.isFile() || descriptorIn(local) !== undefined);
+  if (local !== undefined && existing?.isDirectory()) return resolveDestination(path, join(local, name));
+  const isStream = existing !== undefined && (!existing.isFile() || parseDescriptorPath(local) !== undefined);
   const file = local ?? name;
-  return { file: isOpen ? file : await behindLinks(file), there, isOpen };
+  return { file: isStream ? file : await followSymlinks(file), existing, isStream };
 }
 
-async function about(file: string): Promise<Stats | undefined> {
+async function statIfExists(file: string): Promise<Stats | undefined> {
   try {
     return await stat(file);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    throw unwritable(file, error, '');
+    throw toWriteError(file, error, '');
   }
 }
 
 /** The file that a link leads to, whether it is there or not: the link stays one. */
-async function behindLinks(file: string): Promise<string> {
+async function followSymlinks(file: string): Promise<string> {
   const isLink = await lstat(file).then(
-    (found) => found.isSymbolicLink(),
+    (stats) => stats.isSymbolicLink(),
     () => false,
   );
   if (!isLink) return file;
   const target = await readlink(file);
-  return behindLinks(isAbsolute(target) ? target : `${await realpath(dirname(file))}/${target}`);
+  return followSymlinks(isAbsolute(target) ? target : `${await realpath(dirname(file))}/${target}`);
 }
 
 interface SaveOptions {
@@ -77,80 +77,84 @@ interface SaveOptions {
  * Writes the stream that `read` opens, and returns it. A file is written under another name in the same folder, and renamed when all is on the disk.
  * @throws ConcordError LOCAL_FILE, CANCELLED, or what the stream fails with
  */
-export async function save<S extends Readable>(
+export async function saveToDestination<S extends Readable>(
   read: () => S,
-  destination: Destination,
+  destination: LocalDestination,
   signal: AbortSignal | undefined,
   { mode, beforeRename }: SaveOptions = {},
 ): Promise<S> {
-  const { file, there, isOpen } = destination;
-  if (isOpen) {
-    const into = await opened(destination, signal);
+  const { file, existing, isStream } = destination;
+  if (isStream) {
+    const sink = await openStream(destination, signal);
     const stream = read();
-    await pipeline(stream, into).catch((error: unknown) => {
-      throw unwritable(file, error, '');
+    await pipeline(stream, sink).catch((error: unknown) => {
+      throw toWriteError(file, error, '');
     });
     return stream;
   }
-  const part = join(dirname(file), `.concord-${randomBytes(6).toString('hex')}.part`);
+  const tempFile = join(dirname(file), `.concord-${randomBytes(6).toString('hex')}.part`);
   try {
-    const handle = await created(part, there, mode);
+    const handle = await createTempFile(tempFile, existing, mode);
     const stream = read();
     await pipeline(stream, handle.createWriteStream({ flush: true }));
     await beforeRename?.();
-    await rename(part, file);
+    await rename(tempFile, file);
     return stream;
   } catch (error) {
-    await rm(part, { force: true });
-    throw unwritable(
+    await rm(tempFile, { force: true });
+    throw toWriteError(
       file,
       error,
-      there === undefined ? '; no partial file was left' : '; the existing file is unchanged',
+      existing === undefined ? '; no partial file was left' : '; the existing file is unchanged',
     );
   }
 }
 
 /** A new file with the rights of the one that it will replace: nobody else reads in it meanwhile. */
-async function created(part: string, there: Stats | undefined, mode: number | undefined): Promise<FileHandle> {
-  if (there === undefined) return open(part, 'wx', mode);
-  const handle = await open(part, 'wx', 0o600);
+async function createTempFile(
+  tempFile: string,
+  existing: Stats | undefined,
+  mode: number | undefined,
+): Promise<FileHandle> {
+  if (existing === undefined) return open(tempFile, 'wx', mode);
+  const handle = await open(tempFile, 'wx', 0o600);
   // Only root may give a file away; anybody else owns it from now on.
-  await handle.chown(there.uid, there.gid).catch(() => {});
-  if (mode === undefined) await handle.chmod(there.mode & 0o7777);
+  await handle.chown(existing.uid, existing.gid).catch(() => {});
+  if (mode === undefined) await handle.chmod(existing.mode & 0o7777);
   return handle;
 }
 
 /** How often it is looked whether somebody reads from a pipe, ms. */
-const LOOK_MS = 20;
+const READER_POLL_INTERVAL_MS = 20;
 
 /** @throws ConcordError LOCAL_FILE, CANCELLED */
-async function opened({ file, there }: Destination, signal: AbortSignal | undefined): Promise<Writable> {
+async function openStream({ file, existing }: LocalDestination, signal: AbortSignal | undefined): Promise<Writable> {
   try {
-    const fd = descriptorIn(file);
-    if (!there?.isFIFO())
+    const fd = parseDescriptorPath(file);
+    if (!existing?.isFIFO())
       // Opened anew it would be written from its beginning, and the shell would go on where it was.
       return fd === undefined
         ? (await open(file, 'a')).createWriteStream()
         : createWriteStream(file, { fd, autoClose: false });
     // Opened as a file it would wait for its reader in one of the threads that Node has for files, and the program could not even end meanwhile.
     for (;;) {
-      const fd = await openNumber(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(unlessUnread);
+      const fd = await openFd(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(ignoreNoReader);
       if (fd !== undefined) return new Socket({ fd, readable: false, writable: true });
       if (signal?.aborted)
         throw new ConcordError('CANCELLED', `no process is reading from the pipe ${file}`, { definite: true });
-      await sleep(LOOK_MS);
+      await sleep(READER_POLL_INTERVAL_MS);
     }
   } catch (error) {
-    throw unwritable(file, error, '');
+    throw toWriteError(file, error, '');
   }
 }
 
 /** undefined when nobody reads from the pipe yet. */
-function unlessUnread(error: NodeJS.ErrnoException): undefined {
+function ignoreNoReader(error: NodeJS.ErrnoException): undefined {
   if (error.code !== 'ENXIO') throw error;
 }
 
-function unwritable(file: string, error: unknown, then: string): unknown {
+function toWriteError(file: string, error: unknown, suffix: string): unknown {
   if (error instanceof ConcordError) return error;
-  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${describeSystemError(error)}${then}`);
+  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${describeSystemError(error)}${suffix}`);
 }

@@ -18,9 +18,9 @@ import {
 import { withWaitPosition } from '../session/lock-place.js';
 import { fetchClientNames } from '../session/sessions.js';
 import { formatDuration, pluralize } from '../spelling.js';
-import { row } from './row.js';
-import { record, type TableRow, table } from './table.js';
-import { chainLines, type Edge, type Party } from './wait-chains.js';
+import { defineCommand } from './row.js';
+import { formatRecord, formatTable, type TableRow } from './table.js';
+import { drawWaitGraph, type WaitEdge, type WaitParty } from './wait-chains.js';
 
 const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
 const locks = {
@@ -46,18 +46,18 @@ const HOLD_FLAGS = [
   { name: 'note', kind: 'text', help: 'attach a note to the lock; the `lock` command shows it next to the holder' },
 ] as const;
 
-const HELD = '{lock, mode, token, session}; an array if several';
-const ROW = 'lock, mode, holders, queue, lastToken, sessions';
+const HELD_RESULT_SHAPE = '{lock, mode, token, session}; an array if several';
+const LOCK_ROW_FIELDS = 'lock, mode, holders, queue, lastToken, sessions';
 
-export const LOCK_WORDS = {
-  acquire: row({
+export const LOCK_COMMANDS = {
+  acquire: defineCommand({
     section: 'locks',
     synonyms: ['hold', 'grab'],
     arguments: [locks],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...HOLD_FLAGS],
     supportsFence: true,
     effect: 'changes',
-    returns: HELD,
+    returns: HELD_RESULT_SHAPE,
     help: 'acquire one or more locks, waiting if necessary',
     details:
       'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
@@ -67,28 +67,28 @@ export const LOCK_WORDS = {
       'acquire(a, b) --mode s,x',
       'acquire k --hold 1m',
     ],
-    shown: 'record',
-    run: ({ arguments: { locks }, flags }, call) => take(locks, flags, flags.wait ?? WAIT_MS, call),
-    said: heldText,
-    waits: true,
+    format: 'record',
+    run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, flags.wait ?? WAIT_MS, call),
+    successText: describeAcquired,
+    canBlock: true,
   }),
-  try: row({
+  try: defineCommand({
     section: 'locks',
     synonyms: ['trylock', 'tryacquire'],
     arguments: [locks],
     flags: HOLD_FLAGS,
     supportsFence: true,
     effect: 'changes',
-    returns: HELD,
+    returns: HELD_RESULT_SHAPE,
     help: 'acquire one or more locks without waiting',
     details:
       'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['try build', 'try(a, b) --mode s'],
-    shown: 'record',
-    run: ({ arguments: { locks }, flags }, call) => take(locks, flags, 0, call),
-    said: heldText,
+    format: 'record',
+    run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
+    successText: describeAcquired,
   }),
-  release: row({
+  release: defineCommand({
     section: 'locks',
     synonyms: ['unlock', 'free', 'unhold'],
     arguments: [lock],
@@ -99,7 +99,7 @@ export const LOCK_WORDS = {
     help: 'release a lock',
     details: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
     examples: ['release build', 'release build --token 118'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
       const cluster = await call.cluster();
       const { owner } = call.locks.owner(cluster);
@@ -114,15 +114,15 @@ export const LOCK_WORDS = {
         const [, held] = receipt.value as ResultOf<'lock.release'>;
         return outcomeOf(receipt, { lock, held });
       }
-      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
-        await hold.release(asking);
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+        await hold.release(callOptions);
         return { lock, held: call.locks.holdCount(lock) };
       });
     },
-    said: ({ lock, held }) =>
+    successText: ({ lock, held }) =>
       held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${pluralize(held, 'more time')}`,
   }),
-  convert: row({
+  convert: defineCommand({
     section: 'locks',
     synonyms: ['upgrade', 'downgrade'],
     arguments: [
@@ -142,7 +142,7 @@ export const LOCK_WORDS = {
     details:
       'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
       const cluster = await call.cluster();
       const { owner } = call.locks.owner(cluster);
@@ -150,40 +150,40 @@ export const LOCK_WORDS = {
       if (hold === undefined) {
         const argument = [owner, lock, LOCK_MODES[mode], 0, 0] as const;
         const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
-        const [, now, token] = receipt.value as ResultOf<'lock.convert'>;
-        return outcomeOf(receipt, { lock, mode: decodeLockMode(now), token, session: cluster.session.id });
+        const [, newMode, token] = receipt.value as ResultOf<'lock.convert'>;
+        return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
       }
-      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
-        const converting = withModeNames(() => hold.convert(mode, { ...asking, wait_ms }));
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+        const converting = withModeNames(() => hold.convert(mode, { ...callOptions, wait_ms }));
         await (wait_ms === 0 ? converting : withWaitPosition([lock], cluster, call, converting));
-        return rowOf(hold, cluster);
+        return toHeldLockRow(hold, cluster);
       });
     },
-    said: ({ lock, mode }) => `converted: ${modeText(lock, mode)}`,
-    waits: true,
+    successText: ({ lock, mode }) => `converted: ${describeHold(lock, mode)}`,
+    canBlock: true,
   }),
-  holds: row({
+  holds: defineCommand({
     section: 'locks',
     arguments: [],
     flags: [],
     supportsFence: true,
     effect: 'reads',
-    returns: `[{${ROW}}]`,
+    returns: `[{${LOCK_ROW_FIELDS}}]`,
     help: 'list the locks that this session holds',
     details:
       '`holders`, `queue`: the numbers of holders and of waiters of the lock.\n`lastToken`: the newest fencing token of the lock.\n`sessions`: the session IDs of the first few holders.',
     examples: ['holds'],
-    shown: 'rows',
+    format: 'rows',
     async run(_, call) {
       const cluster = await call.cluster();
       const { id } = cluster.session;
       // A terminal without a session holds nothing, and the id 0 would ask for all locks.
       if (id === 0) return { result: [] };
       const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
-      return outcomeOf(receipt, value.map(rowOfLock));
+      return outcomeOf(receipt, value.map(toLockRow));
     },
   }),
-  locks: row({
+  locks: defineCommand({
     section: 'locks',
     arguments: [
       { name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true },
@@ -191,25 +191,25 @@ export const LOCK_WORDS = {
     flags: [],
     supportsFence: true,
     effect: 'reads',
-    returns: `[{${ROW}, clients}]`,
+    returns: `[{${LOCK_ROW_FIELDS}, clients}]`,
     help: 'list the locks that have holders or waiters',
     details:
       '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
     examples: ['locks', 'locks build*'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { glob = '*' } }, call) {
       const { receipt, value } = await listLocks(await call.cluster(), glob, 0, call.callOptions(call.node));
       const clients = value.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
       const rows = value.map((lock) => {
-        const row = rowOfLock(lock);
+        const row = toLockRow(lock);
         return { ...row, clients: row.sessions.map((session) => clients.get(session) ?? null) };
       });
       return outcomeOf(receipt, rows);
     },
     // Names tell more than numbers.
-    screen: (rows) => rows.map(({ sessions: _, ...row }) => row),
+    screenResult: (rows) => rows.map(({ sessions: _, ...row }) => row),
   }),
-  lock: row({
+  lock: defineCommand({
     section: 'locks',
     arguments: [lock],
     flags: [],
@@ -222,24 +222,24 @@ export const LOCK_WORDS = {
     examples: ['lock build'],
     tooManyMessage:
       '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
-    shown: { is: 'one line, a table of holders and a table of waiters', text: lockText },
+    format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
-      const { receipt, value: found } = await findLock(cluster, lock, call.callOptions(call.node));
-      const { token: lastToken = null, holders = [], queue = [], delay_ms } = found ?? {};
-      const withLetter = <T extends { mode: number }>(one: T) => ({ ...one, mode: decodeLockMode(one.mode) });
+      const { receipt, value: lockState } = await findLock(cluster, lock, call.callOptions(call.node));
+      const { token: lastToken = null, holders = [], queue = [], delay_ms } = lockState ?? {};
+      const withModeLetter = <T extends { mode: number }>(party: T) => ({ ...party, mode: decodeLockMode(party.mode) });
       const mode = decodeLockMode(Math.max(0, ...holders.map((holder) => holder.mode)));
-      const parties = { holders: holders.map(withLetter), queue: queue.map(withLetter) };
+      const parties = { holders: holders.map(withModeLetter), queue: queue.map(withModeLetter) };
       return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
-    said({ lock, holders, queue, lastToken }) {
+    successText({ lock, holders, queue, lastToken }) {
       if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held with token ${lastToken}${wait}`;
     },
-    listed: true,
+    showsRows: true,
   }),
-  waits: row({
+  waits: defineCommand({
     section: 'locks',
     arguments: [],
     flags: [],
@@ -250,22 +250,28 @@ export const LOCK_WORDS = {
     details:
       'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: the owner that waits for the lock and the owner that blocks it, each as {session, client, owner, mode}.',
     examples: ['waits', 'waits --json'],
-    shown: { is: 'a drawing', text: waitsText },
+    format: { description: 'a drawing', text: formatWaits },
     async run(_, call) {
       const cluster = await call.cluster();
-      const { receipt, value: told } = await listWaits(cluster, call.callOptions(call.node));
-      const clients = told.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
-      const party = (session: number, owner: number, mode: number): Party => {
+      const { receipt, value: waitRows } = await listWaits(cluster, call.callOptions(call.node));
+      const clients = waitRows.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
+      const toParty = (session: number, owner: number, mode: number): WaitParty => {
         return { session, client: clients.get(session) ?? null, owner, mode: decodeLockMode(mode) };
       };
-      const edges = told.map(([waiting, waiter, asked, holding, holder, lock, held]): Edge => {
-        return { waiter: party(waiting, waiter, asked), holder: party(holding, holder, held), lock };
-      });
+      const edges = waitRows.map(
+        ([waiterSession, waiter, waiterMode, holderSession, holder, lock, holderMode]): WaitEdge => {
+          return {
+            waiter: toParty(waiterSession, waiter, waiterMode),
+            holder: toParty(holderSession, holder, holderMode),
+            lock,
+          };
+        },
+      );
       return outcomeOf(receipt, { edges });
     },
-    screen: (result) => ({ text: waitsText(result) }),
+    screenResult: (result) => ({ text: formatWaits(result) }),
   }),
-  revoke: row({
+  revoke: defineCommand({
     section: 'locks',
     synonyms: ['steal', 'break'],
     arguments: [lock],
@@ -283,21 +289,21 @@ export const LOCK_WORDS = {
     details:
       'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
       const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
       return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
-    said({ lock, holders }, { flags: { after } }) {
+    successText({ lock, holders }, { flags: { after } }) {
       if (holders === 0) return `lock ${lock} was not held`;
       return after
         ? `asked the holders to release ${lock}; it will be revoked in ${formatDuration(after)}`
         : `revoked ${lock}`;
     },
   }),
-  fence: row({
+  fence: defineCommand({
     section: 'locks',
     arguments: [{ name: 'fence', kind: 'fence', placeholder: 'lock:token', help: 'a lock name and a fencing token' }],
     flags: [],
@@ -308,7 +314,7 @@ export const LOCK_WORDS = {
       "Check the token before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
     failsIf: 'the token is not valid',
     examples: ['fence build:118'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { fence } }, call) {
       const { lock, token } = fence;
       const cluster = await call.cluster();
@@ -317,7 +323,7 @@ export const LOCK_WORDS = {
       const answer = outcomeOf(receipt, { lock, token, valid, current: current || null });
       return valid ? answer : { ...answer, unwell: true };
     },
-    said: ({ lock, token, valid }) =>
+    successText: ({ lock, token, valid }) =>
       valid
         ? `${lock}:${token} is valid: the lock is held with this token`
         : `${lock}:${token} is not valid: the lock is not held with this token`,
@@ -332,12 +338,12 @@ interface HoldFlags {
   readonly note?: string;
 }
 
-async function take(
+async function acquireLocks(
   locks: readonly string[],
   flags: HoldFlags,
   wait_ms: number,
   call: CommandCall,
-): Promise<CommandOutcome<Held | Held[]>> {
+): Promise<CommandOutcome<HeldLockRow | HeldLockRow[]>> {
   const { mode: modes = ['x'], hold, delay, note } = flags;
   const [first = 'x'] = modes;
   if (modes.length > 1 && modes.length !== locks.length)
@@ -345,7 +351,7 @@ async function take(
       'USAGE',
       `got ${modes.length} modes for ${pluralize(locks.length, 'lock')}: specify one mode for all locks, or one per lock`,
     );
-  const wanted = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
+  const requests = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
   const cluster = await call.cluster();
   const options = {
     wait_ms,
@@ -353,49 +359,49 @@ async function take(
     ...(delay === undefined ? {} : { delay_ms: delay }),
     ...(note === undefined ? {} : { note }),
   };
-  return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (asking) => {
-    const taking = withModeNames(() => call.locks.owner(cluster).acquire(wanted, { ...asking, ...options }));
-    const held = await (wait_ms === 0 ? taking : withWaitPosition(locks, cluster, call, taking));
-    const rows = held.map((lock) => rowOf(lock, cluster));
+  return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+    const acquiring = withModeNames(() => call.locks.owner(cluster).acquire(requests, { ...callOptions, ...options }));
+    const held = await (wait_ms === 0 ? acquiring : withWaitPosition(locks, cluster, call, acquiring));
+    const rows = held.map((lock) => toHeldLockRow(lock, cluster));
     const [only] = rows;
     return only === undefined || rows.length > 1 ? rows : only;
   });
 }
 
 /** A lock that this terminal holds. */
-type Held = ReturnType<typeof rowOf>;
+type HeldLockRow = ReturnType<typeof toHeldLockRow>;
 
-function rowOf({ name, mode, token }: Lock, cluster: Cluster) {
+function toHeldLockRow({ name, mode, token }: Lock, cluster: Cluster) {
   return { lock: name, mode, token, session: cluster.session.id };
 }
 
 /** The sentence for locks that were just granted. */
-function heldText(
-  held: Held | Held[],
+function describeAcquired(
+  held: HeldLockRow | HeldLockRow[],
   { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },
 ): string {
   const [first = ''] = locks;
-  const [what, release] = Array.isArray(held)
+  const [summary, release] = Array.isArray(held)
     ? [`you hold ${formatList(locks)}`, 'you release them']
-    : [modeText(first, held.mode), `\`release ${formatValue(first)}\``];
-  if (flags.hold) return `${what} for ${formatDuration(flags.hold)}, or until ${release}`;
-  return `${what} until ${release} or exit`;
+    : [describeHold(first, held.mode), `\`release ${formatValue(first)}\``];
+  if (flags.hold) return `${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
+  return `${summary} until ${release} or exit`;
 }
 
-function modeText(lock: string, mode: LockMode | null): string {
+function describeHold(lock: string, mode: LockMode | null): string {
   if (mode === 's') return `you hold ${lock} in shared mode`;
   return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
 }
 
-function rowOfLock([lock, token, mode, holders, queue, sessions]: LockListRow) {
+function toLockRow([lock, token, mode, holders, queue, sessions]: LockListRow) {
   return { lock, mode: decodeLockMode(mode), holders, queue, lastToken: token, sessions };
 }
 
-function lockText({ holders, queue, ...rest }: { readonly holders: TableRow[]; readonly queue: TableRow[] }): string {
-  const named = (name: string, rows: readonly TableRow[]) => (rows.length === 0 ? [] : [name, table(rows)]);
-  return [record(rest), ...named('holders', holders), ...named('queue', queue)].join('\n');
+function formatLock({ holders, queue, ...rest }: { readonly holders: TableRow[]; readonly queue: TableRow[] }): string {
+  const titledTable = (name: string, rows: readonly TableRow[]) => (rows.length === 0 ? [] : [name, formatTable(rows)]);
+  return [formatRecord(rest), ...titledTable('holders', holders), ...titledTable('queue', queue)].join('\n');
 }
 
-function waitsText({ edges }: { readonly edges: readonly Edge[] }): string {
-  return chainLines(edges).join('\n');
+function formatWaits({ edges }: { readonly edges: readonly WaitEdge[] }): string {
+  return drawWaitGraph(edges).join('\n');
 }

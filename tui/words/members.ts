@@ -5,56 +5,57 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { CommandCall } from '../session/call.js';
 import { AUTO } from '../session/view.js';
-import { awaitRemoval, explainFailure, readClusterMap, requireRemovable } from './removal.js';
+import { awaitRemoval, readClusterMap, requireRemovable, withRemovalError } from './removal.js';
 
 /** Starts a node, and answers when it is a member. `wanted`: its name or its address; '' for the next free ones. */
-export async function add(wanted: string, call: CommandCall) {
-  const [keeper, cluster] = [await call.supervisor(), await call.cluster()];
-  const address = isAddress(wanted) ? wanted : '';
+export async function addNode(idOrAddress: string, call: CommandCall) {
+  const [supervisor, cluster] = [await call.supervisor(), await call.cluster()];
+  const address = isAddress(idOrAddress) ? idOrAddress : '';
   const { members } = await readClusterMap(cluster, call);
-  const taken = new Set([...members.keys(), ...(keeper?.nodes ?? []).map(({ id }) => id)]);
-  const node = address === '' && wanted !== '' ? wanted : nextName(taken);
-  if (keeper === null) throw byHand(node, address, cluster);
-  refuseKnown(node, members.get(node));
+  const usedIds = new Set([...members.keys(), ...(supervisor?.nodes ?? []).map(({ id }) => id)]);
+  const node = address === '' && idOrAddress !== '' ? idOrAddress : nextNodeId(usedIds);
+  if (supervisor === null) throw manualJoinError(node, address, cluster);
+  requireUnusedId(node, members.get(node));
   call.reportProgress(`starting ${node} and joining it to the cluster`);
-  await call.abortable(keeper.add(node, address), false);
+  await call.abortable(supervisor.add(node, address), false);
   const { shards } = await readClusterMap(cluster, call);
   const moved = shards.filter(({ replicas, isSettled }) => isSettled && replicas.includes(node)).length;
   return { result: { node, state: 'member', moved } };
 }
 
 /** Answers when the node has left and others have all of its data. `force`: remove it although it does not answer. */
-export async function remove(node: string, force: boolean, call: CommandCall) {
-  const [keeper, cluster] = [await call.supervisor(), await call.cluster()];
-  const local = keeper?.nodes.find(({ id }) => id === node);
+export async function removeNode(node: string, force: boolean, call: CommandCall) {
+  const [supervisor, cluster] = [await call.supervisor(), await call.cluster()];
+  const localNode = supervisor?.nodes.find(({ id }) => id === node);
   await requireRemovable(node, force, call);
-  const before = await explainFailure(node, readClusterMap(cluster, call));
-  const state = before.members.get(node);
-  let moved = before.shards.filter(({ replicas }) => replicas.includes(node)).length;
+  const initialMap = await withRemovalError(node, readClusterMap(cluster, call));
+  const state = initialMap.members.get(node);
+  let moved = initialMap.shards.filter(({ replicas }) => replicas.includes(node)).length;
   if (state !== undefined && state !== 'removed') {
-    if (!force) await refuseSilent(node, cluster, call);
-    else if (keeper !== null && local?.pid != null) await call.abortable(keeper.control('kill', node), false);
-    await explainFailure(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
+    if (!force) await requireResponsive(node, cluster, call);
+    else if (supervisor !== null && localNode?.pid != null)
+      await call.abortable(supervisor.control('kill', node), false);
+    await withRemovalError(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
     moved = await awaitRemoval(node, moved, call);
-  } else if (local === undefined) {
+  } else if (localNode === undefined) {
     // There is no such member: the cluster answers with the right error.
     await cluster.command('member.leave', [node], call.callOptions(undefined));
   }
-  if (keeper !== null && local !== undefined) await call.abortable(keeper.forget(node), false);
+  if (supervisor !== null && localNode !== undefined) await call.abortable(supervisor.forget(node), false);
   if (call.view.use === node) call.view.select({ use: AUTO });
   // Where nodes are known by a key, a removed one still has it.
-  const key =
+  const keyWarning =
     call.secretTemplate === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
-  return { result: { node, state: 'removed', moved }, ...key };
+  return { result: { node, state: 'removed', moved }, ...keyWarning };
 }
 
 /** The name with the number after the greatest that was ever used. */
-function nextName(taken: ReadonlySet<string>): string {
-  const numbers = [...taken].map((name) => Number(/^n(\d+)$/.exec(name)?.[1] ?? 0));
+function nextNodeId(usedIds: ReadonlySet<string>): string {
+  const numbers = [...usedIds].map((name) => Number(/^n(\d+)$/.exec(name)?.[1] ?? 0));
   return `n${Math.max(0, ...numbers) + 1}`;
 }
 
-function refuseKnown(node: string, state: string | undefined): void {
+function requireUnusedId(node: string, state: string | undefined): void {
   const details = { node };
   if (state === 'removed')
     throw new ConcordError('NAME_TAKEN', `${node} was removed from the cluster, and a node ID cannot be reused`, {
@@ -64,7 +65,7 @@ function refuseKnown(node: string, state: string | undefined): void {
 }
 
 /** The error where no keeper can start a node. It has the command to type on the machine of the new node. */
-function byHand(node: string, address: string, cluster: Cluster): ConcordError {
+function manualJoinError(node: string, address: string, cluster: Cluster): ConcordError {
   const member = cluster.members.find(({ connected }) => connected)?.address ?? 'host:port';
   const command = `concord-node --id ${node} --listen ${address || 'host:port'} --data ${node} --join ${member}`;
   return new ConcordError(
@@ -74,12 +75,12 @@ function byHand(node: string, address: string, cluster: Cluster): ConcordError {
 }
 
 /** Time for a node to show that it answers, ms. */
-const ANSWER_MS_MAX = 2000;
+const PROBE_TIMEOUT_MS = 2000;
 
 /** Refuses a node that does not answer: it cannot hand over its data, and only a person can know that it is lost for good. @throws ConcordError NOT_RUNNING */
-async function refuseSilent(node: string, cluster: Cluster, call: CommandCall): Promise<void> {
+async function requireResponsive(node: string, cluster: Cluster, call: CommandCall): Promise<void> {
   const options = call.callOptions(node);
-  const timeout_ms = Math.min(ANSWER_MS_MAX, options.timeout_ms ?? ANSWER_MS_MAX);
+  const timeout_ms = Math.min(PROBE_TIMEOUT_MS, options.timeout_ms ?? PROBE_TIMEOUT_MS);
   try {
     await cluster.admin('status', null, { ...options, timeout_ms });
   } catch (error) {

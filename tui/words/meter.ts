@@ -3,35 +3,35 @@ import type { FileProgress } from '../../protocol/client/types.js';
 import { formatDuration, formatSize } from '../spelling.js';
 
 /** Time between two texts, ms: more cannot be read. */
-const PAUSE_MS = 100;
+const UPDATE_INTERVAL_MS = 100;
 /** The rate is that of this time, ms. */
-const WINDOW_MS = 3000;
+const RATE_WINDOW_MS = 3000;
 /** Before that nobody can say how long it takes. */
-const GUESS_MS = 1000;
+const ESTIMATE_AFTER_MS = 1000;
 
-export class Meter {
+export class ProgressMeter {
   /** The bytes transferred by each time, from the start of the window on. */
-  #marks: { readonly at_ms: number; readonly bytes: number }[];
-  #told_ms = 0;
+  #samples: { readonly at_ms: number; readonly bytes: number }[];
+  #updatedAt_ms = 0;
 
   constructor(now_ms: number) {
-    this.#marks = [{ at_ms: now_ms, bytes: 0 }];
+    this.#samples = [{ at_ms: now_ms, bytes: 0 }];
   }
 
   /** The text for now; null when the last one was told a moment ago, unless this is the end. */
-  at(now_ms: number, { bytes, total }: FileProgress): string | null {
-    if (now_ms - this.#told_ms < PAUSE_MS && bytes !== total) return null;
-    this.#told_ms = now_ms;
-    this.#marks.push({ at_ms: now_ms, bytes });
-    while (this.#marks.length > 2 && now_ms - (this.#marks[1]?.at_ms ?? 0) >= WINDOW_MS) this.#marks.shift();
-    const { at_ms: since = now_ms, bytes: before = 0 } = this.#marks[0] ?? {};
-    const span_ms = now_ms - since;
-    const rate = span_ms === 0 ? 0 : ((bytes - before) / span_ms) * 1000;
+  update(now_ms: number, { bytes, total }: FileProgress): string | null {
+    if (now_ms - this.#updatedAt_ms < UPDATE_INTERVAL_MS && bytes !== total) return null;
+    this.#updatedAt_ms = now_ms;
+    this.#samples.push({ at_ms: now_ms, bytes });
+    while (this.#samples.length > 2 && now_ms - (this.#samples[1]?.at_ms ?? 0) >= RATE_WINDOW_MS) this.#samples.shift();
+    const { at_ms: start_ms = now_ms, bytes: startBytes = 0 } = this.#samples[0] ?? {};
+    const span_ms = now_ms - start_ms;
+    const rate = span_ms === 0 ? 0 : ((bytes - startBytes) / span_ms) * 1000;
     const parts = [
       total === null ? formatSize(bytes) : `${formatSize(Math.min(bytes, total))} of ${formatSize(total)}`,
     ];
     if (rate > 0) parts.push(`${formatSize(rate)}/s`);
-    if (rate > 0 && total !== null && span_ms >= GUESS_MS)
+    if (rate > 0 && total !== null && span_ms >= ESTIMATE_AFTER_MS)
       parts.push(`${formatDuration(((total - bytes) / rate) * 1000)} left`);
     return parts.join('  ');
   }

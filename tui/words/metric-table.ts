@@ -6,55 +6,55 @@ import { type CommandCall, type CommandOutcome, outcomeOf } from '../session/cal
 import { NODE_RESPONSE_CODES, queryMembers } from '../session/survey.js';
 
 /** One value of a metric on one node. */
-export interface MetricOfNode {
+export interface NodeMetricValue {
   readonly node: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly value: number;
 }
 
-type Row = Record<string, string | null>;
+type MetricTableRow = Record<string, string | null>;
 
 /** The metrics of the catalogue, in the order of their rows. Others follow. */
-const PLACES = Object.keys(METRICS);
+const METRIC_ORDER = Object.keys(METRICS);
 
 /** A row for each metric, in the order of the catalogue. null: the node has no such value. */
-export function metricTable(values: readonly MetricOfNode[]): Row[] {
+export function buildMetricTable(values: readonly NodeMetricValue[]): MetricTableRow[] {
   const nodes = [...new Set(values.map(({ node }) => node))];
   const hasLimits = values.some(({ name }) => name.endsWith('_limit'));
-  const rowsByMetric = new Map<string, Map<string, Row>>(PLACES.map((metric) => [metric, new Map()]));
+  const rowsByMetric = new Map<string, Map<string, MetricTableRow>>(METRIC_ORDER.map((metric) => [metric, new Map()]));
   for (const { node, name, labels, value } of values) {
-    const { metric, ending, text } = read(name, value);
-    const isLimit = ending === '_limit';
-    const title = titleOf(isLimit ? metric : `${metric}${ending}`, labels);
-    const rows = rowsByMetric.get(metric) ?? new Map<string, Row>();
-    const row = rows.get(title) ?? emptyRow(title, nodes, hasLimits);
-    row[isLimit ? 'limit' : columnOf(node)] = text;
+    const { metric, suffix, text } = parseMetric(name, value);
+    const isLimit = suffix === '_limit';
+    const title = formatTitle(isLimit ? metric : `${metric}${suffix}`, labels);
+    const rows = rowsByMetric.get(metric) ?? new Map<string, MetricTableRow>();
+    const row = rows.get(title) ?? createEmptyRow(title, nodes, hasLimits);
+    row[isLimit ? 'limit' : columnNameOf(node)] = text;
     rowsByMetric.set(metric, rows.set(title, row));
   }
   return [...rowsByMetric.values()].flatMap((rows) => [...rows.values()]);
 }
 
 /** A node can have the name of one of the other columns. */
-function columnOf(node: string): string {
+function columnNameOf(node: string): string {
   return node === 'metric' || node === 'limit' ? `node ${node}` : node;
 }
 
-function emptyRow(metric: string, nodes: readonly string[], hasLimits: boolean): Row {
+function createEmptyRow(metric: string, nodes: readonly string[], hasLimits: boolean): MetricTableRow {
   return {
     metric,
-    ...Object.fromEntries(nodes.map((id) => [columnOf(id), null])),
+    ...Object.fromEntries(nodes.map((id) => [columnNameOf(id), null])),
     ...(hasLimits ? { limit: null } : {}),
   };
 }
 
 /** Takes a name apart: `concord_disk_sync_seconds_count` is the `_count` of `disk_sync_seconds`. */
-function read(name: string, value: number): { metric: string; ending: string; text: string } {
-  const short = name.startsWith(METRIC_PREFIX) ? name.slice(METRIC_PREFIX.length) : name;
-  const [ending = ''] = /_(?:sum|count|bucket|limit)$/.exec(short) ?? [];
-  const metric = short.slice(0, short.length - ending.length);
-  const isCount = ending === '_count' || ending === '_bucket';
-  return { metric, ending, text: textOf(value, isCount ? 'values' : unitOf(metric)) };
+function parseMetric(name: string, value: number): { metric: string; suffix: string; text: string } {
+  const unprefixed = name.startsWith(METRIC_PREFIX) ? name.slice(METRIC_PREFIX.length) : name;
+  const [suffix = ''] = /_(?:sum|count|bucket|limit)$/.exec(unprefixed) ?? [];
+  const metric = unprefixed.slice(0, unprefixed.length - suffix.length);
+  const isCount = suffix === '_count' || suffix === '_bucket';
+  return { metric, suffix, text: formatMetricValue(value, isCount ? 'values' : unitOf(metric)) };
 }
 
 function unitOf(metric: string): string {
@@ -62,48 +62,52 @@ function unitOf(metric: string): string {
 }
 
 /** The title of a row, without the prefix that all names have: `commands_total{operation=queue.enqueue,outcome=done}`. */
-function titleOf(name: string, labels: Readonly<Record<string, string>>): string {
+function formatTitle(name: string, labels: Readonly<Record<string, string>>): string {
   const pairs = Object.entries(labels).map(([label, value]) => `${label}=${value}`);
   return pairs.length === 0 ? name : `${name}{${pairs.join(',')}}`;
 }
 
 /** A number with three digits and its unit. A number without a unit, such as an index, is written in full. */
-function textOf(value: number, unit: string): string {
+function formatMetricValue(value: number, unit: string): string {
   if (value === 0 || unit === '') return String(value);
-  if (unit === 'seconds') return secondsText(value);
-  const suffix = unit === 'bytes' ? 'B' : '';
-  for (const [least, size, letter] of SIZES) if (value >= least) return `${digits(value / size)}${letter}${suffix}`;
-  return `${value}${suffix}`;
+  if (unit === 'seconds') return formatSeconds(value);
+  const unitSuffix = unit === 'bytes' ? 'B' : '';
+  for (const [threshold, divisor, prefix] of SI_PREFIXES)
+    if (value >= threshold) return `${roundToThreeDigits(value / divisor)}${prefix}${unitSuffix}`;
+  return `${value}${unitSuffix}`;
 }
 
-const SIZES = [
+const SI_PREFIXES = [
   [1e9, 1e9, 'G'],
   [1e6, 1e6, 'M'],
   [1e4, 1e3, 'k'],
 ] as const;
 
-function secondsText(seconds: number): string {
-  if (seconds < 0.001) return `${digits(seconds * 1e6)}us`;
-  if (seconds < 1) return `${digits(seconds * 1000)}ms`;
-  return seconds < 1000 ? `${digits(seconds)}s` : `${Math.round(seconds)}s`;
+function formatSeconds(seconds: number): string {
+  if (seconds < 0.001) return `${roundToThreeDigits(seconds * 1e6)}us`;
+  if (seconds < 1) return `${roundToThreeDigits(seconds * 1000)}ms`;
+  return seconds < 1000 ? `${roundToThreeDigits(seconds)}s` : `${Math.round(seconds)}s`;
 }
 
-function digits(value: number): number {
+function roundToThreeDigits(value: number): number {
   return value < 1000 ? Number(value.toPrecision(3)) : Math.round(value);
 }
 
 /** A row for each value of all nodes, or of the node that the command names. */
-export async function metricsOf(pattern: string, call: CommandCall): Promise<CommandOutcome<MetricOfNode[]>> {
+export async function fetchMetrics(pattern: string, call: CommandCall): Promise<CommandOutcome<NodeMetricValue[]>> {
   if (call.namedNode !== undefined) {
-    const { receipt, rows } = await allOf(await call.cluster(), pattern, call.callOptions(call.namedNode));
-    return outcomeOf(receipt, rowsOf(receipt.node, rows));
+    const { receipt, rows } = await fetchNodeMetrics(await call.cluster(), pattern, call.callOptions(call.namedNode));
+    return outcomeOf(receipt, toMetricValues(receipt.node, rows));
   }
-  const asked = await queryMembers(call, async (cluster, options) => (await allOf(cluster, pattern, options)).rows);
-  return { result: asked.flatMap(({ id, response }) => rowsOf(id, response)) };
+  const responses = await queryMembers(
+    call,
+    async (cluster, options) => (await fetchNodeMetrics(cluster, pattern, options)).rows,
+  );
+  return { result: responses.flatMap(({ id, response }) => toMetricValues(id, response)) };
 }
 
 /** All rows of one node, which come in pages. @throws ConcordError */
-async function allOf(cluster: Cluster, pattern: string, options: CallOptions) {
+async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: CallOptions) {
   const rows: MetricRow[] = [];
   for (let from = 0; ; ) {
     const receipt = await cluster.admin('metrics', { pattern, from }, options);
@@ -115,10 +119,10 @@ async function allOf(cluster: Cluster, pattern: string, options: CallOptions) {
   }
 }
 
-function rowsOf(node: string, answer: unknown): MetricOfNode[] {
+function toMetricValues(node: string, response: unknown): NodeMetricValue[] {
   // A node that does not answer has one row, by which people see that it is missing.
-  if (answer instanceof ConcordError && !NODE_RESPONSE_CODES.has(answer.code))
+  if (response instanceof ConcordError && !NODE_RESPONSE_CODES.has(response.code))
     return [{ node, name: `${METRIC_PREFIX}up`, labels: {}, value: 0 }];
-  if (answer instanceof ConcordError) throw answer;
-  return (answer as readonly MetricRow[]).map(([name, labels, value]) => ({ node, name, labels, value }));
+  if (response instanceof ConcordError) throw response;
+  return (response as readonly MetricRow[]).map(([name, labels, value]) => ({ node, name, labels, value }));
 }

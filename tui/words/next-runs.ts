@@ -5,16 +5,16 @@ import { TimeZone } from '../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 
-const RUNS = 3;
-const PAGE = 1000;
+const PREVIEWED_RUNS = 3;
+const PAGE_SIZE = 1000;
 /** The end of the year 9999, ms since 1970. */
-const LATEST = 253_402_300_799_000;
+const TIMESTAMP_MAX = 253_402_300_799_000;
 
 /** The next runs of a cron expression, in its time zone. Empty if only the cluster knows the zone. */
-export function cronRuns(cron: string, timezone: string, now = Date.now()): string[] {
+export function previewCronRuns(cron: string, timezone: string, now = Date.now()): string[] {
   const runs: string[] = [];
   try {
-    for (let after: number | null = now; runs.length < RUNS; ) {
+    for (let after: number | null = now; runs.length < PREVIEWED_RUNS; ) {
       after = nextCronTime(cron, timezone, after);
       if (after === null) break;
       runs.push(formatTime(after, TimeZone.fromName(timezone).offsetAt(after)));
@@ -26,7 +26,7 @@ export function cronRuns(cron: string, timezone: string, now = Date.now()): stri
 }
 
 /** The next runs of an interval, in UTC. They are read from the cluster, because an unchanged schedule keeps its phase. */
-export async function intervalRuns(
+export async function previewIntervalRuns(
   cluster: Cluster,
   options: CallOptions & { readonly queue: string },
   name: string,
@@ -34,14 +34,15 @@ export async function intervalRuns(
   try {
     // A name sorts after its prefixes, so most other schedules are skipped.
     for (let after = [...name].slice(0, -1).join(''); ; ) {
-      const rows = (await cluster.read('queue.schedules', [after, PAGE], options)).value as ResultOf<'queue.schedules'>;
-      const found = rows.find(([listed]) => listed === name);
-      if (found !== undefined) {
-        const [, , , , , every_ms, , next_ms] = found;
+      const rows = (await cluster.read('queue.schedules', [after, PAGE_SIZE], options))
+        .value as ResultOf<'queue.schedules'>;
+      const row = rows.find(([rowName]) => rowName === name);
+      if (row !== undefined) {
+        const [, , , , , every_ms, , next_ms] = row;
         if (next_ms === null) return [];
         const first = Date.now() + next_ms;
-        const runs = Array.from({ length: RUNS }, (_, i) => first + i * every_ms);
-        return runs.filter((run) => run <= LATEST).map((run) => formatTime(run, 0));
+        const runs = Array.from({ length: PREVIEWED_RUNS }, (_, i) => first + i * every_ms);
+        return runs.filter((run) => run <= TIMESTAMP_MAX).map((run) => formatTime(run, 0));
       }
       const [last] = rows.at(-1) ?? [];
       if (last === undefined || last === after) return [];

@@ -6,7 +6,7 @@ import type { CommandCall, CommandOutcome, UnavailableParts } from '../session/c
 import type { MemberResponse } from '../session/survey.js';
 
 /** Longer than an election, so that a listing during a failover is still complete. */
-const LEADERLESS_MS = 3000;
+const LEADERLESS_TIMEOUT_MS = 3000;
 
 /** Completes the sentence about the exit code in a command's help. */
 export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "unavailable": {groups, nodes}';
@@ -15,16 +15,16 @@ export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "una
 export class ShardListing {
   readonly options: CallOptions;
   readonly #cluster: Cluster;
-  readonly #shards: number;
+  readonly #shardCount: number;
   readonly #errors = new Map<string, ConcordError>();
 
   constructor(cluster: Cluster, call: CommandCall) {
     const shards = cluster.groups.slice(1);
     const isDegraded = call.explicit_timeout_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
-    const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_MS) } : {};
+    const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_TIMEOUT_MS) } : {};
     this.options = { ...call.callOptions(call.node), ...timeout };
     this.#cluster = cluster;
-    this.#shards = shards.length;
+    this.#shardCount = shards.length;
   }
 
   readonly onUnavailable = (shard: string, error: ConcordError): void => {
@@ -34,13 +34,13 @@ export class ShardListing {
   /** Marks the answer if it is partial. @throws ConcordError if no shard returned anything */
   finish<R>(answer: CommandOutcome<R[]>): CommandOutcome<R[]> {
     const [error] = this.#errors.values();
-    if (error !== undefined && this.#errors.size === this.#shards && answer.result.length === 0)
-      throw this.#explain(error);
+    if (error !== undefined && this.#errors.size === this.#shardCount && answer.result.length === 0)
+      throw this.#refineError(error);
     return markPartial(answer, { groups: [...this.#errors.keys()].sort(compareNames), nodes: [] });
   }
 
   /** A longer timeout does not help a read that waited for a leader. */
-  #explain(error: ConcordError): ConcordError {
+  #refineError(error: ConcordError): ConcordError {
     const leaderless = [...this.#errors.keys()]
       .filter((shard) => this.#cluster.leaderOf(shard) === '')
       .sort(compareNames);
@@ -50,8 +50,8 @@ export class ShardListing {
 }
 
 /** Marks the answer as partial if one of the nodes that were asked did not return its part. */
-export function withSilentNodes<R>(answer: CommandOutcome<R>, asked: readonly MemberResponse[]): CommandOutcome<R> {
-  const nodes = asked.filter((one) => one.response instanceof ConcordError).map(({ id }) => id);
+export function markFailedNodes<R>(answer: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
+  const nodes = responses.filter((response) => response.response instanceof ConcordError).map(({ id }) => id);
   return markPartial(answer, { groups: [], nodes });
 }
 

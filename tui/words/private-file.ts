@@ -5,22 +5,22 @@ import { constants, gunzipSync } from 'node:zlib';
 import { isBackup } from '../../protocol/backup.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/system-message.js';
-import { type Destination, save } from './local-file.js';
+import { type LocalDestination, saveToDestination } from './local-file.js';
 
 interface FileKind {
   readonly name: string;
   /** True if a file that starts with `head` is of this kind. The file can be truncated or of any version. */
-  matches(head: Buffer): boolean;
+  matches(header: Buffer): boolean;
 }
 
 export const BACKUP_FILE: FileKind = { name: 'backup', matches: isBackup };
 
 export const RECORDING_FILE: FileKind = {
   name: 'recording',
-  matches(head) {
+  matches(header) {
     try {
       // The format is described in session/recording-file.ts.
-      return gunzipSync(head, { finishFlush: constants.Z_SYNC_FLUSH }).toString('latin1').startsWith('{"recording":');
+      return gunzipSync(header, { finishFlush: constants.Z_SYNC_FLUSH }).toString('latin1').startsWith('{"recording":');
     } catch {
       return false;
     }
@@ -36,29 +36,29 @@ interface PrivateFileOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-const HEAD_BYTES = 4096;
+const HEADER_BYTES = 4096;
 
 /** Like `save`, with mode 0600. @throws ConcordError LOCAL_FILE, CANCELLED, or what the stream fails with */
-export async function savePrivate(
+export async function savePrivateFile(
   read: () => Readable,
-  destination: Destination,
+  destination: LocalDestination,
   options: PrivateFileOptions,
 ): Promise<void> {
   const check = async () => {
-    if (!options.force && !destination.isOpen) await checkReplaceable(destination.file, options);
+    if (!options.force && !destination.isStream) await checkReplaceable(destination.file, options);
   };
   await check();
   // A backup can take hours, during which another file can get its name.
-  await save(read, destination, options.signal, { mode: 0o600, beforeRename: check });
+  await saveToDestination(read, destination, options.signal, { mode: 0o600, beforeRename: check });
 }
 
 async function checkReplaceable(file: string, options: PrivateFileOptions): Promise<void> {
   const { kind, advice = 'choose another name, or replace it with --force' } = options;
   let problem = `is not a ${kind.name}`;
   try {
-    const head = await readHead(file);
+    const header = await readHeader(file);
     // An empty file, as `mktemp` creates it, holds nothing that could be lost.
-    if (head.length === 0 || kind.matches(head)) return;
+    if (header.length === 0 || kind.matches(header)) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
     problem = `could not be read to check that it is a ${kind.name} (${describeSystemError(error)})`;
@@ -66,8 +66,8 @@ async function checkReplaceable(file: string, options: PrivateFileOptions): Prom
   throw new ConcordError('LOCAL_FILE', `${file} exists and ${problem}: ${advice}`);
 }
 
-async function readHead(file: string): Promise<Buffer> {
+async function readHeader(file: string): Promise<Buffer> {
   await using handle = await open(file, 'r');
-  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEAD_BYTES), 0, HEAD_BYTES, 0);
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEADER_BYTES), 0, HEADER_BYTES, 0);
   return buffer.subarray(0, bytesRead);
 }

@@ -21,19 +21,19 @@ import { type CommandCall, type CommandOutcome, runForOutcome } from '../session
 import { ShardListing } from './partial.js';
 import { deleteSchedules } from './schedules.js';
 
-type Listed = ResultOf<'queue.list'>[number];
+type ListedQueue = ResultOf<'queue.list'>[number];
 
 /** How many rows a shard is asked for at a time. */
-const PAGE = 1000;
+const PAGE_SIZE = 1000;
 
 /** All queues whose names match the pattern, in all shards. */
-export async function queueRows(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
+export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
   const cluster = await call.cluster();
   const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
   const listing = new ShardListing(cluster, call);
   const rows = await Promise.all(
     shards.map((group) =>
-      rowsIn(group, glob, cluster, listing.options).catch((error: unknown) => {
+      listShardQueues(group, glob, cluster, listing.options).catch((error: unknown) => {
         if (!isUnavailable(error)) throw error;
         listing.onUnavailable(group, error);
         return [];
@@ -43,21 +43,24 @@ export async function queueRows(glob: string, call: CommandCall): Promise<Comman
   return listing.finish({ result: rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1)) });
 }
 
-async function rowsIn(group: string, glob: string, cluster: Cluster, options: CallOptions) {
+async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
   const rows: QueueRow[] = [];
   for (let after = ''; ; ) {
-    const { value } = await cluster.read('queue.list', [glob, after, PAGE], { ...options, group });
-    const page = value as Listed[];
-    rows.push(...page.map((listed) => rowOf(listed, group)));
-    if (page.length < PAGE) return rows;
+    const { value } = await cluster.read('queue.list', [glob, after, PAGE_SIZE], { ...options, group });
+    const page = value as ListedQueue[];
+    rows.push(...page.map((listed) => toQueueRow(listed, group)));
+    if (page.length < PAGE_SIZE) return rows;
     after = rows.at(-1)?.queue ?? '';
   }
 }
 
 /** A queue as `queues` shows it. */
-type QueueRow = ReturnType<typeof rowOf>;
+type QueueRow = ReturnType<typeof toQueueRow>;
 
-function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: Listed, group: string) {
+function toQueueRow(
+  [queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: ListedQueue,
+  group: string,
+) {
   const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
   return {
     queue,
@@ -65,32 +68,32 @@ function rowOf([queue, ready, delayed, taken, dead, oldest, workers, settings, b
     oldest,
     workers,
     group,
-    settings: showSettings(fromPositional(settings), isSettingDisabled),
+    settings: settingsToJson(fromPositional(settings), isSettingDisabled),
   };
 }
 
 /** The given settings under their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
-function showSettings(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
-  const shown: Record<string, QueueSettingValue | null> = {};
+function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
+  const json: Record<string, QueueSettingValue | null> = {};
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = values[name];
     const key = cliNameOf(name).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
-    if (value !== undefined) shown[key] = isNull(setting, value) ? null : value;
+    if (value !== undefined) json[key] = isNull(setting, value) ? null : value;
   }
-  return shown;
+  return json;
 }
 
 /** Carries out the action on a queue, and answers with the queue as it is then. */
 export async function changeQueue(
   queue: string,
   action: string | undefined,
-  what: readonly string[],
+  args: readonly string[],
   call: CommandCall,
 ): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
   const options = call.callOptions(call.node);
   const handle = cluster.queue(queue);
-  if (action !== 'set' && action !== 'remove' && what.length > 0)
+  if (action !== 'set' && action !== 'remove' && args.length > 0)
     throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no further arguments`);
   switch (action) {
     case 'pause':
@@ -100,10 +103,10 @@ export async function changeQueue(
       await handle.resume(options);
       break;
     case 'set':
-      await handle.settings(settingsIn(what), options);
+      await handle.settings(parseSettings(args), options);
       break;
     case 'remove':
-      await handle.remove(idIn(what), options);
+      await handle.remove(parseMessageId(args), options);
       break;
     case 'delete': {
       // Schedules go first, or they would refill the queue.
@@ -115,47 +118,47 @@ export async function changeQueue(
       // Nodes of an earlier release reject a newer setting, even with its default value.
       const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
       await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
-      const answer = await shown(queue, cluster, call.callOptions(call.node));
+      const answer = await readQueueRow(queue, cluster, call.callOptions(call.node));
       return { ...answer, result: { ...answer.result, deletedSchedules } };
     }
     default:
   }
-  return await shown(queue, cluster, call.callOptions(call.node));
+  return await readQueueRow(queue, cluster, call.callOptions(call.node));
 }
 
 /** A queue as it is now, with what the list of all queues leaves out. */
-async function shown(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
+async function readQueueRow(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
   const handle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
-  return await runForOutcome(group, options, async (asking) => {
-    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(asking);
-    const values = await handle.settings(undefined, asking);
-    const settings = showSettings(values, ({ off }, value) => off !== undefined && value === 0);
+  return await runForOutcome(group, options, async (callOptions) => {
+    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(callOptions);
+    const values = await handle.settings(undefined, callOptions);
+    const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
     return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
   });
 }
 
-function idIn(what: readonly string[]): number {
-  const [id = ''] = what;
-  if (what.length === 1 && /^[1-9]\d{0,14}$/.test(id)) return Number(id);
+function parseMessageId(args: readonly string[]): number {
+  const [id = ''] = args;
+  if (args.length === 1 && /^[1-9]\d{0,14}$/.test(id)) return Number(id);
   throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
 }
 
 /** Reads settings such as `concurrency=3 visibility=2m`. @throws ConcordError USAGE */
-function settingsIn(what: readonly string[]): Partial<QueueSettings> {
+function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
-  for (const one of what) {
-    const [, typed, text = ''] = /^([a-z-]+)=(.*)$/.exec(one) ?? [];
-    const [name, setting] = SETTABLE.find(([name]) => cliNameOf(name) === typed) ?? [];
+  for (const arg of args) {
+    const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(arg) ?? [];
+    const [name, setting] = CLI_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
     const value = setting && parseSetting(setting, text);
     if (name === undefined || value === undefined)
-      throw new ConcordError('USAGE', `invalid queue setting ${one}; valid examples: ${SETTINGS_RULE}`);
+      throw new ConcordError('USAGE', `invalid queue setting ${arg}; valid examples: ${SETTINGS_EXAMPLES}`);
     if (Number(value) > DURATION_MS_MAX)
-      throw new ConcordError('USAGE', `the duration in ${one} is too long (maximum: 49d)`);
+      throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);
     settings[name] = value;
   }
-  if (what.length === 0)
-    throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_RULE}`);
+  if (args.length === 0)
+    throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_EXAMPLES}`);
   return settings;
 }
 
@@ -165,11 +168,11 @@ function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSet
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;
 }
 
-const SETTABLE = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
-const SETTINGS_RULE = SETTABLE.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
+const CLI_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
+const SETTINGS_EXAMPLES = CLI_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
 
 /** One line of help for each setting that `queue <name> set` accepts. */
-export const SETTINGS_HELP = SETTABLE.map(([name, setting]) => {
+export const SETTINGS_HELP = CLI_SETTINGS.map(([name, setting]) => {
   const { example, help, off } = setting;
   const line = `\`${cliNameOf(name)}=${example}\`: ${help}`;
   if (off?.value === setting.default) return `${line} (default: 0, ${off.meaning}).`;

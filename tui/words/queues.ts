@@ -9,11 +9,18 @@ import { formatValue } from '../grammar/write.js';
 import { formatList } from '../names.js';
 import { outcomeOf } from '../session/call.js';
 import { formatDuration, pluralize } from '../spelling.js';
-import { bytesOfFile, tooBig } from './file.js';
-import { acknowledge, changed, changeMessage, consumed, deadIn, looked } from './messages.js';
+import { bodyTooBigError, readBodyFile } from './file.js';
+import {
+  acknowledge,
+  changeMessage,
+  consumeMessages,
+  peekDeadLetters,
+  peekMessages,
+  runBulkOperation,
+} from './messages.js';
 import { PARTIAL_HELP } from './partial.js';
-import { changeQueue, queueRows, SETTINGS_HELP } from './queue-rows.js';
-import { row } from './row.js';
+import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
+import { defineCommand } from './row.js';
 
 const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const receipt = {
@@ -24,7 +31,7 @@ const receipt = {
 const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
 
 /** The states of a message. */
-const STATES = {
+const MESSAGE_STATES = {
   ready: { help: 'messages that are available for delivery', effect: 'reads' },
   delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
   blocked: { help: 'messages that wait for an earlier message of their message group', effect: 'reads' },
@@ -33,10 +40,10 @@ const STATES = {
 } as const;
 
 /** How many messages `peek` and `dead` show without a number. */
-const ROWS = 20;
+const PEEK_COUNT_DEFAULT = 20;
 
-export const QUEUE_WORDS = {
-  enqueue: row({
+export const QUEUE_COMMANDS = {
+  enqueue: defineCommand({
     section: 'queue',
     synonyms: ['push', 'send', 'offer'],
     arguments: [{ name: 'x', kind: 'value', placeholder: 'value', help: 'the message body', replacedByFlag: 'file' }],
@@ -49,16 +56,16 @@ export const QUEUE_WORDS = {
     examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
     tooManyMessage:
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { x }, flags }, call) {
-      const body = await bodyOf(x, flags.file);
+      const body = await encodeBody(x, flags.file);
       const cluster = await call.cluster();
       const receipt = await cluster.command('queue.enqueue', [body], call.callOptions(call.node));
       return outcomeOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
     },
-    said: ({ queue, id }) => `added message ${id} to queue ${queue}`,
+    successText: ({ queue, id }) => `added message ${id} to queue ${queue}`,
   }),
-  dequeue: row({
+  dequeue: defineCommand({
     section: 'queue',
     synonyms: ['pop', 'take', 'receive', 'poll'],
     arguments: [],
@@ -71,21 +78,21 @@ export const QUEUE_WORDS = {
       'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
     tooManyMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
-    shown: 'value',
+    format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
-      const taking = cluster.command('queue.dequeue', [wait], call.callOptions(call.node, wait));
-      const receipt = await call.withWaitNotice('waiting for a message', wait, taking);
+      const dequeuing = cluster.command('queue.dequeue', [wait], call.callOptions(call.node, wait));
+      const receipt = await call.withWaitNotice('waiting for a message', wait, dequeuing);
       if (receipt.value === null) return { ...outcomeOf(receipt, null), found: false };
       const [, body] = receipt.value as [number, Buffer];
       return outcomeOf(receipt, decodePlainBody(body));
     },
     rawValues: (value) => [value],
-    nothing: () => 'queue default is empty',
-    waits: true,
+    notFoundText: () => 'queue default is empty',
+    canBlock: true,
     isOnlyCopy: () => true,
   }),
-  size: row({
+  size: defineCommand({
     section: 'queue',
     synonyms: ['length', 'len', 'count', 'llen'],
     arguments: [
@@ -98,7 +105,7 @@ export const QUEUE_WORDS = {
     help: 'count the messages that are ready in a queue',
     details: 'A queue is created by its first message. The size of a queue that does not exist is 0.',
     examples: ['size', 'size jobs', 'size @n2'],
-    shown: 'value',
+    format: 'value',
     async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.read('queue.size', [], { ...call.callOptions(call.node), queue });
@@ -106,7 +113,7 @@ export const QUEUE_WORDS = {
     },
     rawValues: (size) => [size],
   }),
-  produce: row({
+  produce: defineCommand({
     section: 'queue',
     aliases: ['publish'],
     arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
@@ -151,7 +158,7 @@ export const QUEUE_WORDS = {
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
     ],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
       const { delay = 0, priority = PRIORITY.normal, dedup = '', expire = 0, every = 0, group } = flags;
       if (group !== undefined && delay + every > 0)
@@ -159,7 +166,9 @@ export const QUEUE_WORDS = {
           'USAGE',
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
-      const messages: ArgumentOf<'queue.line'>[1] = [[await bodyOf(body, flags.file), delay, priority, dedup, expire]];
+      const messages: ArgumentOf<'queue.line'>[1] = [
+        [await encodeBody(body, flags.file), delay, priority, dedup, expire],
+      ];
       const cluster = await call.cluster();
       const options = { ...call.callOptions(call.node), queue };
       const receipt =
@@ -169,12 +178,12 @@ export const QUEUE_WORDS = {
       const [[id, duplicate]] = receipt.value as [[number, boolean]];
       return outcomeOf(receipt, { queue, id, duplicate });
     },
-    said: ({ queue, id, duplicate }) =>
+    successText: ({ queue, id, duplicate }) =>
       duplicate
         ? `duplicate of message ${id} in queue ${queue}: nothing was added`
         : `added message ${id} to queue ${queue}`,
   }),
-  consume: row({
+  consume: defineCommand({
     section: 'queue',
     synonyms: ['reserve', 'subscribe', 'work'],
     arguments: [queue],
@@ -199,22 +208,22 @@ export const QUEUE_WORDS = {
     details:
       'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
-    shown: 'rows',
-    run: ({ arguments: { queue }, flags }, call) => consumed(queue, flags, call),
-    rawValues: bodiesIn,
-    said([first, ...others], { arguments: { queue }, flags }) {
+    format: 'rows',
+    run: ({ arguments: { queue }, flags }, call) => consumeMessages(queue, flags, call),
+    rawValues: getBodies,
+    successText([first, ...others], { arguments: { queue }, flags }) {
       if (first === undefined) return `no message is available in queue ${queue}`;
       const count = pluralize(others.length + 1, 'message');
       if (flags['auto-ack']) return count;
       const until = flags.visibility ? ` within ${formatDuration(flags.visibility)}` : '';
       return `${count}: when done, \`ack ${first.receipt}\`${until}`;
     },
-    listed: true,
-    waits: true,
+    showsRows: true,
+    canBlock: true,
     isOnlyCopy: (flags) => flags['auto-ack'] === true,
-    taken: (messages) => messages.flatMap(({ receipt }) => receipt ?? []),
+    consumedReceipts: (messages) => messages.flatMap(({ receipt }) => receipt ?? []),
   }),
-  ack: row({
+  ack: defineCommand({
     section: 'queue',
     synonyms: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
     arguments: [
@@ -239,13 +248,13 @@ export const QUEUE_WORDS = {
     details:
       'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
     examples: ['ack s7.jobs.1042.1', 'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}'],
-    shown: 'rows',
+    format: 'rows',
     run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags.produce, call),
-    said: (_, { arguments: { receipts } }) =>
+    successText: (_, { arguments: { receipts } }) =>
       receipts.length === 1 ? 'acknowledged 1 message' : `acknowledged ${receipts.length} messages`,
-    settled: ({ arguments: { receipts } }) => receipts,
+    settledDeliveries: ({ arguments: { receipts } }) => receipts,
   }),
-  nack: row({
+  nack: defineCommand({
     section: 'queue',
     synonyms: ['retry', 'requeue', 'fail'],
     arguments: [receipt],
@@ -260,21 +269,21 @@ export const QUEUE_WORDS = {
     details:
       'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
-      changeMessage('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (answer) => {
-        const [state, again_ms] = answer;
-        return { state, until: state === 'dead' ? null : again_ms };
+      changeMessage('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (response) => {
+        const [state, retry_ms] = response;
+        return { state, until: state === 'dead' ? null : retry_ms };
       }),
-    said({ id, state, until }) {
+    successText({ id, state, until }) {
       if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
       return until
         ? `message ${id} will be retried in ${formatDuration(until)}`
         : `message ${id} is ready for redelivery`;
     },
-    settled: ({ arguments: { receipt } }) => [receipt],
+    settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),
-  extend: row({
+  extend: defineCommand({
     section: 'queue',
     synonyms: ['touch', 'renew'],
     arguments: [
@@ -293,15 +302,15 @@ export const QUEUE_WORDS = {
     help: 'extend the visibility timeout of a consumed message',
     details: '`until`: milliseconds until the message is redelivered.',
     examples: ['extend s7.jobs.1042.1 2m'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { receipt, time = 0 } }, call) =>
       changeMessage('queue.extend', receipt, [receipt.id, receipt.delivery, time], call, (until) => ({
         state: 'taken',
         until,
       })),
-    said: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
+    successText: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
   }),
-  reject: row({
+  reject: defineCommand({
     section: 'queue',
     synonyms: ['bury', 'term', 'discard'],
     arguments: [
@@ -320,16 +329,16 @@ export const QUEUE_WORDS = {
     help: 'move a message to the dead-letter queue without retrying',
     details: '`state`, `until`: `dead` and null, because the message is not delivered again.',
     examples: ['reject s7.jobs.1042.1 "no such file"'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { receipt, reason = '' } }, call) =>
       changeMessage('queue.reject', receipt, [receipt.id, receipt.delivery, reason], call, (state) => ({
         state,
         until: null,
       })),
-    said: ({ id }) => `moved message ${id} to the dead-letter queue`,
-    settled: ({ arguments: { receipt } }) => [receipt],
+    successText: ({ id }) => `moved message ${id} to the dead-letter queue`,
+    settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),
-  peek: row({
+  peek: defineCommand({
     section: 'queue',
     arguments: [
       queue,
@@ -338,9 +347,15 @@ export const QUEUE_WORDS = {
         kind: 'choice',
         help: 'list only messages in this state (default: all states)',
         optional: true,
-        choices: STATES,
+        choices: MESSAGE_STATES,
       },
-      { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS },
+      {
+        name: 'n',
+        kind: 'count',
+        help: 'the maximum number of messages to list',
+        optional: true,
+        default: PEEK_COUNT_DEFAULT,
+      },
     ],
     flags: [],
     effect: 'reads',
@@ -349,15 +364,21 @@ export const QUEUE_WORDS = {
     details:
       'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs delayed 5'],
-    shown: 'rows',
-    run: ({ arguments: { queue, state = '', n } }, call) => looked(queue, state, n, call),
-    rawValues: bodiesIn,
+    format: 'rows',
+    run: ({ arguments: { queue, state = '', n } }, call) => peekMessages(queue, state, n, call),
+    rawValues: getBodies,
   }),
-  dead: row({
+  dead: defineCommand({
     section: 'queue',
     arguments: [
       queue,
-      { name: 'n', kind: 'count', help: 'the maximum number of messages to list', optional: true, default: ROWS },
+      {
+        name: 'n',
+        kind: 'count',
+        help: 'the maximum number of messages to list',
+        optional: true,
+        default: PEEK_COUNT_DEFAULT,
+      },
     ],
     flags: [],
     effect: 'reads',
@@ -366,11 +387,11 @@ export const QUEUE_WORDS = {
     details:
       'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['dead jobs'],
-    shown: 'rows',
-    run: ({ arguments: { queue, n } }, call) => deadIn(queue, n, call),
-    rawValues: bodiesIn,
+    format: 'rows',
+    run: ({ arguments: { queue, n } }, call) => peekDeadLetters(queue, n, call),
+    rawValues: getBodies,
   }),
-  redrive: row({
+  redrive: defineCommand({
     section: 'queue',
     synonyms: ['kick'],
     arguments: [
@@ -389,12 +410,14 @@ export const QUEUE_WORDS = {
     help: 'retry dead letters, resetting their failure counts',
     details: '`count`: the number of dead letters that were requeued.',
     examples: ['redrive jobs', 'redrive jobs 1'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { queue, n } }, call) =>
-      changed(queue, call, (jobs, options) => jobs.redrive(typeof n === 'number' ? { ...options, n } : options)),
-    said: ({ queue, count }) => `requeued ${pluralize(count, 'dead letter')} in queue ${queue}`,
+      runBulkOperation(queue, call, (handle, options) =>
+        handle.redrive(typeof n === 'number' ? { ...options, n } : options),
+      ),
+    successText: ({ queue, count }) => `requeued ${pluralize(count, 'dead letter')} in queue ${queue}`,
   }),
-  purge: row({
+  purge: defineCommand({
     section: 'queue',
     arguments: [
       queue,
@@ -403,7 +426,7 @@ export const QUEUE_WORDS = {
         kind: 'choice',
         help: 'delete only messages in this state (default: all states except taken)',
         optional: true,
-        choices: STATES,
+        choices: MESSAGE_STATES,
       },
     ],
     flags: [],
@@ -413,14 +436,14 @@ export const QUEUE_WORDS = {
     details:
       'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
     examples: ['purge jobs --yes', 'purge jobs dead --yes'],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { queue, state } }, call) =>
-      changed(queue, call, (jobs, options) =>
-        jobs.purge(state === undefined ? options : { ...options, state: state as MessageState }),
+      runBulkOperation(queue, call, (handle, options) =>
+        handle.purge(state === undefined ? options : { ...options, state: state as MessageState }),
       ),
-    said: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
+    successText: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
   }),
-  queues: row({
+  queues: defineCommand({
     section: 'queue',
     synonyms: ['topics'],
     arguments: [
@@ -439,12 +462,12 @@ export const QUEUE_WORDS = {
       '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
     failsIf: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
-    shown: 'rows',
-    run: ({ arguments: { glob = '*' } }, call) => queueRows(glob, call),
+    format: 'rows',
+    run: ({ arguments: { glob = '*' } }, call) => listQueues(glob, call),
     // Left out is what `queue jobs` shows.
-    screen: (rows) => rows.map(({ settings: _, ...row }) => row),
+    screenResult: (rows) => rows.map(({ settings: _, ...row }) => row),
   }),
-  queue: row({
+  queue: defineCommand({
     section: 'queue',
     arguments: [
       queue,
@@ -487,9 +510,9 @@ export const QUEUE_WORDS = {
       'queue jobs set concurrency=3 visibility=2m',
       'queue jobs remove 17 --yes',
     ],
-    shown: 'record',
+    format: 'record',
     run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
-    said({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
+    successText({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
       if (action === 'pause')
         return `paused queue ${queue}: no messages are delivered until \`queue ${formatValue(queue)} resume\``;
       if (action === 'resume') return `resumed queue ${queue}`;
@@ -503,13 +526,13 @@ export const QUEUE_WORDS = {
 } as const;
 
 /** The values in messages, in their order. */
-function bodiesIn(messages: readonly { readonly body: unknown }[]): unknown[] {
+function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
   return messages.map(({ body }) => body);
 }
 
 /** The body of a message. @throws ConcordError TOO_BIG */
-async function bodyOf(value: unknown, path: string | undefined): Promise<Buffer> {
-  const body = encode(path === undefined ? value : await bytesOfFile(path));
-  if (body.length > LIMITS.body_bytes_max) throw tooBig(`this value has ${body.length} bytes`);
+async function encodeBody(value: unknown, path: string | undefined): Promise<Buffer> {
+  const body = encode(path === undefined ? value : await readBodyFile(path));
+  if (body.length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${body.length} bytes`);
   return body;
 }

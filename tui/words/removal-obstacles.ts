@@ -17,7 +17,7 @@ export interface RemovalObstacle {
 }
 
 /** The members that stay after a removal. */
-interface Remaining {
+interface RemainingMembers {
   readonly all: readonly string[];
   readonly up: readonly string[];
   /** Up, with disk space for more data. */
@@ -28,17 +28,19 @@ interface Remaining {
 const COORDINATION_VOTERS_MIN = 3;
 
 /** `isKilled`: the command kills the node's process first. Returns null if the Raft groups can do without the node. */
-export function findGroupObstacle(found: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
-  const remaining = remainingAfter(found, node);
+export function findGroupObstacle(status: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
+  const remaining = getRemainingMembers(status, node);
   if (remaining.all.length === 0)
     return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: '', groups: [] };
-  const rows = groupRows(found, found.groups);
-  const up = found.members.filter(isUp).map(({ id }) => id);
-  const down = found.members.filter((member) => !isUp(member)).map(({ id }) => id);
+  const rows = groupRows(status, status.groups);
+  const up = status.members.filter(isUp).map(({ id }) => id);
+  const down = status.members.filter((member) => !isUp(member)).map(({ id }) => id);
   // The voters of a group are unknown if all of them are among the nodes that did not answer. There can be just one.
-  const unchecked = idsOf(rows, (voters) => voters.length === 0);
-  const unreachable = found.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
-  const lost = idsOf(rows, (voters) => (voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up)));
+  const unchecked = findGroups(rows, (voters) => voters.length === 0);
+  const unreachable = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
+  const lost = findGroups(rows, (voters) =>
+    voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up),
+  );
   if (lost.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -57,7 +59,7 @@ export function findGroupObstacle(found: ClusterStatus, node: string, isKilled: 
 
   const hosted = rows.filter(({ replicas }) => replicas.includes(node));
   const survivors = up.filter((id) => id !== node);
-  const stopped = isKilled ? [...idsOf(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked] : [];
+  const stopped = isKilled ? [...findGroups(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked] : [];
   if (stopped.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -66,14 +68,14 @@ export function findGroupObstacle(found: ClusterStatus, node: string, isKilled: 
       groups: stopped,
     };
 
-  const stuck = hosted.filter((row) => !canMove(row, remaining)).map(({ group }) => group);
+  const stuck = hosted.filter((row) => !canMoveGroup(row, remaining)).map(({ group }) => group);
   if (stuck.length === 0) return null;
-  const reason = `too few nodes can take over its replicas of ${formatNames(stuck)}: ${describeUnusable(remaining)}`;
-  const isMutual = down.includes(node) && hosted.every((row) => canMove(row, { ...remaining, all: remaining.up }));
-  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: stuck, isMutual };
+  const reason = `too few nodes can take over its replicas of ${formatNames(stuck)}: ${describeUnusableNodes(remaining)}`;
+  const isMutual = down.includes(node) && hosted.every((row) => canMoveGroup(row, { ...remaining, all: remaining.up }));
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: stuck, isMutual };
 }
 
-function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: Remaining): boolean {
+function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable }: RemainingMembers): boolean {
   const size = Math.min(group === COORDINATION_GROUP ? COORDINATION_VOTERS_MIN : voters.length, all.length);
   // A voter can stay while it is down, but a new voter must catch up first.
   const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
@@ -81,47 +83,47 @@ function canMove({ group, replicas: voters }: GroupRow, { all, up, writable }: R
 }
 
 /** False if enough of the remaining members can fetch any file, so that the files need not be listed. */
-export function canFilesBlock(found: ClusterStatus, node: string): boolean {
-  const remaining = remainingAfter(found, node);
+export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
+  const remaining = getRemainingMembers(status, node);
   // The cluster does not wait for the files of a member that is down.
   return (
-    found.members.some((member) => member.id === node && isUp(member)) &&
-    !areEnoughCopies(found, remaining, remaining.writable)
+    status.members.some((member) => member.id === node && isUp(member)) &&
+    !hasEnoughCopies(status, remaining, remaining.writable)
   );
 }
 
 /** `on`: the members that have the file. Returns null if enough other members have the file or can fetch it. */
 export function findFileObstacle(
-  found: ClusterStatus,
+  status: ClusterStatus,
   node: string,
   { path, on }: { readonly path: string; readonly on: readonly string[] },
 ): RemovalObstacle | null {
-  const remaining = remainingAfter(found, node);
-  const possible = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
-  if (!on.includes(node) || areEnoughCopies(found, remaining, possible)) return null;
-  const reason = `it has one of the last copies of the file ${path}, and too few other nodes can store it: ${describeUnusable(remaining)}`;
-  return { code: 'REMOVAL_BLOCKED', reason, nextStep: nextStepFor(remaining), groups: [] };
+  const remaining = getRemainingMembers(status, node);
+  const possibleHolders = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
+  if (!on.includes(node) || hasEnoughCopies(status, remaining, possibleHolders)) return null;
+  const reason = `it has one of the last copies of the file ${path}, and too few other nodes can store it: ${describeUnusableNodes(remaining)}`;
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: [] };
 }
 
-function areEnoughCopies(found: ClusterStatus, { all }: Remaining, holders: readonly string[]): boolean {
-  const { replicas, zoneOf } = clusterMapOf(found);
+function hasEnoughCopies(status: ClusterStatus, { all }: RemainingMembers, holders: readonly string[]): boolean {
+  const { replicas, zoneOf } = clusterMapOf(status);
   return isFileQuorum(holders, zoneOf, fileQuorumOf(all, zoneOf, replicas ?? REPLICAS_DEFAULT));
 }
 
-function remainingAfter(found: ClusterStatus, node: string): Remaining {
-  const all = found.members.filter(({ id }) => id !== node && !isLeaving(found, id));
+function getRemainingMembers(status: ClusterStatus, node: string): RemainingMembers {
+  const all = status.members.filter(({ id }) => id !== node && !isLeaving(status, id));
   const up = all.filter(isUp);
   const writable = up.filter(({ state }) => state?.space !== 'full');
   return { all: all.map(({ id }) => id), up: up.map(({ id }) => id), writable: writable.map(({ id }) => id) };
 }
 
-function describeUnusable({ all, up, writable }: Remaining): string {
+function describeUnusableNodes({ all, up, writable }: RemainingMembers): string {
   const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
   const full = up.filter((id) => !writable.includes(id)).map((id) => `the disk of ${id} is full`);
   return formatList([...down, ...full]);
 }
 
-function nextStepFor({ all, up }: Remaining): string {
+function suggestNextStep({ all, up }: RemainingMembers): string {
   const down = all.filter((id) => !up.includes(id));
   if (down.length === 0) return 'Free disk space, or add a node';
   return `Bring back ${formatList(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
@@ -131,6 +133,6 @@ function hasMajority(voters: readonly string[], up: readonly string[]): boolean 
   return voters.filter((id) => up.includes(id)).length >= majorityOf(voters.length);
 }
 
-function idsOf(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
+function findGroups(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
   return rows.filter(({ replicas }) => matches(replicas)).map(({ group }) => group);
 }

@@ -8,38 +8,43 @@ import { formatList } from '../names.js';
 import type { CommandCall } from '../session/call.js';
 import { adminQuery, type ClusterStatus, fetchStatusOnce, queryMembers, replicasOf } from '../session/survey.js';
 import { isLeaving } from '../session/survey-rows.js';
-import { canFilesBlock, findFileObstacle, findGroupObstacle, type RemovalObstacle } from './removal-obstacles.js';
+import {
+  canFilesBlockRemoval,
+  findFileObstacle,
+  findGroupObstacle,
+  type RemovalObstacle,
+} from './removal-obstacles.js';
 
 export interface RemovalTiming {
   /** Interval between reads of the cluster map. */
-  readonly poll_ms: number;
+  readonly mapPoll_ms: number;
   /** Interval between surveys, which find obstacles and progress within a shard. */
-  readonly survey_ms: number;
+  readonly statusPoll_ms: number;
   /** Time without progress after which an obstacle ends the wait. It outlasts the restart of a node. */
   readonly blocked_ms: number;
   /** Time without progress after which the wait ends although no obstacle is known. */
   readonly stalled_ms: number;
 }
 
-const TIMING: RemovalTiming = { poll_ms: 200, survey_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
+const DEFAULT_TIMING: RemovalTiming = { mapPoll_ms: 200, statusPoll_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
 
 /** Changes nothing. @throws ConcordError if the removal could not finish */
 export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
-  const found = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
+  const status = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
     // The node that was skipped can be the only one that answers.
     if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
     return fetchStatusOnce(call);
   });
-  const member = found.members.find(({ id }) => id === node);
+  const member = status.members.find(({ id }) => id === node);
   // The caller handles a name that is not a member.
-  if (member === undefined || !isMember(found, node)) return;
+  if (member === undefined || !isMember(status, node)) return;
   const isKilled = isForced && member.hasProcess === true;
   const obstacle =
-    findGroupObstacle(found, node, isKilled) ?? (isKilled ? null : await findBlockingFile(found, node, call));
+    findGroupObstacle(status, node, isKilled) ?? (isKilled ? null : await findBlockingFile(status, node, call));
   // If two lost members wait for each other, rejecting both removals would leave no way out.
   if (obstacle === null || obstacle.isMutual) return;
   const { code, reason, nextStep, groups } = obstacle;
-  const leaving = isLeaving(found, node);
+  const leaving = isLeaving(status, node);
   const state = leaving
     ? `${node} stays marked as leaving from an earlier \`remove\``
     : `${node} is not marked as leaving`;
@@ -57,7 +62,7 @@ function isMember({ members }: ClusterStatus, node: string): boolean {
 }
 
 /** Runs a step that needs `c` before the member is marked. @throws ConcordError that says whether it was marked */
-export async function explainFailure<T>(node: string, step: Promise<T>): Promise<T> {
+export async function withRemovalError<T>(node: string, step: Promise<T>): Promise<T> {
   try {
     return await step;
   } catch (error) {
@@ -74,65 +79,74 @@ export async function explainFailure<T>(node: string, step: Promise<T>): Promise
  * Waits until a leaving member is removed, for as long as data moves. `shards`: the number that it had. Returns the
  * number of shards that moved. @throws ConcordError TIMEOUT, CANCELLED
  */
-export async function awaitRemoval(node: string, shards: number, call: CommandCall, timing = TIMING): Promise<number> {
+export async function awaitRemoval(
+  node: string,
+  initialShards: number,
+  call: CommandCall,
+  timing = DEFAULT_TIMING,
+): Promise<number> {
   try {
-    return await pollUntilRemoved(node, shards, call, timing);
+    return await pollUntilRemoved(node, initialShards, call, timing);
   } catch (error) {
     if (!(error instanceof ConcordError) || error.code !== 'CANCELLED') throw error;
-    throw stillLeaving(node, 'the wait was interrupted', '`nodes` shows when it has left', 'CANCELLED');
+    throw stillLeavingError(node, 'the wait was interrupted', '`nodes` shows when it has left', 'CANCELLED');
   }
 }
 
 async function pollUntilRemoved(
   node: string,
-  shards: number,
+  initialShards: number,
   call: CommandCall,
   timing: RemovalTiming,
 ): Promise<number> {
   const cluster = await call.cluster();
   const startedAt = performance.now();
-  let total = shards;
-  let left = shards;
+  let total = initialShards;
+  let remaining = initialShards;
   let moving = 0;
   let progressAt = startedAt;
-  let surveyedAt = startedAt;
-  let observed: Observation | null = null;
+  let observedAt = startedAt;
+  let observed: RemovalProgress | null = null;
   for (;;) {
     // While the leader of `c` leaves, the map can be unavailable for a moment.
-    const now = await orNull(countShards(node, cluster, call));
-    if (now === 'removed') return total;
-    if (now !== null && now.assigned !== left) [left, progressAt] = [now.assigned, performance.now()];
-    moving = now?.moving ?? moving;
+    const counts = await nullOnError(countShards(node, cluster, call));
+    if (counts === 'removed') return total;
+    if (counts !== null && counts.assigned !== remaining)
+      [remaining, progressAt] = [counts.assigned, performance.now()];
+    moving = counts?.moving ?? moving;
     // A new node can have been assigned more shards before it was marked.
-    total = Math.max(total, left);
-    if (performance.now() - surveyedAt >= timing.survey_ms) {
-      const next: Observation | null = await orNull(observe(node, left === 0, call));
-      surveyedAt = performance.now();
-      if (next?.isTransferring || (next && observed && next.position !== observed.position)) progressAt = surveyedAt;
+    total = Math.max(total, remaining);
+    if (performance.now() - observedAt >= timing.statusPoll_ms) {
+      const next: RemovalProgress | null = await nullOnError(observeRemoval(node, remaining === 0, call));
+      observedAt = performance.now();
+      if (next?.isTransferring || (next && observed && next.fingerprint !== observed.fingerprint))
+        progressAt = observedAt;
       observed = next ?? observed;
     }
     // The map assigns a shard to other nodes before its data moves.
-    const pending = Math.min(total, left + moving);
+    const pending = Math.min(total, remaining + moving);
     const moved =
       pending > 0 ? `${total - pending} of ${total} shards have moved` : 'other nodes are copying its files';
-    const status = moved + describeDown(cluster, node);
-    call.reportProgress(`removing ${node}: ${status}`);
+    const progress = moved + describeDownNodes(cluster, node);
+    call.reportProgress(`removing ${node}: ${progress}`);
 
     // Progress is known only as of the last survey.
-    const idle_ms = (observed === null ? performance.now() : surveyedAt) - progressAt;
+    const idle_ms = (observed === null ? performance.now() : observedAt) - progressAt;
     const obstacle = observed?.obstacle ?? null;
-    if (obstacle !== null && idle_ms > timing.blocked_ms) throw stillLeaving(node, obstacle.reason, obstacle.nextStep);
+    if (obstacle !== null && idle_ms > timing.blocked_ms)
+      throw stillLeavingError(node, obstacle.reason, obstacle.nextStep);
     if (idle_ms > timing.stalled_ms)
-      throw stillLeaving(node, `no progress for ${timing.stalled_ms / 1000} s (${status})`, INSPECT);
+      throw stillLeavingError(node, `no progress for ${timing.stalled_ms / 1000} s (${progress})`, INSPECT_ADVICE);
     if (performance.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
-      throw stillLeaving(node, status, 'To wait longer, run the command again');
-    await call.abortable(sleep(timing.poll_ms), false);
+      throw stillLeavingError(node, progress, 'To wait longer, run the command again');
+    await call.abortable(sleep(timing.mapPoll_ms), false);
   }
 }
 
-const INSPECT = 'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds corrupt files';
+const INSPECT_ADVICE =
+  'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds corrupt files';
 
-function stillLeaving(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {
+function stillLeavingError(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {
   const state = 'It stays marked as leaving, and the cluster finishes the removal when it can';
   return new ConcordError(code, `${node} is still leaving: ${reason}. ${state}. ${nextStep}`.trimEnd(), {
     details: { node, leaving: true },
@@ -153,53 +167,53 @@ async function countShards(node: string, cluster: Cluster, call: CommandCall): P
   return { assigned: shards.length - others.length, moving: others.filter(({ isSettled }) => !isSettled).length };
 }
 
-interface Observation {
+interface RemovalProgress {
   readonly obstacle: RemovalObstacle | null;
   /** A snapshot is being transferred. Nodes do not report how much of it has arrived. */
   readonly isTransferring: boolean;
   /** Changes when a new replica receives entries, a group changes its voters, or a node fetches file data. */
-  readonly position: string;
+  readonly fingerprint: string;
 }
 
-async function observe(node: string, isWaitingForFiles: boolean, call: CommandCall): Promise<Observation> {
-  const found = await fetchStatusOnce(call);
-  const obstacle = findGroupObstacle(found, node, false) ?? (await findBlockingFile(found, node, call));
-  const replicas = found.groups.flatMap((group) => replicasOf(found, group));
+async function observeRemoval(node: string, isWaitingForFiles: boolean, call: CommandCall): Promise<RemovalProgress> {
+  const status = await fetchStatusOnce(call);
+  const obstacle = findGroupObstacle(status, node, false) ?? (await findBlockingFile(status, node, call));
+  const replicas = status.groups.flatMap((group) => replicasOf(status, group));
   const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>
     role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
   );
   // Nodes also fetch the files that clients upload, which does not help a blocked removal.
-  const fetched = isWaitingForFiles && obstacle === null ? await fetchedBytes(call) : [];
+  const fetched = isWaitingForFiles && obstacle === null ? await readFetchedBytes(call) : [];
   const isTransferring = replicas.some(({ state }) => state.installing);
-  return { obstacle, isTransferring, position: JSON.stringify([positions, fetched]) };
+  return { obstacle, isTransferring, fingerprint: JSON.stringify([positions, fetched]) };
 }
 
-async function fetchedBytes(call: CommandCall): Promise<unknown[]> {
+async function readFetchedBytes(call: CommandCall): Promise<unknown[]> {
   const argument = { pattern: 'file_fetched_bytes_total', from: 0 };
-  const asked = await queryMembers(call, adminQuery('metrics', argument));
-  return asked.map(({ response }) => (response instanceof ConcordError ? null : response));
+  const responses = await queryMembers(call, adminQuery('metrics', argument));
+  return responses.map(({ response }) => (response instanceof ConcordError ? null : response));
 }
 
 async function findBlockingFile(
-  found: ClusterStatus,
+  status: ClusterStatus,
   node: string,
   call: CommandCall,
 ): Promise<RemovalObstacle | null> {
-  if (!canFilesBlock(found, node)) return null;
+  if (!canFilesBlockRemoval(status, node)) return null;
   for await (const file of (await call.cluster()).files.list('', call.callOptions(undefined))) {
-    const obstacle = findFileObstacle(found, node, file);
+    const obstacle = findFileObstacle(status, node, file);
     if (obstacle !== null) return obstacle;
   }
   return null;
 }
 
-function describeDown(cluster: Cluster, node: string): string {
+function describeDownNodes(cluster: Cluster, node: string): string {
   const down = cluster.members.filter(({ id, connected }) => id !== node && !connected).map(({ id }) => id);
   return down.length === 0 ? '' : `, and ${formatList(down)} ${down.length === 1 ? 'is' : 'are'} down`;
 }
 
 /** @throws ConcordError CANCELLED */
-async function orNull<T>(attempt: Promise<T>): Promise<T | null> {
+async function nullOnError<T>(attempt: Promise<T>): Promise<T | null> {
   try {
     return await attempt;
   } catch (error) {

@@ -6,8 +6,8 @@ import type { CommandCall } from '../session/call.js';
 import { clusterMapOf, fetchClusterStatus, isUp } from '../session/survey.js';
 import { computeTolerance, countPlacedShards, type FailureTolerance, stayingMembers } from '../session/tolerance.js';
 import { pluralize } from '../spelling.js';
-import { row } from './row.js';
-import { type PlacedNode, toleranceLines } from './tolerance-text.js';
+import { defineCommand } from './row.js';
+import { formatToleranceLines, type ZonedNode } from './tolerance-text.js';
 
 interface ReplicasResult {
   readonly replicas: number;
@@ -17,12 +17,12 @@ interface ReplicasResult {
   /** Shards that have the wanted number of replicas, spread over the zones, and are not moving. */
   readonly placed: number;
   /** The members that are not leaving. */
-  readonly nodes: readonly (PlacedNode & { readonly up: boolean })[];
+  readonly nodes: readonly (ZonedNode & { readonly up: boolean })[];
   readonly tolerance: FailureTolerance;
 }
 
-export const REPLICAS_WORDS = {
-  replicas: row({
+export const REPLICAS_COMMANDS = {
+  replicas: defineCommand({
     section: 'cluster',
     synonyms: ['replication'],
     arguments: [
@@ -42,29 +42,29 @@ export const REPLICAS_WORDS = {
     details:
       'With 3 replicas the cluster survives one node failure, and with 5 it survives two. If there are fewer nodes than replicas, each shard is on every node and gains replicas as nodes join. A change returns immediately, and the shards move in the background.\n`placed`: the shards that have their final replicas. The change is complete when `placed` equals `shards`.\n`tolerance`: the failures that the cluster survives, as described for `status`.',
     examples: ['replicas', 'replicas 5'],
-    shown: {
-      is: 'the factor, the progress of a change, and the failures that the cluster survives',
-      text: replicasText,
+    format: {
+      description: 'the factor, the progress of a change, and the failures that the cluster survives',
+      text: formatReplicas,
     },
     async run({ arguments: { n } }, call) {
       const previous = n === undefined ? null : await setReplicas(n, call);
-      const found = await fetchClusterStatus(call);
-      const map = clusterMapOf(found);
+      const status = await fetchClusterStatus(call);
+      const map = clusterMapOf(status);
       const replicas = n ?? map.replicas;
-      if (replicas === null) throw unsupported('no node reports the replication factor');
-      const up = found.members.filter(isUp).map(({ id }) => id);
-      const nodes = stayingMembers(found).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
+      if (replicas === null) throw unsupportedError('no node reports the replication factor');
+      const up = status.members.filter(isUp).map(({ id }) => id);
+      const nodes = stayingMembers(status).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
       const result: ReplicasResult = {
         replicas,
         previous,
-        shards: found.groups.length - 1,
-        placed: countPlacedShards(found, replicas),
+        shards: status.groups.length - 1,
+        placed: countPlacedShards(status, replicas),
         nodes,
-        tolerance: { ...computeTolerance(found), replicas },
+        tolerance: { ...computeTolerance(status), replicas },
       };
-      return { result, ...(n === undefined ? {} : { notes: warningsFor(n) }) };
+      return { result, ...(n === undefined ? {} : { notes: getFactorWarnings(n) }) };
     },
-    screen: (result) => ({ text: replicasText(result) }),
+    screenResult: (result) => ({ text: formatReplicas(result) }),
   }),
 } as const;
 
@@ -74,41 +74,41 @@ async function setReplicas(replicas: number, call: CommandCall): Promise<number>
   try {
     return Number((await cluster.command('shard.replicas', [replicas], call.callOptions(undefined))).value);
   } catch (error) {
-    throw isUnknownCommand(error) ? unsupported('cannot change the replication factor') : error;
+    throw isUnknownCommand(error) ? unsupportedError('cannot change the replication factor') : error;
   }
 }
 
-function unsupported(what: string): ConcordError {
-  return new ConcordError('UNKNOWN_COMMAND', `${what}: all nodes must be running release 0.3.0 or later`);
+function unsupportedError(problem: string): ConcordError {
+  return new ConcordError('UNKNOWN_COMMAND', `${problem}: all nodes must be running release 0.3.0 or later`);
 }
 
-function warningsFor(replicas: number): string[] {
+function getFactorWarnings(replicas: number): string[] {
   if (replicas === 1) return ['with 1 replica, the loss of any node loses data; `replicas 3` undoes this'];
   if (replicas % 2 === 1) return [];
   return [`${replicas} replicas survive no more failures than ${replicas - 1}: prefer an odd number`];
 }
 
-function replicasText({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
+function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
   const change = previous === null || previous === replicas ? '' : ` (was ${previous})`;
-  const wanted = Math.min(replicas, nodes.length);
-  const progress = `${placed} of ${pluralize(shards, 'shard')} in place, on ${pluralize(wanted, 'node')} each`;
+  const target = Math.min(replicas, nodes.length);
+  const progress = `${placed} of ${pluralize(shards, 'shard')} in place, on ${pluralize(target, 'node')} each`;
   const down = nodes.filter(({ up }) => !up).map(({ id }) => id);
   const blocked =
     placed < shards && down.length > 0
       ? [`some shards may not move until the nodes that are down return: ${formatList(down)}`]
       : [];
-  const next =
+  const outlook =
     placed < shards
       ? '; the other shards move in the background: watch the progress with `concord replicas` or `concord groups`'
-      : wanted < replicas
+      : target < replicas
         ? '; shards get more replicas as nodes join'
         : '';
   // While shards lose replicas, the present tolerance would promise what is about to end.
-  const isShrinking = 2 * tolerance.node_failures + 1 > wanted;
+  const isShrinking = 2 * tolerance.node_failures + 1 > target;
   return [
     `replication factor ${replicas}${change}`,
-    `${progress}${next}`,
+    `${progress}${outlook}`,
     ...blocked,
-    ...(isShrinking ? [] : toleranceLines(tolerance, nodes)),
+    ...(isShrinking ? [] : formatToleranceLines(tolerance, nodes)),
   ].join('\n');
 }

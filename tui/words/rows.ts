@@ -1,40 +1,40 @@
 /** All words, in the order of `help`. */
-import { BACKUP_WORDS } from './backup.js';
-import { CACHE_WORDS } from './cache.js';
-import { CLUSTER_WORDS } from './cluster.js';
-import { FAULT_WORDS } from './faults.js';
-import { FILE_CARE_WORDS } from './file-care.js';
-import { FILE_WORDS } from './files.js';
-import { INTEGRITY_WORDS } from './integrity.js';
-import { KEY_WORDS } from './keys.js';
-import { LOCK_WORDS } from './locks.js';
-import { NODE_WORDS } from './nodes.js';
-import { QUEUE_WORDS } from './queues.js';
-import { REPLICAS_WORDS } from './replicas.js';
-import { SCHEDULE_WORDS } from './schedules.js';
-import { SEMAPHORE_WORDS } from './semaphores.js';
-import { TERMINAL_WORDS } from './terminal.js';
-import { TRACE_WORDS } from './trace.js';
-import { USER_WORDS } from './users.js';
+import { BACKUP_COMMANDS } from './backup.js';
+import { CACHE_COMMANDS } from './cache.js';
+import { CLUSTER_COMMANDS } from './cluster.js';
+import { FAULT_COMMANDS } from './faults.js';
+import { FILE_REPAIR_COMMANDS } from './file-care.js';
+import { FILE_COMMANDS } from './files.js';
+import { INTEGRITY_COMMANDS } from './integrity.js';
+import { KEY_COMMANDS } from './keys.js';
+import { LOCK_COMMANDS } from './locks.js';
+import { NODE_COMMANDS } from './nodes.js';
+import { QUEUE_COMMANDS } from './queues.js';
+import { REPLICAS_COMMANDS } from './replicas.js';
+import { SCHEDULE_COMMANDS } from './schedules.js';
+import { SEMAPHORE_COMMANDS } from './semaphores.js';
+import { INTERACTIVE_COMMANDS } from './terminal.js';
+import { TRACE_COMMANDS } from './trace.js';
+import { USER_COMMANDS } from './users.js';
 
-export type { AnyRow } from './row.js';
+export type { AnyCommandDefinition } from './row.js';
 
-export const WORDS = {
-  ...QUEUE_WORDS,
-  ...SCHEDULE_WORDS,
-  ...LOCK_WORDS,
-  ...SEMAPHORE_WORDS,
-  ...CACHE_WORDS,
-  ...KEY_WORDS,
-  ...FILE_WORDS,
-  ...FILE_CARE_WORDS,
-  ...CLUSTER_WORDS,
-  ...REPLICAS_WORDS,
-  ...INTEGRITY_WORDS,
-  ...TRACE_WORDS,
-  ...USER_WORDS,
-  ...BACKUP_WORDS,
-  ...NODE_WORDS,
-  ...FAULT_WORDS,
-  ...TERMINAL_WORDS,
+export const CLI_COMMANDS = {
+  ...QUEUE_COMMANDS,
+  ...SCHEDULE_COMMANDS,
+  ...LOCK_COMMANDS,
+  ...SEMAPHORE_COMMANDS,
+  ...CACHE_COMMANDS,
+  ...KEY_COMMANDS,
+  ...FILE_COMMANDS,
+  ...FILE_REPAIR_COMMANDS,
+  ...CLUSTER_COMMANDS,
+  ...REPLICAS_COMMANDS,
+  ...INTEGRITY_COMMANDS,
+  ...TRACE_COMMANDS,
+  ...USER_COMMANDS,
+  ...BACKUP_COMMANDS,
+  ...NODE_COMMANDS,
+  ...FAULT_COMMANDS,
+  ...INTERACTIVE_COMMANDS,
 } as const;

@@ -4,16 +4,16 @@ import type { CallOptions, Queue, Schedule } from '../../protocol/client/types.j
 import { ConcordError } from '../../protocol/errors.js';
 import { runWithReceipt } from '../session/call.js';
 import { formatDuration } from '../spelling.js';
-import { bytesOfFile } from './file.js';
-import { row } from './row.js';
+import { readBodyFile } from './file.js';
+import { defineCommand } from './row.js';
 
-const DELETED_AT_ONCE = 500;
+const DELETE_BATCH_SIZE = 500;
 
 const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const schedule = { name: 'schedule', kind: 'text', help: 'the schedule name, unique within the queue' } as const;
 
-export const SCHEDULE_WORDS = {
-  schedules: row({
+export const SCHEDULE_COMMANDS = {
+  schedules: defineCommand({
     section: 'queue',
     synonyms: ['crontab'],
     arguments: [queue],
@@ -24,16 +24,16 @@ export const SCHEDULE_WORDS = {
     details:
       '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
     examples: ['schedules jobs'],
-    shown: 'rows',
+    format: 'rows',
     async run({ arguments: { queue } }, call) {
       const cluster = await call.cluster();
       const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
-      return toOutcome(entry.map(rowOf));
+      return toOutcome(entry.map(toScheduleRow));
     },
-    screen: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
+    screenResult: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
     rawValues: (schedules) => schedules.map(({ body }) => body),
   }),
-  schedule: row({
+  schedule: defineCommand({
     section: 'queue',
     synonyms: ['cron'],
     arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
@@ -79,7 +79,7 @@ export const SCHEDULE_WORDS = {
       'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
       'schedule jobs pulse 1 --every 1m --missed skip',
     ],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
       const { cron, timezone, every, missed, priority, file } = flags;
       if (!cron === !every)
@@ -87,8 +87,8 @@ export const SCHEDULE_WORDS = {
           'INVALID',
           'specify exactly one of --cron and --every; the interval must be greater than 0',
         );
-      const value = file === undefined ? body : await bytesOfFile(file);
-      const times = {
+      const value = file === undefined ? body : await readBodyFile(file);
+      const timing = {
         ...(cron === undefined ? {} : { cron }),
         ...(timezone === undefined ? {} : { timezone }),
         ...(every === undefined ? {} : { every_ms: every }),
@@ -97,20 +97,20 @@ export const SCHEDULE_WORDS = {
       };
       const cluster = await call.cluster();
       const { toOutcome } = await runWithReceipt(call, (options) =>
-        cluster.queue(queue).schedule(schedule, value, { ...options, ...times }),
+        cluster.queue(queue).schedule(schedule, value, { ...options, ...timing }),
       );
       // Loaded here, so that other commands do not load the cron parser.
-      const { cronRuns, intervalRuns } = await import('./next-runs.js');
+      const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
       const next =
         cron === undefined
-          ? await intervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule)
-          : cronRuns(cron, timezone ?? '');
+          ? await previewIntervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule)
+          : previewCronRuns(cron, timezone ?? '');
       return toOutcome({ queue, schedule, next });
     },
-    said: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
+    successText: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
       `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
   }),
-  unschedule: row({
+  unschedule: defineCommand({
     section: 'queue',
     arguments: [queue, schedule],
     flags: [],
@@ -121,17 +121,17 @@ export const SCHEDULE_WORDS = {
     details:
       'Messages that the schedule has already added stay in the queue. If the schedule does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['unschedule jobs nightly'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { queue, schedule } }, call) {
       const cluster = await call.cluster();
       const { entry, toOutcome } = await runWithReceipt(call, (options) =>
         cluster.queue(queue).unschedule(schedule, options),
       );
-      const ended = toOutcome({ queue, schedule });
-      return entry ? ended : { ...ended, found: false };
+      const response = toOutcome({ queue, schedule });
+      return entry ? response : { ...response, found: false };
     },
-    said: ({ queue, schedule }) => `deleted schedule ${schedule} from queue ${queue}`,
-    nothing: ({ arguments: { queue, schedule } }) => `queue ${queue} has no schedule ${schedule}`,
+    successText: ({ queue, schedule }) => `deleted schedule ${schedule} from queue ${queue}`,
+    notFoundText: ({ arguments: { queue, schedule } }) => `queue ${queue} has no schedule ${schedule}`,
   }),
 } as const;
 
@@ -139,14 +139,14 @@ export const SCHEDULE_WORDS = {
 export async function deleteSchedules(queue: Queue, options: CallOptions): Promise<number> {
   const schedules = await queue.schedules(options);
   let count = 0;
-  for (let at = 0; at < schedules.length; at += DELETED_AT_ONCE) {
-    const batch = schedules.slice(at, at + DELETED_AT_ONCE).map(({ name }) => queue.unschedule(name, options));
+  for (let start = 0; start < schedules.length; start += DELETE_BATCH_SIZE) {
+    const batch = schedules.slice(start, start + DELETE_BATCH_SIZE).map(({ name }) => queue.unschedule(name, options));
     count += (await Promise.all(batch)).filter(Boolean).length;
   }
   return count;
 }
 
-function rowOf({ name, next_ms, cron, timezone, every_ms, missed, priority, body, problem }: Schedule) {
+function toScheduleRow({ name, next_ms, cron, timezone, every_ms, missed, priority, body, problem }: Schedule) {
   return {
     schedule: name,
     until: next_ms,

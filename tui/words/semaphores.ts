@@ -3,10 +3,10 @@ import { type Receipt, WAIT_MS } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { outcomeOf } from '../session/call.js';
-import { row } from './row.js';
+import { defineCommand } from './row.js';
 
-export const SEMAPHORE_WORDS = {
-  sem: row({
+export const SEMAPHORE_COMMANDS = {
+  sem: defineCommand({
     section: 'locks',
     synonyms: ['semaphore', 'permits'],
     arguments: [
@@ -37,45 +37,48 @@ export const SEMAPHORE_WORDS = {
     details:
       'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available.',
     examples: ['sem pool set 3', 'sem pool acquire', 'sem pool acquire 2 --wait 0', 'sem pool release 2', 'sem pool'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { name, action, n }, flags }, call) {
       const wait_ms = action === 'acquire' ? (flags.wait ?? WAIT_MS) : 0;
       if (flags.wait !== undefined && action !== 'acquire')
         throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
       const cluster = await call.cluster();
-      const asking = call.callOptions(call.node, wait_ms);
+      const options = call.callOptions(call.node, wait_ms);
       const { owner } = call.locks.owner(cluster);
       switch (action) {
         case 'set':
           if (n === undefined)
             throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
-          return counted(await cluster.command('sem.set', [name, n], asking), name);
+          return toChangeResult(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
-          const taking = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], asking);
-          return counted(await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, taking), name);
+          const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], options);
+          return toChangeResult(
+            await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
+            name,
+          );
         }
         case 'release':
-          return counted(await cluster.command('sem.release', [owner, name, n ?? 1], asking), name);
+          return toChangeResult(await cluster.command('sem.release', [owner, name, n ?? 1], options), name);
         default:
-          return found(await cluster.read('sem.find', [name], asking), name);
+          return toLookupResult(await cluster.read('sem.find', [name], options), name);
       }
     },
-    said: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
-    waits: true,
+    successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
+    canBlock: true,
   }),
 } as const;
 
-function counted(receipt: Receipt, name: string) {
+function toChangeResult(receipt: Receipt, name: string) {
   const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
   return outcomeOf(receipt, { name, limit, free, held });
 }
 
-function found(receipt: Receipt, name: string) {
+function toLookupResult(receipt: Receipt, name: string) {
   const semaphore = receipt.value as ResultOf<'sem.find'>;
   if (semaphore === null)
     throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
   const [limit, free, holders] = semaphore;
   // After the limit was lowered more permits may be held than it allows; and the answer may not list all holders. So take the greater number.
-  const told = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
-  return outcomeOf(receipt, { name, limit, free, held: Math.max(told, limit - free) });
+  const listedPermits = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
+  return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
 }

@@ -4,32 +4,32 @@ import { compareNames } from '../names.js';
 import type { GroupRow, NodeRow } from '../session/survey-rows.js';
 
 /** Up to this many groups are all listed. */
-const FEW_GROUPS_MAX = 6;
+const LISTED_GROUPS_MAX = 6;
 
 /** The part of a row of `groups` that this page reads. */
-type Row = Pick<GroupRow, 'leader' | 'doing'>;
+type GroupSummaryRow = Pick<GroupRow, 'leader' | 'doing'>;
 
 /** The part of the answer of `status` that this page reads. */
-export interface StatusResult {
-  readonly groups: readonly Row[];
+export interface StatusSummaryInput {
+  readonly groups: readonly GroupSummaryRow[];
   readonly nodes?: readonly Pick<NodeRow, 'id' | 'address'>[];
 }
 
 /** The answer for people: with many groups `groups` is a summary, and `odd` has the rows of unusual ones. */
-export type StatusPage<S> = Omit<S, 'groups'> & {
-  readonly groups: string | readonly Row[];
-  readonly odd?: readonly Row[];
+export type StatusSummary<S> = Omit<S, 'groups'> & {
+  readonly groups: string | readonly GroupSummaryRow[];
+  readonly odd?: readonly GroupSummaryRow[];
   /** Which nodes are on which machine, where there are several machines: `10.0.0.11 n1, 10.0.0.12 n2 n4`. */
   readonly machines?: string;
 };
 
-export function statusPage<S extends StatusResult>(result: S): StatusPage<S> {
-  const machines = machinesText(result.nodes ?? []);
-  return { ...groupsPage(result), ...(machines === '' ? {} : { machines }) };
+export function summarizeStatus<S extends StatusSummaryInput>(result: S): StatusSummary<S> {
+  const machines = formatMachines(result.nodes ?? []);
+  return { ...summarizeGroups(result), ...(machines === '' ? {} : { machines }) };
 }
 
 /** What one machine takes along when it fails stands together. '' where there is only one. */
-function machinesText(nodes: readonly Pick<NodeRow, 'id' | 'address'>[]): string {
+function formatMachines(nodes: readonly Pick<NodeRow, 'id' | 'address'>[]): string {
   const machines = new Map<string, string[]>();
   for (const { id, address } of nodes) {
     if (!isAddress(address)) continue;
@@ -40,18 +40,24 @@ function machinesText(nodes: readonly Pick<NodeRow, 'id' | 'address'>[]): string
   return [...machines].map(([host, ids]) => [host, ...ids].join(' ')).join(', ');
 }
 
-function groupsPage<S extends StatusResult>(result: S): StatusPage<S> {
+function summarizeGroups<S extends StatusSummaryInput>(result: S): StatusSummary<S> {
   const { groups } = result;
-  if (groups.length <= FEW_GROUPS_MAX) return result;
+  if (groups.length <= LISTED_GROUPS_MAX) return result;
   const leaders = new Map<string, number>();
   for (const { leader } of groups) if (leader !== null) leaders.set(leader, (leaders.get(leader) ?? 0) + 1);
   if (leaders.size === 0) return { ...result, groups: `${groups.length}, none has a leader` };
-  const led = [...leaders].sort(([a], [b]) => compareNames(a, b)).map(([id, count]) => `${id} ${count}`);
+  const leaderCounts = [...leaders].sort(([a], [b]) => compareNames(a, b)).map(([id, count]) => `${id} ${count}`);
   const odd = groups.filter(({ leader, doing }) => leader === null || doing !== null);
-  return { ...result, groups: `${groups.length}, led by ${led.join(', ')}`, ...(odd.length > 0 ? { odd } : {}) };
+  return {
+    ...result,
+    groups: `${groups.length}, led by ${leaderCounts.join(', ')}`,
+    ...(odd.length > 0 ? { odd } : {}),
+  };
 }
 
 /** Leaves out the column `zone` if no node has one. */
-export function zonesIfAny<R extends { readonly zone: string | null }>(rows: readonly R[]): readonly Omit<R, 'zone'>[] {
+export function omitEmptyZones<R extends { readonly zone: string | null }>(
+  rows: readonly R[],
+): readonly Omit<R, 'zone'>[] {
   return rows.some(({ zone }) => typeof zone === 'string') ? rows : rows.map(({ zone: _, ...rest }) => rest);
 }

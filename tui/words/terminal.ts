@@ -3,12 +3,12 @@ import { Readable } from 'node:stream';
 import { requireNode, resolveGroup, resolveGroupOrFocus } from '../session/call.js';
 import { AUTO } from '../session/view.js';
 import { formatSize } from '../spelling.js';
-import { destinationOf } from './local-file.js';
-import { RECORDING_FILE, savePrivate } from './private-file.js';
-import { row } from './row.js';
+import { resolveDestination } from './local-file.js';
+import { RECORDING_FILE, savePrivateFile } from './private-file.js';
+import { defineCommand } from './row.js';
 
-export const TERMINAL_WORDS = {
-  use: row({
+export const INTERACTIVE_COMMANDS = {
+  use: defineCommand({
     section: 'terminal',
     arguments: [
       {
@@ -25,15 +25,15 @@ export const TERMINAL_WORDS = {
     details:
       'With `auto`, the default, writes go to the leader and other requests go to any node. To select a node for a single command, add @node to it.',
     examples: ['use n2', 'use auto'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { node } }, call) {
       if (node !== AUTO) requireNode(node, (await call.cluster()).members);
       call.view.select({ use: node });
       return { result: { node } };
     },
-    said: ({ node }) => (node === AUTO ? 'commands now go to the current leader' : `commands now go to ${node}`),
+    successText: ({ node }) => (node === AUTO ? 'commands now go to the current leader' : `commands now go to ${node}`),
   }),
-  focus: row({
+  focus: defineCommand({
     section: 'terminal',
     arguments: [
       {
@@ -50,14 +50,14 @@ export const TERMINAL_WORDS = {
     details:
       'The node cards and the Raft panel (F2) also show this group. A queue name selects the shard that stores the queue. `auto`, the default, selects the shard of the queue `default`.',
     examples: ['focus c', 'focus auto'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { group } }, call) {
       call.view.select({ focus: group === AUTO ? AUTO : await resolveGroup(group, call) });
       return { result: { group: await resolveGroupOrFocus(undefined, call) } };
     },
-    said: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,
+    successText: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,
   }),
-  save: row({
+  save: defineCommand({
     section: 'terminal',
     synonyms: ['record'],
     arguments: [{ name: 'file', kind: 'path', help: 'the local file or directory to write the recording to' }],
@@ -68,18 +68,18 @@ export const TERMINAL_WORDS = {
     details:
       'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
     examples: ['save outage.recording'],
-    shown: 'record',
+    format: 'record',
     async run({ arguments: { file }, flags }, call) {
       const bytes = call.exportRecording();
-      const destination = await destinationOf('concord.recording', file);
+      const destination = await resolveDestination('concord.recording', file);
       const options = { kind: RECORDING_FILE, force: flags.force === true, signal: call.callOptions(undefined).signal };
-      await savePrivate(() => Readable.from([bytes]), destination, options);
+      await savePrivateFile(() => Readable.from([bytes]), destination, options);
       return { result: { file: destination.file, bytes: bytes.length } };
     },
-    said: ({ file, bytes }) =>
+    successText: ({ file, bytes }) =>
       `saved the recording to ${file} (${formatSize(bytes)}): view it with \`concord replay ${file}\``,
   }),
-  help: row({
+  help: defineCommand({
     section: 'terminal',
     synonyms: ['man', 'usage', 'commands', 'list', 'show', '?'],
     arguments: [
@@ -97,10 +97,10 @@ export const TERMINAL_WORDS = {
     help: 'list all commands, or explain one',
     details: '',
     examples: ['help', 'help log'],
-    shown: 'text',
+    format: 'text',
     run: async ({ arguments: { word } }, call) => ({ result: call.getHelp(word) }),
   }),
-  exit: row({
+  exit: defineCommand({
     section: 'terminal',
     synonyms: ['q', ':q', 'bye', 'logout', 'close'],
     aliases: ['quit', '-1'],
@@ -112,7 +112,7 @@ export const TERMINAL_WORDS = {
     details:
       'Exit codes: 0 success, 1 a command failed, 2 usage error or missing --yes, 3 the cluster could not be reached or started, 4 the outcome of a command is unknown, 130 interrupted. If several apply, the highest is used.',
     examples: ['exit', '-1'],
-    shown: { is: 'nothing', text: () => '' },
+    format: { description: 'nothing', text: () => '' },
     // The readers of lines know this word, and leave by themselves.
     run: async () => ({ result: null }),
   }),

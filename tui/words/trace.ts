@@ -8,11 +8,11 @@ import { formatList } from '../names.js';
 import { describeWaits, takeSlowest } from '../session/slowest.js';
 import { adminQuery, queryMembers } from '../session/survey.js';
 import { formatLatency } from '../spelling.js';
-import { otlpOf } from './otlp.js';
-import { row } from './row.js';
+import { toOtlp } from './otlp.js';
+import { defineCommand } from './row.js';
 
-export const TRACE_WORDS = {
-  trace: row({
+export const TRACE_COMMANDS = {
+  trace: defineCommand({
     section: 'cluster',
     synonyms: ['why', 'profile', 'explain', 'time'],
     arguments: [
@@ -25,10 +25,10 @@ export const TRACE_WORDS = {
     details:
       "Prints a summary and a timeline for each node below the reply. In a timeline, `-` is network time, `#` is disk time, `=` is processing, and `.` is waiting for another client or node. Nodes report only durations, because their clocks differ. A node of an earlier release reports no details, so its whole time appears as a single span. Jaeger and similar tools can open the --otlp file.\n`where`: the node or client at which a span's time was spent.\n`what`: what the time was spent on: way (network), disk, work (processing), line (a wait queue), leader (an election), refused (a rejected attempt) or member (a node that reports no details).\n`who`: the other party of a span, such as the node at the other end of a network link.\n`at_us`, `us`: the start of a span within the trace, and its duration, in microseconds.\n`waited`: true if the span is on the critical path of the command.",
     examples: ['trace enqueue 5', 'trace read city @n2', 'trace acquire deploy --otlp deploy.json'],
-    shown: { is: "the traced command's output, followed by the trace", text: () => '' },
+    format: { description: "the traced command's output, followed by the trace", text: () => '' },
     async run({ arguments: { command }, flags: { otlp } }, call) {
       // Opened first: where a trace cannot be written, the command must not have taken anything out of a queue.
-      const file = otlp === undefined ? undefined : await opened(otlp);
+      const file = otlp === undefined ? undefined : await openOtlpFile(otlp);
       try {
         call.trace = (await call.cluster()).trace();
         return await command();
@@ -37,14 +37,15 @@ export const TRACE_WORDS = {
         const report = await call.trace?.report();
         call.traceReport = report;
         if (file !== undefined && report !== undefined) {
-          const why = await written(file, otlpOf(call.line, report, { ended_at, id: hexOf }));
-          if (why !== '') call.traceReport = { ...report, text: `${report.text}; not written to ${otlp}: ${why}` };
+          const writeError = await writeOtlpFile(file, toOtlp(call.line, report, { ended_at, randomHex }));
+          if (writeError !== '')
+            call.traceReport = { ...report, text: `${report.text}; not written to ${otlp}: ${writeError}` };
         }
         await file?.close();
       }
     },
   }),
-  slowest: row({
+  slowest: defineCommand({
     section: 'cluster',
     synonyms: ['slowlog', 'latency'],
     arguments: [],
@@ -55,18 +56,18 @@ export const TRACE_WORDS = {
     details:
       'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.',
     examples: ['slowest', 'slowest @n2'],
-    shown: 'rows',
-    listed: true,
+    format: 'rows',
+    showsRows: true,
     async run(_, call) {
       const { namedNode } = call;
-      const asked = await queryMembers(call, adminQuery('status', {}));
-      const meant = asked.filter(({ id }) => namedNode === undefined || id === namedNode);
+      const responses = await queryMembers(call, adminQuery('status', {}));
+      const selected = responses.filter(({ id }) => namedNode === undefined || id === namedNode);
       const rows: (SlowState & { readonly node: string })[] = [];
-      const silent: string[] = [];
-      for (const { id: node, response } of meant) {
+      const missingNodes: string[] = [];
+      for (const { id: node, response } of selected) {
         if (response instanceof ConcordError && response.code === 'FORBIDDEN') throw response;
         const slowest = response instanceof ConcordError ? undefined : (response as NodeState).slowest;
-        if (slowest === undefined) silent.push(node);
+        if (slowest === undefined) missingNodes.push(node);
         else rows.push(...slowest.map((slow) => ({ ...slow, node })));
       }
       return {
@@ -74,12 +75,12 @@ export const TRACE_WORDS = {
           const { ms, command, client, node, group, index, since_ms: age } = slow;
           return { ms, command, client, waits: describeWaits(slow), node, group, index, age };
         }),
-        ...(silent.length === 0
+        ...(missingNodes.length === 0
           ? {}
-          : { notes: [`no data from ${formatList(silent)}: unreachable, or running an earlier release`] }),
+          : { notes: [`no data from ${formatList(missingNodes)}: unreachable, or running an earlier release`] }),
       };
     },
-    said: (rows) =>
+    successText: (rows) =>
       rows.length === 0
         ? 'no commands in the last hour'
         : `the slowest command of the last hour took ${formatLatency(rows[0]?.ms ?? 0)}`,
@@ -87,7 +88,7 @@ export const TRACE_WORDS = {
 } as const;
 
 /** @throws ConcordError LOCAL_FILE */
-async function opened(path: string): Promise<FileHandle> {
+async function openOtlpFile(path: string): Promise<FileHandle> {
   try {
     return await open(path, 'w');
   } catch (error) {
@@ -97,7 +98,7 @@ async function opened(path: string): Promise<FileHandle> {
 }
 
 /** Why the file does not take it, or ''. */
-async function written(file: FileHandle, document: object): Promise<string> {
+async function writeOtlpFile(file: FileHandle, document: object): Promise<string> {
   try {
     await file.writeFile(`${redactSecrets(JSON.stringify(document))}\n`);
     return '';
@@ -106,6 +107,6 @@ async function written(file: FileHandle, document: object): Promise<string> {
   }
 }
 
-function hexOf(bytes: number): string {
+function randomHex(bytes: number): string {
   return randomBytes(bytes).toString('hex');
 }

@@ -16,13 +16,13 @@ import {
   findAuthority,
   shortId,
 } from '../session/roots.js';
-import { row } from './row.js';
+import { defineCommand } from './row.js';
 
 /** Both secrets stay. */
-const BOTH = USER_SERVICE.limits.secrets_max.value;
+const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
 
-export const USER_WORDS = {
-  users: row({
+export const USER_COMMANDS = {
+  users: defineCommand({
     section: 'cluster',
     arguments: [],
     flags: [],
@@ -32,7 +32,7 @@ export const USER_WORDS = {
     details:
       "A cluster without a TLS certificate has no users, and every client has all permissions.\n`may`: the user's permissions.\n`left`: milliseconds until an invitation expires; otherwise null.\n`authorities`: the certificate authority of each secret, newest first; ? if unknown.",
     examples: ['users'],
-    shown: 'rows',
+    format: 'rows',
     async run(_, call) {
       const cluster = await call.cluster();
       const { rows, response } = await listUsers(cluster, '', call.callOptions(call.node));
@@ -49,7 +49,7 @@ export const USER_WORDS = {
       );
     },
   }),
-  user: row({
+  user: defineCommand({
     section: 'cluster',
     arguments: [
       { name: 'name', kind: 'text', help: 'the user name' },
@@ -107,12 +107,12 @@ export const USER_WORDS = {
       'user nightly backup',
       'user resizer secret',
     ],
-    shown: {
-      is: "the user's permissions, and the new secret if one was issued",
-      text: (answer: UserAnswer) => userText(answer),
+    format: {
+      description: "the user's permissions, and the new secret if one was issued",
+      text: (result: UserResult) => formatUser(result),
     },
     // A line of its own, so that it is not cut.
-    screen: (answer: UserAnswer) => ({ text: userText(answer, '\n') }),
+    screenResult: (result: UserResult) => ({ text: formatUser(result, '\n') }),
     run: ({ arguments: { name, action, what = [] }, flags: { authority } }, call) =>
       changeUser(name, action, what, authority, call),
   }),
@@ -126,7 +126,7 @@ interface UserRow {
   readonly authorities: string;
 }
 
-interface UserAnswer {
+interface UserResult {
   readonly user: string;
   readonly may: string;
   /** How many there are now. */
@@ -140,71 +140,71 @@ interface UserAnswer {
 async function changeUser(
   name: string,
   action: string,
-  what: readonly string[],
+  resources: readonly string[],
   authority: string | undefined,
   call: CommandCall,
-): Promise<CommandOutcome<UserAnswer>> {
+): Promise<CommandOutcome<UserResult>> {
   const { secretTemplate } = call;
-  const asking = call.callOptions(call.node);
+  const options = call.callOptions(call.node);
   if (secretTemplate === null)
     throw new ConcordError(
       'INVALID',
       'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
     );
-  if (what.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
+  if (resources.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
     throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no further arguments`);
   if (authority !== undefined && action !== 'secret')
     throw new ConcordError('USAGE', `--authority applies only to \`user ${name} secret\``);
   const cluster = await call.cluster();
-  const rowOf = (receipt: Receipt): UserAnswer => {
+  const toUserResult = (receipt: Receipt): UserResult => {
     const [may, secrets] = receipt.value as ResultOf<'user.set'>;
     return { user: name, may: mayText(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
-  const issue = async (isFirst: boolean) => {
-    const survey = await fetchAuthorityStatus(cluster, asking);
-    const { current, next, nodes } = survey;
-    const wanted = authority === undefined ? (next ?? current) : findAuthority(survey, authority);
-    const draw = (id: string) =>
+  const issueSecret = async (isNewUser: boolean) => {
+    const caStatus = await fetchAuthorityStatus(cluster, options);
+    const { current, next, nodes } = caStatus;
+    const targetCa = authority === undefined ? (next ?? current) : findAuthority(caStatus, authority);
+    const generate = (id: string) =>
       generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the change.
-    const before = isFirst && wanted !== current ? [draw(current)] : [];
-    for (const one of before) await addSecret(cluster, one, false, asking);
-    const secret = draw(wanted);
-    const receipt = await addSecret(cluster, secret, wanted !== current || next !== null, asking);
+    const currentCaSecrets = isNewUser && targetCa !== current ? [generate(current)] : [];
+    for (const oldSecret of currentCaSecrets) await addSecret(cluster, oldSecret, false, options);
+    const secret = generate(targetCa);
+    const receipt = await addSecret(cluster, secret, targetCa !== current || next !== null, options);
     return outcomeOf(receipt, {
-      ...rowOf(receipt),
-      secret: [...before, secret].map(({ text }) => text).join('\n'),
-      authority: nodes.some(({ trusted }) => trusted.length > 1) ? describeAuthority(survey, wanted) : null,
+      ...toUserResult(receipt),
+      secret: [...currentCaSecrets, secret].map(({ text }) => text).join('\n'),
+      authority: nodes.some(({ trusted }) => trusted.length > 1) ? describeAuthority(caStatus, targetCa) : null,
     });
   };
   if (action === 'remove') {
-    const receipt = await cluster.command('user.remove', [name], asking);
+    const receipt = await cluster.command('user.remove', [name], options);
     if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `user ${name} does not exist`);
     return outcomeOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
   }
-  if (action === 'secret') return issue(false);
-  if (action === 'forget') refuseLockout(name, await fetchAuthorityStatus(cluster, asking));
-  const rights = action === 'forget' ? null : parsePermissions([action, ...what]);
-  if (typeof rights === 'string') throw new ConcordError('USAGE', rights);
-  const stay = action === 'forget' ? BOTH - 1 : BOTH;
+  if (action === 'secret') return issueSecret(false);
+  if (action === 'forget') preventLockout(name, await fetchAuthorityStatus(cluster, options));
+  const permissions = action === 'forget' ? null : parsePermissions([action, ...resources]);
+  if (typeof permissions === 'string') throw new ConcordError('USAGE', permissions);
+  const secretsToKeep = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;
   const receipt = await cluster
-    .command('user.set', [name, rights && packPermissions(rights), stay, null, 0], asking)
+    .command('user.set', [name, permissions && packPermissions(permissions), secretsToKeep, null, 0], options)
     .catch((error: unknown) => {
-      throw explainUnknownPermission(error, rights ?? []);
+      throw explainUnknownPermission(error, permissions ?? []);
     });
-  const row = rowOf(receipt);
-  return row.secrets === 0 && action !== 'forget' ? issue(true) : outcomeOf(receipt, row);
+  const row = toUserResult(receipt);
+  return row.secrets === 0 && action !== 'forget' ? issueSecret(true) : outcomeOf(receipt, row);
 }
 
 /** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
-function explainUnknownPermission(error: unknown, rights: readonly Permission[]): unknown {
+function explainUnknownPermission(error: unknown, permissions: readonly Permission[]): unknown {
   const isMalformed = error instanceof ConcordError && error.message.includes('user.set has other arguments');
-  if (!isMalformed || !rights.some(({ level }) => level === 'backup')) return error;
+  if (!isMalformed || !permissions.some(({ level }) => level === 'backup')) return error;
   return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
 }
 
 /** @throws ConcordError INVALID if a node accepts only the secret that `forget` would end */
-function refuseLockout(name: string, { users, nodes }: AuthorityStatus): void {
+function preventLockout(name: string, { users, nodes }: AuthorityStatus): void {
   const [newer, older] = new Map(users).get(name) ?? [];
   if (newer == null || older === undefined) return;
   const node = nodes.find(({ served }) => !served.includes(newer) && (older === null || served.includes(older)));
@@ -215,12 +215,12 @@ function refuseLockout(name: string, { users, nodes }: AuthorityStatus): void {
   );
 }
 
-function mayText(rights: readonly Permission[]): string {
-  return formatPermissions(rights) || 'nothing';
+function mayText(permissions: readonly Permission[]): string {
+  return formatPermissions(permissions) || 'nothing';
 }
 
-function userText({ user, may, secret, authority }: UserAnswer, gap = ' '): string {
-  const label = secret?.includes('\n') ? 'its two secrets, shown once:\n' : `its secret, shown once:${gap}`;
+function formatUser({ user, may, secret, authority }: UserResult, separator = ' '): string {
+  const label = secret?.includes('\n') ? 'its two secrets, shown once:\n' : `its secret, shown once:${separator}`;
   return [
     `${user} may ${may}`,
     ...(authority ? [`the new secret is for the authority ${authority}`] : []),

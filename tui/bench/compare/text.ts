@@ -1,5 +1,5 @@
 /** What a comparison found as tables for people, in 80 columns. */
-import { table } from '../../words/table.js';
+import { formatTable } from '../../words/table.js';
 import type { ComparisonResult } from '../figures.js';
 import { formatErrorCounts, roundForDisplay } from '../figures.js';
 import type { ServerDurability } from './servers.js';
@@ -18,9 +18,9 @@ export function formatComparison(results: readonly ComparisonResult[]): string {
   const runs = Math.max(...results.map(({ per_second_of }) => per_second_of.length));
   return [
     `values of ${size} B over ${clients} connections, ${runs === 1 ? 'one run' : `median of ${runs} interleaved runs`} of ${roundForDisplay(seconds)} s`,
-    table(results.map(toSpeedRow)),
+    formatTable(results.map(toSpeedRow)),
     '',
-    table([...new Map(results.map((result) => [result.server, toServerRow(result)])).values()]),
+    formatTable([...new Map(results.map((result) => [result.server, toServerRow(result)])).values()]),
     ...results.flatMap(formatWarnings),
   ].join('\n');
 }
