@@ -4,8 +4,8 @@ import type { PemFiles } from '../protocol/tls/credentials.js';
 import { der, derObjectId, derString, toCertificatePem } from '../protocol/tls/self-signed.js';
 
 const DAY_MS = 86_400_000;
-const SEQUENCE = 0x30;
-const TRUE = Buffer.from('0101ff', 'hex');
+const DER_SEQUENCE = 0x30;
+const DER_TRUE = Buffer.from('0101ff', 'hex');
 const PURPOSES = { serverAuth: '2b06010505070301', clientAuth: '2b06010505070302' } as const;
 /** The content of the key usage's bit string. */
 const USAGES = { digitalSignature: '0780', keyEncipherment: '0520', keyCertSign: '0204' } as const;
@@ -19,75 +19,86 @@ export interface CertificateOptions {
   readonly purposes?: string;
   readonly usage?: keyof typeof USAGES;
   /** A name constraint: the only permitted DNS domain. */
-  readonly permitted?: string;
+  readonly permittedDomain?: string;
   readonly digest?: keyof typeof SIGNATURES;
   readonly keys?: KeyPairKeyObjectResult;
 }
 
-export function newKeys(): KeyPairKeyObjectResult {
+export function generateKeys(): KeyPairKeyObjectResult {
   return generateKeyPairSync('ec', { namedCurve: 'P-256' });
 }
 
-export class Authority {
+export class TestCertificateAuthority {
   readonly name: string;
   readonly keys: KeyPairKeyObjectResult;
   /** Its own certificate, PEM. */
   readonly ca: string;
 
   /** A root, or an intermediate if it has an `issuer`. */
-  constructor(name = 'Example Root', options: CertificateOptions & { readonly issuer?: Authority } = {}) {
+  constructor(
+    name = 'Example Root',
+    options: CertificateOptions & { readonly issuer?: TestCertificateAuthority } = {},
+  ) {
     this.name = name;
-    this.keys = options.keys ?? newKeys();
+    this.keys = options.keys ?? generateKeys();
     this.ca = (options.issuer ?? this).#issue(name, this.keys, true, { usage: 'keyCertSign', ...options });
   }
 
   /** Another certificate with the same name and key: a renewal, or with an `issuer` a cross-signed copy. */
-  copy(options: CertificateOptions & { readonly issuer?: Authority } = {}): string {
-    return new Authority(this.name, { ...options, keys: this.keys }).ca;
+  reissue(options: CertificateOptions & { readonly issuer?: TestCertificateAuthority } = {}): string {
+    return new TestCertificateAuthority(this.name, { ...options, keys: this.keys }).ca;
   }
 
   /** The files of a node. `between`: issued by a new intermediate, which follows it in `cert`. */
-  certify(name: string, options: CertificateOptions & { readonly between?: boolean } = {}): PemFiles {
-    const { keys = newKeys(), between = false } = options;
-    const issuer = between ? new Authority('Example Issuing', { issuer: this }) : this;
+  issueNodeCertificate(
+    name: string,
+    options: CertificateOptions & { readonly viaIntermediate?: boolean } = {},
+  ): PemFiles {
+    const { keys = generateKeys(), viaIntermediate = false } = options;
+    const issuer = viaIntermediate ? new TestCertificateAuthority('Example Issuing', { issuer: this }) : this;
     const cert = issuer.#issue(name, keys, false, { purposes: 'serverAuth,clientAuth', ...options });
     const key = keys.privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
-    return { cert: between ? cert + issuer.ca : cert, key, ca: this.ca };
+    return { cert: viaIntermediate ? cert + issuer.ca : cert, key, ca: this.ca };
   }
 
   #issue(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
-    const { from = -1, days = 30, purposes, usage = 'digitalSignature', permitted, digest = 'sha256' } = options;
-    const algorithm = der(SEQUENCE, derObjectId(SIGNATURES[digest]));
+    const { from = -1, days = 30, purposes, usage = 'digitalSignature', permittedDomain, digest = 'sha256' } = options;
+    const algorithm = der(DER_SEQUENCE, derObjectId(SIGNATURES[digest]));
     const ids = purposes?.split(',').map((purpose) => derObjectId(PURPOSES[purpose as keyof typeof PURPOSES]));
     const extensions = [
-      extension('551d13', der(SEQUENCE, ...(isCa ? [TRUE] : []))),
-      extension('551d0f', der(0x03, Buffer.from(USAGES[usage], 'hex'))),
-      extension('551d0e', der(0x04, keyIdOf(keys))),
-      extension('551d23', der(SEQUENCE, der(0x80, keyIdOf(this.keys)))),
-      ...(ids === undefined ? [] : [extension('551d25', der(SEQUENCE, ...ids))]),
-      ...(isCa ? [] : [extension('551d11', der(SEQUENCE, derString(0x82, name)))]),
-      ...(permitted === undefined
+      encodeExtension('551d13', der(DER_SEQUENCE, ...(isCa ? [DER_TRUE] : []))),
+      encodeExtension('551d0f', der(0x03, Buffer.from(USAGES[usage], 'hex'))),
+      encodeExtension('551d0e', der(0x04, keyIdOf(keys))),
+      encodeExtension('551d23', der(DER_SEQUENCE, der(0x80, keyIdOf(this.keys)))),
+      ...(ids === undefined ? [] : [encodeExtension('551d25', der(DER_SEQUENCE, ...ids))]),
+      ...(isCa ? [] : [encodeExtension('551d11', der(DER_SEQUENCE, derString(0x82, name)))]),
+      ...(permittedDomain === undefined
         ? []
-        : [extension('551d1e', der(SEQUENCE, der(0xa0, der(SEQUENCE, derString(0x82, permitted)))))]),
+        : [
+            encodeExtension(
+              '551d1e',
+              der(DER_SEQUENCE, der(0xa0, der(DER_SEQUENCE, derString(0x82, permittedDomain)))),
+            ),
+          ]),
     ];
     const content = der(
-      SEQUENCE,
+      DER_SEQUENCE,
       der(0xa0, der(0x02, Buffer.from([2]))),
       der(0x02, Buffer.from([0x40]), randomBytes(8)),
       algorithm,
-      distinguishedName(this.name),
-      der(SEQUENCE, timeIn(from), timeIn(days)),
-      distinguishedName(name),
+      encodeDistinguishedName(this.name),
+      der(DER_SEQUENCE, encodeTimeFromNow(from), encodeTimeFromNow(days)),
+      encodeDistinguishedName(name),
       keys.publicKey.export({ type: 'spki', format: 'der' }),
-      der(0xa3, der(SEQUENCE, ...extensions)),
+      der(0xa3, der(DER_SEQUENCE, ...extensions)),
     );
     const signature = der(0x03, Buffer.from([0]), sign(digest, content, this.keys.privateKey));
-    return toCertificatePem(der(SEQUENCE, content, algorithm, signature));
+    return toCertificatePem(der(DER_SEQUENCE, content, algorithm, signature));
   }
 }
 
-function extension(id: string, value: Buffer): Buffer {
-  return der(SEQUENCE, derObjectId(id), der(0x04, value));
+function encodeExtension(id: string, value: Buffer): Buffer {
+  return der(DER_SEQUENCE, derObjectId(id), der(0x04, value));
 }
 
 function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
@@ -96,10 +107,10 @@ function keyIdOf({ publicKey }: KeyPairKeyObjectResult): Buffer {
     .digest();
 }
 
-function distinguishedName(name: string): Buffer {
-  return der(SEQUENCE, der(0x31, der(SEQUENCE, derObjectId('550403'), derString(0x0c, name))));
+function encodeDistinguishedName(name: string): Buffer {
+  return der(DER_SEQUENCE, der(0x31, der(DER_SEQUENCE, derObjectId('550403'), derString(0x0c, name))));
 }
 
-function timeIn(days: number): Buffer {
+function encodeTimeFromNow(days: number): Buffer {
   return derString(0x18, new Date(Date.now() + days * DAY_MS).toISOString().replace(/[-:T]|\.\d+/g, ''));
 }

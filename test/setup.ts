@@ -22,7 +22,7 @@ function throwCollected(): void {
   throw first;
 }
 
-const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
+const nextIteration = () => new Promise<void>((resolve) => setImmediate(resolve));
 
 /** Root hooks: mocha finds them by this name. */
 export const mochaHooks = {
@@ -30,11 +30,11 @@ export const mochaHooks = {
     process.on('unhandledRejection', (reason) => rejections.add(reason));
   },
   async afterEach(): Promise<void> {
-    await nextTurn();
+    await nextIteration();
     throwCollected();
   },
   async afterAll(): Promise<void> {
-    await nextTurn();
+    await nextIteration();
     throwCollected();
   },
 };

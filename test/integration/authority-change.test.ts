@@ -13,7 +13,7 @@ import { realEnv } from '../../protocol/tcp.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 import { TestCluster } from './cluster.js';
 import { until } from './until.js';
 
@@ -83,8 +83,8 @@ describe('certificate rotation under load @long', () => {
   it('fails no request during a renewal by cert-manager and a change of CA', async function () {
     this.timeout(300_000);
     const folder = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));
-    const oldCa = new Authority('Old CA', { from: -2 });
-    const first = oldCa.certify(NAME);
+    const oldCa = new TestCertificateAuthority('Old CA', { from: -2 });
+    const first = oldCa.issueNodeCertificate(NAME);
     const flagsOf = (id: string) => {
       mkdirSync(join(folder, id));
       const paths = pemPathsIn(join(folder, id));
@@ -132,11 +132,11 @@ describe('certificate rotation under load @long', () => {
     };
     try {
       // cert-manager renews the CA certificate with the same key, and the nodes' certificate with a new key.
-      const renewed = { ...oldCa.certify(NAME), ca: oldCa.copy({ from: -2, days: 3650 }) };
+      const renewed = { ...oldCa.issueNodeCertificate(NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
       await install(renewed);
 
       // Step 1.
-      const newCa = new Authority('New CA', { issuer: new Authority('Vault Root') });
+      const newCa = new TestCertificateAuthority('New CA', { issuer: new TestCertificateAuthority('Vault Root') });
       const both = newCa.ca + renewed.ca;
       await install({ ...renewed, ca: both });
       expect(await concord('doctor')).to.match(/the new CA is .*New CA.*no login secret for it yet: ann, worker\n/);
@@ -152,7 +152,7 @@ describe('certificate rotation under load @long', () => {
       expect(await concord('doctor')).to.contain('all users have a secret for the new CA');
 
       // Steps 3 and 4.
-      const last = newCa.certify(NAME);
+      const last = newCa.issueNodeCertificate(NAME);
       await install({ ...last, ca: both });
       expect(await concord('doctor')).to.match(/all nodes have a certificate from the CA .*New CA/);
       await install(last);

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { realEnv } from '../../protocol/tcp.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 import { TestCluster } from './cluster.js';
 import { refusal } from './local-cluster.js';
 import { until } from './until.js';
@@ -14,7 +14,7 @@ import { until } from './until.js';
 describe('nodes with certificates', () => {
   // The first handshakes of a busy machine take their time.
 
-  let authority: Authority;
+  let authority: TestCertificateAuthority;
   let folder: string;
   let cluster: TestCluster;
   const names = ['cert', 'key', 'ca'] as const;
@@ -26,9 +26,9 @@ describe('nodes with certificates', () => {
   const env = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
 
   before(async () => {
-    authority = new Authority();
+    authority = new TestCertificateAuthority();
     folder = mkdtempSync(join(tmpdir(), 'concord-certificates-'));
-    write(authority.certify('concord.example'));
+    write(authority.issueNodeCertificate('concord.example'));
     const flags = names.flatMap((name) => [`--${name}`, join(folder, name)]);
     cluster = await TestCluster.make({ flags, election_ms: null });
     await cluster.start();
@@ -39,7 +39,7 @@ describe('nodes with certificates', () => {
   });
 
   it('forms a cluster and serves a client that presents a node certificate', async () => {
-    const client = await cluster.client({ env: env(authority.certify('concord.example')) });
+    const client = await cluster.client({ env: env(authority.issueNodeCertificate('concord.example')) });
     await client.queue().produce('encrypted');
     expect(await client.queue().dequeue()).to.have.property('body', 'encrypted');
     await client.cache().set('city', 'Oslo');
@@ -47,13 +47,16 @@ describe('nodes with certificates', () => {
   });
 
   it('rejects a client without TLS, and a client with a certificate for another name', async () => {
-    const stranger = { ...realEnv(), network: new TlsNetwork(parseCredentials(authority.certify('wiki.example'), '')) };
+    const stranger = {
+      ...realEnv(),
+      network: new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example'), '')),
+    };
     await refusal(cluster.client(), 'TLS_NEEDED');
     await refusal(cluster.client({ timeout_ms: 1000, env: stranger }), 'UNREACHABLE');
   });
 
   it('reloads rotated certificates, including from a new CA, without a failed command', async () => {
-    const client = await cluster.client({ env: env(authority.certify('concord.example')) });
+    const client = await cluster.client({ env: env(authority.issueNodeCertificate('concord.example')) });
     let isOver = false;
     const load = async () => {
       let commands = 0;
@@ -63,10 +66,13 @@ describe('nodes with certificates', () => {
     const loaded = load();
     const renewed = () =>
       [...cluster.nodes.values()].map((node) => node.log().filter(({ msg }) => msg === 'certificate renewed').length);
-    const successor = new Authority('Successor');
+    const successor = new TestCertificateAuthority('Successor');
     try {
       // First everybody trusts both, then they show the new one, then the old one is forgotten.
-      const [old, next] = [authority.certify('concord.example'), successor.certify('concord.example')];
+      const [old, next] = [
+        authority.issueNodeCertificate('concord.example'),
+        successor.issueNodeCertificate('concord.example'),
+      ];
       const both = old.ca + next.ca;
       const rounds = [{ ...old, ca: both }, { ...next, ca: both }, next];
       for (const [round, files] of rounds.entries()) {

@@ -8,7 +8,7 @@ import { CertificateReloader, describeLockout, readCertificates } from '../../no
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { Authority, type CertificateOptions, newKeys } from '../authority.js';
+import { type CertificateOptions, generateKeys, TestCertificateAuthority } from '../authority.js';
 import { until } from '../integration/until.js';
 
 type Files = Record<keyof PemFiles, string | Buffer>;
@@ -19,8 +19,8 @@ const FUTURE = { from: 1 };
 const DAY_MS = 86_400_000;
 
 describe('certificate file validation', () => {
-  const root = new Authority('Root');
-  const good = root.certify(NAME);
+  const root = new TestCertificateAuthority('Root');
+  const good = root.issueNodeCertificate(NAME);
   let folder: string;
   before(() => {
     folder = mkdtempSync(join(tmpdir(), 'concord-validation-'));
@@ -38,23 +38,23 @@ describe('certificate file validation', () => {
       (error: Error) => error.message,
     );
   const below = (options: CertificateOptions): PemFiles => {
-    const issuer = new Authority('Issuing', { ...options, issuer: root });
-    const files = issuer.certify(NAME);
+    const issuer = new TestCertificateAuthority('Issuing', { ...options, issuer: root });
+    const files = issuer.issueNodeCertificate(NAME);
     return { ...files, cert: files.cert + issuer.ca, ca: root.ca };
   };
-  const issuing = new Authority('Issuing', { issuer: root });
-  const issued = issuing.certify(NAME);
+  const issuing = new TestCertificateAuthority('Issuing', { issuer: root });
+  const issued = issuing.issueNodeCertificate(NAME);
   const encrypted = (type: 'pkcs8' | 'sec1') =>
-    newKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
+    generateKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
 
   const refused: Record<string, readonly [() => Files, RegExp]> = {
-    'an expired certificate': [() => root.certify(NAME, EXPIRED), /cert expired at/],
-    'a certificate that is not yet valid': [() => root.certify(NAME, FUTURE), /cert is not yet valid/],
+    'an expired certificate': [() => root.issueNodeCertificate(NAME, EXPIRED), /cert expired at/],
+    'a certificate that is not yet valid': [() => root.issueNodeCertificate(NAME, FUTURE), /cert is not yet valid/],
     'an expired intermediate': [() => below(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
     'an intermediate that is not yet valid': [() => below(FUTURE), /"CN=Issuing" is not yet valid/],
-    'an expired root': [() => ({ ...good, ca: root.copy(EXPIRED) }), /root certificate "CN=Root" expired/],
+    'an expired root': [() => ({ ...good, ca: root.reissue(EXPIRED) }), /root certificate "CN=Root" expired/],
     'an expired root next to its intermediate': [
-      () => ({ ...issued, ca: issuing.ca + root.copy(EXPIRED) }),
+      () => ({ ...issued, ca: issuing.ca + root.reissue(EXPIRED) }),
       /"CN=Root" expired/,
     ],
     'an issuer that is restricted to server authentication': [
@@ -62,22 +62,25 @@ describe('certificate file validation', () => {
       /extended key usage of the issuer/,
     ],
     'a server-only issuer that is the only certificate in `ca`': [
-      () => ({ ...issued, ca: issuing.copy({ issuer: root, purposes: 'serverAuth' }) }),
+      () => ({ ...issued, ca: issuing.reissue({ issuer: root, purposes: 'serverAuth' }) }),
       /extended key usage of the issuer/,
     ],
     'an issuer that is not permitted to sign certificates': [() => below({ usage: 'digitalSignature' }), /keyCertSign/],
     'a name outside the name constraints of the issuer': [
-      () => below({ permitted: 'corp.example' }),
+      () => below({ permittedDomain: 'corp.example' }),
       /name constraints/,
     ],
-    'a key that is not permitted to sign': [() => root.certify(NAME, { usage: 'keyEncipherment' }), /digitalSignature/],
+    'a key that is not permitted to sign': [
+      () => root.issueNodeCertificate(NAME, { usage: 'keyEncipherment' }),
+      /digitalSignature/,
+    ],
     'a weak key': [
-      () => root.certify(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
+      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
       /key in the chain is too weak/,
     ],
-    'a weak digest': [() => root.certify(NAME, { digest: 'sha1' }), /weak digest/],
+    'a weak digest': [() => root.issueNodeCertificate(NAME, { digest: 'sha1' }), /weak digest/],
     'a curve that TLS 1.3 lacks': [
-      () => root.certify(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
+      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
       /this type of key/,
     ],
     'an encrypted PKCS#8 key': [() => ({ ...good, key: encrypted('pkcs8') }), /key is encrypted/],
@@ -107,8 +110,8 @@ describe('certificate file validation', () => {
 
   it('ignores expired and short-lived copies of a CA certificate in any order, including for the expiry date', async () => {
     const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
-      root.copy(dates),
-      issuing.copy({ ...dates, issuer: root }),
+      root.reissue(dates),
+      issuing.reissue({ ...dates, issuer: root }),
     ]);
     for (const ca of [copies.join(''), copies.reverse().join('')]) {
       const credentials = await readCertificates(write({ ...issued, ca }));
@@ -128,7 +131,7 @@ describe('certificate file validation', () => {
 
     it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
       const { keeper, events } = start();
-      write(root.certify(NAME, EXPIRED));
+      write(root.issueNodeCertificate(NAME, EXPIRED));
       await Promise.all([keeper.reload(), keeper.reload()]);
       expect(keeper.files).to.deep.equal(good);
       expect(events).to.deep.equal([keeper.rejectionReason]);
@@ -139,7 +142,7 @@ describe('certificate file validation', () => {
 
     it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
       const { keeper, events } = start();
-      const early = root.certify(NAME, { from: 3000 / DAY_MS });
+      const early = root.issueNodeCertificate(NAME, { from: 3000 / DAY_MS });
       write(early);
       await keeper.reload();
       expect(events[0]).to.match(/not yet valid/);
@@ -147,7 +150,10 @@ describe('certificate file validation', () => {
     });
 
     it('names the users that a certificate from another CA would lock out', () => {
-      const [older, newer] = [parseCredentials(good), parseCredentials(new Authority('Other').certify(NAME))];
+      const [older, newer] = [
+        parseCredentials(good),
+        parseCredentials(new TestCertificateAuthority('Other').issueNodeCertificate(NAME)),
+      ];
       const user = (...authorities: (Buffer | null)[]) => ({
         rights: [],
         expiresAt: 0,
@@ -156,7 +162,7 @@ describe('certificate file validation', () => {
       });
       const users = Object.entries({ old: user(older.rootId), ready: user(newer.rootId, null), unknown: user(null) });
       expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });
-      expect(describeLockout(parseCredentials(root.certify(NAME)), older, users)).to.equal(null);
+      expect(describeLockout(parseCredentials(root.issueNodeCertificate(NAME)), older, users)).to.equal(null);
     });
   });
 });

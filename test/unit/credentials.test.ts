@@ -2,12 +2,12 @@
 import { expect } from 'chai';
 import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 
 describe('TLS credentials of a node', () => {
-  let authority: Authority;
+  let authority: TestCertificateAuthority;
   before(() => {
-    authority = new Authority();
+    authority = new TestCertificateAuthority();
   });
 
   it('accepts a self-signed certificate that never expires', () => {
@@ -19,8 +19,8 @@ describe('TLS credentials of a node', () => {
   });
 
   it('accepts a certificate signed by a CA, and includes the root CA in the chain for clients to identify it', () => {
-    const files = authority.certify('concord.example');
-    const other = authority.certify('concord.example', { between: true });
+    const files = authority.issueNodeCertificate('concord.example');
+    const other = authority.issueNodeCertificate('concord.example', { viaIntermediate: true });
     const [one, two] = [files, other].map((some) => parseCredentials(some));
     expect(one?.name).to.equal('concord.example');
     expect(one?.rootId).to.deep.equal(two?.rootId);
@@ -29,7 +29,7 @@ describe('TLS credentials of a node', () => {
   });
 
   it('rejects a certificate, key and CA that do not match, and reports the reason', () => {
-    const files = authority.certify('a.example');
+    const files = authority.issueNodeCertificate('a.example');
     const other = createSelfSigned('a.example');
     const wrong = (change: Partial<typeof files>, name?: string) => () =>
       parseCredentials({ ...files, ...change }, name);
@@ -38,7 +38,9 @@ describe('TLS credentials of a node', () => {
     expect(wrong({}, 'b.example')).to.throw('cert is not valid for b.example: it was issued for DNS:a.example');
     expect(wrong({ cert: 'nothing' })).to.throw('cert has no certificate');
     expect(wrong({ key: 'nothing' })).to.throw('key cannot be read');
-    expect(wrong(authority.certify('a.example', { purposes: 'serverAuth' }))).to.throw('not valid for clients');
-    expect(wrong(authority.certify('*.example'), 'a.example')).to.throw('cert is not valid for a.example');
+    expect(wrong(authority.issueNodeCertificate('a.example', { purposes: 'serverAuth' }))).to.throw(
+      'not valid for clients',
+    );
+    expect(wrong(authority.issueNodeCertificate('*.example'), 'a.example')).to.throw('cert is not valid for a.example');
   });
 });

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { extractCertificates, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { applyRenewalStep, findNewestCertificate, isStepApplied, RENEWAL_STEPS } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 
 const old = createSelfSigned('concord');
 const next = createSelfSigned('concord');
@@ -47,7 +47,7 @@ describe('rotation of the shared certificate', () => {
   });
 
   it('does not rotate a certificate that an external CA issued', () => {
-    const authority = new Authority();
-    expect(findNewestCertificate([authority.certify('concord')])).to.equal(null);
+    const authority = new TestCertificateAuthority();
+    expect(findNewestCertificate([authority.issueNodeCertificate('concord')])).to.equal(null);
   });
 });

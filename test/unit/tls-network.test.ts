@@ -6,7 +6,7 @@ import { realEnv } from '../../protocol/tcp.js';
 import { parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 import { envCompliance } from './env-compliance.js';
 import { networkKnowing } from './trusting-network.js';
 
@@ -53,7 +53,7 @@ function told(network: Network, address: string, asNobody = false): Promise<stri
 }
 
 describe('TLS listener', () => {
-  let authority: Authority;
+  let authority: TestCertificateAuthority;
   const listeners: Listener[] = [];
   const open = async (network: Network) => {
     const listener = await port(network);
@@ -61,7 +61,7 @@ describe('TLS listener', () => {
     return listener.address;
   };
   before(() => {
-    authority = new Authority();
+    authority = new TestCertificateAuthority();
   });
   after(() => {
     for (const listener of listeners) listener.close(() => {});
@@ -76,11 +76,11 @@ describe('TLS listener', () => {
   });
 
   it('does not authenticate a certificate from the same CA for a different name as a node', async () => {
-    const node = new TlsNetwork(parseCredentials(authority.certify('concord.example')));
+    const node = new TlsNetwork(parseCredentials(authority.issueNodeCertificate('concord.example')));
     const address = await open(node);
-    const known = parseCredentials(authority.certify('wiki.example'));
+    const known = parseCredentials(authority.issueNodeCertificate('wiki.example'));
     for (const name of ['wiki.example', '*.example']) {
-      const { cert, key: privateKey } = authority.certify(name);
+      const { cert, key: privateKey } = authority.issueNodeCertificate(name);
       // It knows whom it calls, and shows what it has.
       const stranger = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
       expect(await told(stranger, address)).to.equal('not a node');
@@ -99,7 +99,7 @@ describe('TLS listener', () => {
     const address = await open(new TlsNetwork(own));
     const other = new TlsNetwork(parseCredentials(createSelfSigned('concord')));
     expect(await told(other, address)).to.match(/self-signed|certificate/);
-    const wiki = new TlsNetwork(parseCredentials(authority.certify('wiki.example')));
+    const wiki = new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example')));
     const known = networkKnowing({ name: 'concord.example', ca: authority.ca });
     expect(await told(known, await open(wiki))).to.equal(
       "the server's certificate is not valid for cluster concord.example",

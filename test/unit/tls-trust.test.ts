@@ -10,14 +10,14 @@ import { buildTrustOptions } from '../../protocol/tls/chain.js';
 import { extractCertificates, keyIdOf, type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
-import { Authority } from '../authority.js';
+import { TestCertificateAuthority } from '../authority.js';
 import { until } from '../integration/until.js';
 
 const NAME = 'concord';
 const EXPIRED = { from: -9, days: -1 };
 const SILENT: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
-function secretFor({ ca }: Authority): string {
+function secretFor({ ca }: TestCertificateAuthority): string {
   const [authorityId = Buffer.alloc(0)] = extractCertificates(ca).map(keyIdOf);
   return generateSecret('ann', { tls_name: NAME, authorityId }).text;
 }
@@ -38,8 +38,11 @@ function meet(network: Network, address: string): Promise<string> {
 }
 
 describe('trust in certificate authorities', () => {
-  const [root, newRoot] = [new Authority('Root'), new Authority('New Root')];
-  const [issuing, sibling] = [new Authority('Issuing', { issuer: root }), new Authority('Sibling', { issuer: root })];
+  const [root, newRoot] = [new TestCertificateAuthority('Root'), new TestCertificateAuthority('New Root')];
+  const [issuing, sibling] = [
+    new TestCertificateAuthority('Issuing', { issuer: root }),
+    new TestCertificateAuthority('Sibling', { issuer: root }),
+  ];
   const listeners: Listener[] = [];
   after(() => {
     for (const listener of listeners) listener.close(() => {});
@@ -67,24 +70,24 @@ describe('trust in certificate authorities', () => {
     );
 
   it('accepts peers and clients if ca holds only the issuing intermediate', async () => {
-    const address = await listen(peer(issuing.certify(NAME)));
+    const address = await listen(peer(issuing.issueNodeCertificate(NAME)));
     const secret = secretFor(issuing);
-    expect(await meet(peer(issuing.certify(NAME)), address)).to.equal('node');
+    expect(await meet(peer(issuing.issueNodeCertificate(NAME)), address)).to.equal('node');
     expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
     expect(await meet(new SecretNetwork(secret, issuing.ca), address)).to.equal(secret);
   });
 
   it('trusts an intermediate without allowPartialTrustChain, which Node.js 22.2 lacks', async () => {
-    const [host, port] = (await listen(peer(issuing.certify(NAME)))).split(':');
+    const [host, port] = (await listen(peer(issuing.issueNodeCertificate(NAME)))).split(':');
     const socket = tls.connect({ host, port: Number(port), servername: NAME, ca: buildTrustOptions(issuing.ca).ca });
     await new Promise((resolve, reject) => socket.once('secureConnect', resolve).once('error', reject));
     socket.destroy();
   });
 
   it('does not extend the trust in an intermediate to its root or its siblings', async () => {
-    const files = issuing.certify(NAME);
+    const files = issuing.issueNodeCertificate(NAME);
     const node = peer({ ...files, cert: files.cert + root.ca });
-    const other = sibling.certify(NAME);
+    const other = sibling.issueNodeCertificate(NAME);
     const stranger = peer({ ...other, cert: other.cert + sibling.ca, ca: root.ca });
     expect(await meet(stranger, await listen(node))).to.equal('no node');
     const address = await listen(stranger);
@@ -93,35 +96,35 @@ describe('trust in certificate authorities', () => {
   });
 
   it('accepts secrets for both roots of a cross-signed chain, in any order of the CA file', async () => {
-    const files = newRoot.certify(NAME);
-    const cert = files.cert + newRoot.copy({ issuer: root });
+    const files = newRoot.issueNodeCertificate(NAME);
+    const cert = files.cert + newRoot.reissue({ issuer: root });
     for (const ca of [root.ca + newRoot.ca, newRoot.ca + root.ca]) {
       const address = await listen(peer({ ...files, cert, ca }));
-      expect(await meet(peer(root.certify(NAME)), address)).to.equal('node');
+      expect(await meet(peer(root.issueNodeCertificate(NAME)), address)).to.equal('node');
       for (const secret of [root, newRoot].map(secretFor))
         expect(await meet(new SecretNetwork(secret), address)).to.equal(secret);
     }
   });
 
   it('ignores a cross-signed copy whose own root has expired', async () => {
-    const ca = newRoot.copy({ issuer: root, days: 90 }) + root.copy(EXPIRED) + newRoot.ca;
-    const node = peer({ ...newRoot.certify(NAME), ca });
+    const ca = newRoot.reissue({ issuer: root, days: 90 }) + root.reissue(EXPIRED) + newRoot.ca;
+    const node = peer({ ...newRoot.issueNodeCertificate(NAME), ca });
     expect(await meet(node, await listen(node))).to.equal('node');
   });
 
   it("sends each node the secret for that node's CA at the first attempt, even after a certificate reload", async () => {
     const [older, newer] = [secretFor(root), secretFor(newRoot)];
-    const changing = peer(root.certify(NAME));
-    const [first, second] = [await listen(changing), await listen(peer(newRoot.certify(NAME)))];
+    const changing = peer(root.issueNodeCertificate(NAME));
+    const [first, second] = [await listen(changing), await listen(peer(newRoot.issueNodeCertificate(NAME)))];
     const clients = [undefined, root.ca + newRoot.ca].map((ca) => new SecretNetwork(`${newer}\n${older}`, ca));
     for (const client of clients)
       expect(await Promise.all([meet(client, first), meet(client, second)])).to.deep.equal([older, newer]);
-    changing.setCredentials(parseCredentials(newRoot.certify(NAME)));
+    changing.setCredentials(parseCredentials(newRoot.issueNodeCertificate(NAME)));
     for (const client of clients) expect(await meet(client, first)).to.equal(newer);
   });
 
   it('stops trusting a CA when its secret is removed from the secret source', async () => {
-    const address = await listen(peer(root.certify(NAME)));
+    const address = await listen(peer(root.issueNodeCertificate(NAME)));
     let secret = secretFor(root);
     const client = new SecretNetwork(() => secret);
     expect(await meet(client, address)).to.equal(secret);
@@ -131,7 +134,7 @@ describe('trust in certificate authorities', () => {
   });
 
   it('lets the keepalive thread select the CA and the matching secret on its own', async () => {
-    const address = await listen(peer(issuing.certify(NAME)));
+    const address = await listen(peer(issuing.issueNodeCertificate(NAME)));
     const [older, newer] = [secretFor(newRoot), secretFor(issuing)];
     const kept: KeepaliveSession = {
       ttl_ms: 10_000,
