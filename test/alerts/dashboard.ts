@@ -10,20 +10,21 @@ interface Panel {
 }
 
 /** What is empty while all is well. */
-const MAY_BE_EMPTY = ['Peer connections lost', 'Failed deliveries', 'Age of the last backup'];
+const PANELS_ALLOWED_EMPTY = ['Peer connections lost', 'Failed deliveries', 'Age of the last backup'];
 
 /** Panels whose query is refused, or answered by nothing. */
-export async function unanswered(prometheus: Prometheus): Promise<string[]> {
+export async function checkDashboardQueries(prometheus: Prometheus): Promise<string[]> {
   const { panels } = JSON.parse(readFileSync(join(projectRoot(), 'configs/grafana/concord.json'), 'utf8')) as {
     panels: Panel[];
   };
-  const wrong: string[] = [];
+  const problems: string[] = [];
   for (const { title, targets = [] } of panels)
     for (const { expr } of targets) {
       const query = expr.replaceAll('$cluster', '.*').replaceAll('$__rate_interval', '1m');
-      const found = await prometheus.count(query).catch((error: Error) => error.message);
-      if (typeof found === 'string') wrong.push(`${title}: ${found}`);
-      else if (found === 0 && !MAY_BE_EMPTY.includes(title)) wrong.push(`${title}: no series for ${query}`);
+      const countOrError = await prometheus.countSeries(query).catch((error: Error) => error.message);
+      if (typeof countOrError === 'string') problems.push(`${title}: ${countOrError}`);
+      else if (countOrError === 0 && !PANELS_ALLOWED_EMPTY.includes(title))
+        problems.push(`${title}: no series for ${query}`);
     }
-  return wrong;
+  return problems;
 }

@@ -12,153 +12,165 @@ import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
 import { isReady } from '../soak/ready.js';
 import { Programs } from '../upgrade/programs.js';
-import { unanswered } from './dashboard.js';
-import { Prometheus, type Told } from './prometheus.js';
+import { checkDashboardQueries } from './dashboard.js';
+import { type ActiveAlerts, Prometheus } from './prometheus.js';
 
-const IDS = ['n1', 'n2', 'n3', 'n4'];
+const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
 /** Whatever fires within a minute has fired by then: two scrapes and an evaluation come on top. */
-const HOLD_MS = 120_000;
+const FAULT_DURATION_MS = 120_000;
 /** Alerts that no fault here causes: they depend on this machine's disk, or on backups. */
-const UNRELATED = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
-const CALM_MS_MAX = 180_000;
-const PATIENCE_MS = 120_000;
+const IGNORED_ALERTS = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
+const ALERTS_CLEAR_TIMEOUT_MS = 180_000;
+const READY_TIMEOUT_MS = 120_000;
 
-const tell = (text: string) => void process.stdout.write(`${text}\n`);
+const print = (text: string) => void process.stdout.write(`${text}\n`);
 
 // By `exit`, so that what was started ends too.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
-const folder = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
-const http = new Map((await findFreeAddresses(IDS.length)).map((address, i) => [IDS[i] ?? '', address]));
+const directory = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
+const httpAddresses = new Map(
+  (await findFreeAddresses(NODE_IDS.length)).map((address, i) => [NODE_IDS[i] ?? '', address]),
+);
 await using cluster = await TestCluster.make({
   election_ms: null,
   shards: 4,
   flags: ['--faults'],
-  flagsOf: (id) => ['--http', http.get(id) ?? ''],
+  flagsOf: (id) => ['--http', httpAddresses.get(id) ?? ''],
 });
 for (const name of ['prometheus.yml', 'alerts.yml'])
-  copyFileSync(join(projectRoot(), 'configs/prometheus', name), join(folder, name));
-const watched = (...ids: string[]) => new Map(ids.map((id) => [id, http.get(id) ?? '']));
-const FIRST = ['n1', 'n2', 'n3'];
+  copyFileSync(join(projectRoot(), 'configs/prometheus', name), join(directory, name));
+const scrapeTargets = (...ids: string[]) => new Map(ids.map((id) => [id, httpAddresses.get(id) ?? '']));
+const INITIAL_MEMBERS = ['n1', 'n2', 'n3'];
 
 await cluster.start();
 const client = await cluster.client();
-const programs = new Programs([client]);
-await using prometheus = await Prometheus.start(folder, watched(...FIRST));
+const workloads = new Programs([client]);
+await using prometheus = await Prometheus.start(directory, scrapeTargets(...INITIAL_MEMBERS));
 
-const order = (node: string, word: string, argument: object) => client.admin(word, argument, { node });
+const sendAdmin = (node: string, request: string, argument: object) => client.admin(request, argument, { node });
 const start = async (...ids: string[]) => {
   await cluster.start(...ids);
-  for (const id of ids) await until(`${id} is ready`, () => isReady(client, id), undefined, PATIENCE_MS);
+  for (const id of ids) await until(`${id} is ready`, () => isReady(client, id), undefined, READY_TIMEOUT_MS);
 };
-const cut = async (way: 'both' | 'out') => {
+const partitionLeader = async (way: 'both' | 'out') => {
   const leader = await cluster.leader('c');
-  await order(leader, 'partition', { peers: FIRST.filter((id) => id !== leader), way });
-  return () => order(leader, 'heal', {});
+  await sendAdmin(leader, 'partition', { peers: INITIAL_MEMBERS.filter((id) => id !== leader), way });
+  return () => sendAdmin(leader, 'heal', {});
 };
 
-const NOTHING: Told = { firing: [], pending: [] };
+const NO_ALERTS: ActiveAlerts = { firing: [], pending: [] };
 
-interface Fault {
+interface FaultScenario {
   readonly drills: string;
   /** Resolves with what mends it. */
-  readonly begin: () => Promise<() => unknown>;
+  readonly inject: () => Promise<() => unknown>;
   /** Those that fire within two minutes, and those that wait for longer. */
-  readonly told: Told;
+  readonly expected: ActiveAlerts;
 }
 
-const FAULTS: readonly Fault[] = [
+const FAULTS: readonly FaultScenario[] = [
   {
     drills: 'rolling-restart',
-    begin: async () => {
-      for (const id of FIRST) {
+    inject: async () => {
+      for (const id of INITIAL_MEMBERS) {
         await cluster.stop(id);
         await start(id);
       }
       return () => {};
     },
-    told: NOTHING,
+    expected: NO_ALERTS,
   },
   {
     drills: 'leader-killed, follower-killed, cache-owner-killed',
-    begin: async () => {
+    inject: async () => {
       const leader = await cluster.leader('c');
       await cluster.kill(leader);
       return () => start(leader);
     },
-    told: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
+    expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
   {
     drills: 'minority-paused',
-    begin: async () => {
+    inject: async () => {
       const leader = await cluster.leader('c');
       cluster.pause(leader);
       return () => cluster.resume(leader);
     },
-    told: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
+    expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
-  { drills: 'leader-cut-off', begin: () => cut('both'), told: { firing: [], pending: ['ConcordNothingToSpare'] } },
-  { drills: 'leader-cut-one-way', begin: () => cut('out'), told: { firing: [], pending: ['ConcordNothingToSpare'] } },
+  {
+    drills: 'leader-cut-off',
+    inject: () => partitionLeader('both'),
+    expected: { firing: [], pending: ['ConcordNothingToSpare'] },
+  },
+  {
+    drills: 'leader-cut-one-way',
+    inject: () => partitionLeader('out'),
+    expected: { firing: [], pending: ['ConcordNothingToSpare'] },
+  },
   {
     drills: 'disk-full',
-    begin: async () => {
+    inject: async () => {
       const leader = await cluster.leader('c');
-      await order(leader, 'fill', {});
-      return () => order(leader, 'heal', {});
+      await sendAdmin(leader, 'fill', {});
+      return () => sendAdmin(leader, 'heal', {});
     },
-    told: { firing: ['ConcordDiskFull'], pending: [] },
+    expected: { firing: ['ConcordDiskFull'], pending: [] },
   },
   {
     drills: 'power-cut',
-    begin: async () => {
+    inject: async () => {
       await cluster.kill();
-      return () => start(...FIRST);
+      return () => start(...INITIAL_MEMBERS);
     },
-    told: { firing: ['ConcordDown'], pending: [] },
+    expected: { firing: ['ConcordDown'], pending: [] },
   },
   {
     drills: 'member-replaced',
-    begin: async () => {
+    inject: async () => {
       await cluster.kill('n3');
-      await cluster.join('n4', ['--http', http.get('n4') ?? '']);
+      await cluster.join('n4', ['--http', httpAddresses.get('n4') ?? '']);
       await client.command('member.leave', ['n3']);
-      prometheus.watch(watched('n1', 'n2', 'n4'));
+      prometheus.setTargets(scrapeTargets('n1', 'n2', 'n4'));
       return () => {};
     },
-    told: NOTHING,
+    expected: NO_ALERTS,
   },
 ];
 
-let isWhole = true;
+let hasPassed = true;
 try {
-  await sleep(HOLD_MS / 2);
-  const missing = await unanswered(prometheus);
-  tell(`${missing.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${missing.join('\n  ')}`);
-  isWhole &&= missing.length === 0;
-  for (const { drills, begin, told } of FAULTS.filter(isAsked)) {
+  await sleep(FAULT_DURATION_MS / 2);
+  const problems = await checkDashboardQueries(prometheus);
+  print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
+  hasPassed &&= problems.length === 0;
+  for (const { drills, inject, expected } of FAULTS.filter(isSelected)) {
     // One that still waits would go on counting.
-    const isCalm = async () => textOf(await prometheus.alerts(UNRELATED)) === textOf(NOTHING);
-    await until('no alert is firing or pending', isCalm, undefined, CALM_MS_MAX);
-    const mend = await begin();
-    await sleep(HOLD_MS);
-    const found = await prometheus.alerts(UNRELATED);
-    const isSo = JSON.stringify(found) === JSON.stringify(told);
-    tell(`${isSo ? '✓' : '✗'} ${drills}: ${textOf(found)}${isSo ? '' : `; expected ${textOf(told)}`}`);
-    isWhole &&= isSo;
-    await mend();
+    const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
+    await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
+    const removeFault = await inject();
+    await sleep(FAULT_DURATION_MS);
+    const actual = await prometheus.alerts(IGNORED_ALERTS);
+    const isExpected = JSON.stringify(actual) === JSON.stringify(expected);
+    print(
+      `${isExpected ? '✓' : '✗'} ${drills}: ${formatAlerts(actual)}${isExpected ? '' : `; expected ${formatAlerts(expected)}`}`,
+    );
+    hasPassed &&= isExpected;
+    await removeFault();
   }
 } finally {
-  await programs.stop();
-  rmSync(folder, { recursive: true, force: true });
+  await workloads.stop();
+  rmSync(directory, { recursive: true, force: true });
 }
-process.exitCode = isWhole ? 0 : 1;
+process.exitCode = hasPassed ? 0 : 1;
 
 /** All of them, or those that the arguments name. */
-function isAsked({ drills }: Fault): boolean {
+function isSelected({ drills }: FaultScenario): boolean {
   const names = process.argv.slice(2);
   return names.length === 0 || names.some((name) => drills.includes(name));
 }
 
-function textOf({ firing, pending }: Told): string {
+function formatAlerts({ firing, pending }: ActiveAlerts): string {
   return `${firing.join(' and ') || 'none'} firing, ${pending.join(' and ') || 'none'} pending`;
 }

@@ -7,7 +7,7 @@ import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { until } from '../integration/until.js';
 
 /** Names of alerts, each once. */
-export interface Told {
+export interface ActiveAlerts {
   readonly firing: readonly string[];
   readonly pending: readonly string[];
 }
@@ -18,14 +18,17 @@ interface Alert {
 }
 
 export class Prometheus implements AsyncDisposable {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #address: string;
   readonly #child: ChildProcess;
 
-  private constructor(folder: string, address: string) {
-    this.#folder = folder;
+  private constructor(directory: string, address: string) {
+    this.#directory = directory;
     this.#address = address;
-    const flags = [`--config.file=${join(folder, 'prometheus.yml')}`, `--storage.tsdb.path=${join(folder, 'data')}`];
+    const flags = [
+      `--config.file=${join(directory, 'prometheus.yml')}`,
+      `--storage.tsdb.path=${join(directory, 'data')}`,
+    ];
     this.#child = spawn('prometheus', [...flags, `--web.listen-address=${address}`, '--log.level=warn'], {
       stdio: 'inherit',
     });
@@ -34,10 +37,10 @@ export class Prometheus implements AsyncDisposable {
   }
 
   /** `folder` has its configuration and the rules. `nodes`: where each answers. */
-  static async start(folder: string, nodes: ReadonlyMap<string, string>): Promise<Prometheus> {
+  static async start(directory: string, nodes: ReadonlyMap<string, string>): Promise<Prometheus> {
     const [address = ''] = await findFreeAddresses(1);
-    writeNodes(folder, nodes);
-    const prometheus = new Prometheus(folder, address);
+    writeTargets(directory, nodes);
+    const prometheus = new Prometheus(directory, address);
     const isReady = () =>
       fetch(`http://${address}/-/ready`).then(
         ({ ok }) => ok,
@@ -48,41 +51,41 @@ export class Prometheus implements AsyncDisposable {
   }
 
   /** It finds out by itself. */
-  watch(nodes: ReadonlyMap<string, string>): void {
-    writeNodes(this.#folder, nodes);
+  setTargets(nodes: ReadonlyMap<string, string>): void {
+    writeTargets(this.#directory, nodes);
   }
 
   /** All alerts except the named ones. */
-  async alerts(ignored: readonly string[]): Promise<Told> {
-    const { alerts } = (await this.#ask('alerts')) as { alerts: Alert[] };
-    const of = (state: Alert['state']) =>
-      [...new Set(alerts.filter((one) => one.state === state).map(({ labels }) => labels.alertname))]
+  async alerts(ignored: readonly string[]): Promise<ActiveAlerts> {
+    const { alerts } = (await this.#callApi('alerts')) as { alerts: Alert[] };
+    const namesInState = (state: Alert['state']) =>
+      [...new Set(alerts.filter((alert) => alert.state === state).map(({ labels }) => labels.alertname))]
         .filter((name) => !ignored.includes(name))
         .sort();
-    return { firing: of('firing'), pending: of('pending') };
+    return { firing: namesInState('firing'), pending: namesInState('pending') };
   }
 
   /** How many series answer a query. @throws Error when it is refused */
-  async count(query: string): Promise<number> {
-    const { result } = (await this.#ask(`query?query=${encodeURIComponent(query)}`)) as { result: unknown[] };
+  async countSeries(query: string): Promise<number> {
+    const { result } = (await this.#callApi(`query?query=${encodeURIComponent(query)}`)) as { result: unknown[] };
     return result.length;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const ended = new Promise((resolve) => this.#child.once('close', resolve));
+    const closed = new Promise((resolve) => this.#child.once('close', resolve));
     this.#child.kill();
-    await ended;
+    await closed;
   }
 
-  async #ask(what: string): Promise<unknown> {
-    const answer = await fetch(`http://${this.#address}/api/v1/${what}`);
-    const { status, data, error } = (await answer.json()) as { status: string; data: unknown; error?: string };
-    if (status !== 'success') throw new Error(`${what}: ${error}`);
+  async #callApi(endpoint: string): Promise<unknown> {
+    const response = await fetch(`http://${this.#address}/api/v1/${endpoint}`);
+    const { status, data, error } = (await response.json()) as { status: string; data: unknown; error?: string };
+    if (status !== 'success') throw new Error(`${endpoint}: ${error}`);
     return data;
   }
 }
 
-function writeNodes(folder: string, nodes: ReadonlyMap<string, string>): void {
+function writeTargets(directory: string, nodes: ReadonlyMap<string, string>): void {
   const targets = [...nodes].map(([node, address]) => ({ labels: { cluster: 'drill', node }, targets: [address] }));
-  writeFileSync(join(folder, 'nodes.yml'), stringify(targets));
+  writeFileSync(join(directory, 'nodes.yml'), stringify(targets));
 }
