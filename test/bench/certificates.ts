@@ -7,36 +7,36 @@ import { fileURLToPath } from 'node:url';
 import { CertifiedCluster } from '../integration/certified-cluster.js';
 import { TestCluster } from '../integration/cluster.js';
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const ROUNDS = 3;
 const SECONDS = 5;
 
 const options = { shards: 32, election_ms: null };
 await using plain = await TestCluster.make(options);
 await plain.start();
-await using certified = await CertifiedCluster.make(options);
-const secret = await certified.user('bench', 'write all');
+await using tlsCluster = await CertifiedCluster.make(options);
+const secret = await tlsCluster.user('bench', 'write all');
 
-interface Figures {
+interface BenchResult {
   readonly in_flight: number;
   readonly per_second: number;
 }
 
-function bench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<Figures[]> {
-  const words = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${SECONDS}`, '--json'];
+function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<BenchResult[]> {
+  const args = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${SECONDS}`, '--json'];
   return new Promise((resolve, reject) => {
     execFile(
       process.execPath,
-      [TERMINAL, ...words],
+      [CLI_PATH, ...args],
       { env: { ...process.env, CONCORD_SECRET } },
-      (error, out, notes) => {
-        if (error !== null) reject(new Error(`${error.message}\n${notes}\n${out}`));
+      (error, stdout, stderr) => {
+        if (error !== null) reject(new Error(`${error.message}\n${stderr}\n${stdout}`));
         else
           resolve(
-            out
+            stdout
               .trim()
               .split('\n')
-              .map((line) => (JSON.parse(line) as { result: Figures }).result),
+              .map((line) => (JSON.parse(line) as { result: BenchResult }).result),
           );
       },
     );
@@ -44,12 +44,12 @@ function bench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<Figu
 }
 
 for (let round = 1; round <= ROUNDS; round++) {
-  const [without, withBoth] = [await bench(plain, ''), await bench(certified.cluster, secret)];
-  for (const [i, one] of without.entries()) {
-    const both = withBoth[i]?.per_second ?? 0;
-    const share = (both / one.per_second).toFixed(2);
+  const [plainResults, tlsResults] = [await runBench(plain, ''), await runBench(tlsCluster.cluster, secret)];
+  for (const [i, plainResult] of plainResults.entries()) {
+    const tlsRate = tlsResults[i]?.per_second ?? 0;
+    const ratio = (tlsRate / plainResult.per_second).toFixed(2);
     process.stdout.write(
-      `${one.in_flight} in flight: plain ${one.per_second}/s, with certificates and users ${both}/s, ratio ${share}\n`,
+      `${plainResult.in_flight} in flight: plain ${plainResult.per_second}/s, with certificates and users ${tlsRate}/s, ratio ${ratio}\n`,
     );
   }
 }

@@ -3,14 +3,14 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../protocol/client/index.js';
 
-const CLIENTS = 4;
+const CLIENT_COUNT = 4;
 
-const [together = '', bytes = '', ...nodes] = process.argv.slice(2);
+const [inFlight = '', bytes = '', ...nodes] = process.argv.slice(2);
 const secret = process.env['CONCORD_SECRET'] ?? '';
 const body = 'x'.repeat(Number(bytes));
-const clients = await Promise.all(Array.from({ length: CLIENTS }, () => connect({ nodes, secret })));
-for (let i = 0; i < Number(together); i++) {
-  const queue = clients[i % CLIENTS]?.queue('rude');
+const clients = await Promise.all(Array.from({ length: CLIENT_COUNT }, () => connect({ nodes, secret })));
+for (let i = 0; i < Number(inFlight); i++) {
+  const queue = clients[i % CLIENT_COUNT]?.queue('rude');
   void (async () => {
     for (;;) await queue?.produce(body, { timeout_ms: 60_000 }).catch(() => sleep(100));
   })();

@@ -5,63 +5,65 @@
 import { encode } from '../../protocol/codec.js';
 import { ANN, P, shard } from '../unit/work-shard.js';
 
-const JOBS = 20_000;
+const JOB_COUNT = 20_000;
 const ROUNDS = 7;
-const TOGETHER = 100;
+const BATCH_SIZE = 100;
 const BODY = encode({ file: 'a.png' });
 const RESULT = encode({ path: 'thumb/a.png' });
-const PRODUCTS = Array.from(
-  { length: TOGETHER },
+const NEW_MESSAGES = Array.from(
+  { length: BATCH_SIZE },
   () => [BODY, 0, 4, '', 0] as [Buffer, number, number, string, number],
 );
 
-type Jobs = ReturnType<typeof shard>;
+type TestShard = ReturnType<typeof shard>;
 
 /** Of each kind of queue: what is set for it, and how its jobs are produced and acknowledged. */
-const KINDS: Record<string, (jobs: Jobs) => void> = {
-  plain: (jobs) => work(jobs),
+const SCENARIOS: Record<string, (jobs: TestShard) => void> = {
+  plain: (jobs) => runJobs(jobs),
   'plain, while another queue retains events': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000], 'others');
     jobs.ask(P, 'queue.rate', [100_000], 'others');
-    work(jobs);
+    runJobs(jobs);
   },
   'events retained': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000]);
-    work(jobs);
+    runJobs(jobs);
   },
   'events and results retained': (jobs) => {
     jobs.ask(P, 'queue.keep', [3_600_000]);
-    work(jobs, 'results');
+    runJobs(jobs, 'results');
   },
   'with limits that are never reached': (jobs) => {
     jobs.ask(P, 'queue.rate', [100_000]);
     jobs.ask(P, 'queue.set', [10_000, null, null, null, null]);
-    work(jobs);
+    runJobs(jobs);
   },
-  'one message group per job': (jobs) => work(jobs, 'groups'),
+  'one message group per job': (jobs) => runJobs(jobs, 'groups'),
 };
 
-function work(jobs: Jobs, how: 'plain' | 'results' | 'groups' = 'plain'): void {
-  for (let done = 0; done < JOBS; done += TOGETHER) {
-    if (how === 'groups') for (const [i, product] of PRODUCTS.entries()) jobs.ask(P, 'queue.line', [`${i}`, [product]]);
-    else jobs.ask(P, 'queue.produce', [PRODUCTS, 0]);
-    const given = jobs.given(ANN, TOGETHER) as [id: number, body: unknown, delivery: number][];
-    if (how === 'results') for (const [id, , delivery] of given) jobs.ask(ANN, 'queue.finish', [id, delivery, RESULT]);
-    else jobs.ask(ANN, 'queue.ack', [given.map(([id, , delivery]) => [id, delivery] as const), []]);
+function runJobs(jobs: TestShard, mode: 'plain' | 'results' | 'groups' = 'plain'): void {
+  for (let done = 0; done < JOB_COUNT; done += BATCH_SIZE) {
+    if (mode === 'groups')
+      for (const [i, message] of NEW_MESSAGES.entries()) jobs.ask(P, 'queue.line', [`${i}`, [message]]);
+    else jobs.ask(P, 'queue.produce', [NEW_MESSAGES, 0]);
+    const deliveries = jobs.given(ANN, BATCH_SIZE) as [id: number, body: unknown, delivery: number][];
+    if (mode === 'results')
+      for (const [id, , delivery] of deliveries) jobs.ask(ANN, 'queue.finish', [id, delivery, RESULT]);
+    else jobs.ask(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
   }
 }
 
-const times = new Map<string, number[]>(Object.keys(KINDS).map((kind) => [kind, []]));
+const cpuTimes = new Map<string, number[]>(Object.keys(SCENARIOS).map((scenario) => [scenario, []]));
 for (let round = 0; round < ROUNDS; round++)
-  for (const [kind, run] of Object.entries(KINDS)) {
+  for (const [scenario, run] of Object.entries(SCENARIOS)) {
     const jobs = shard();
     // Whatever else the machine does: that is not in it.
-    const began = process.cpuUsage();
+    const cpuBefore = process.cpuUsage();
     run(jobs);
-    const { user, system } = process.cpuUsage(began);
-    times.get(kind)?.push(user + system);
+    const { user, system } = process.cpuUsage(cpuBefore);
+    cpuTimes.get(scenario)?.push(user + system);
   }
-for (const [kind, all] of times) {
-  const median = all.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)] ?? 0;
-  process.stdout.write(`${(median / JOBS).toFixed(2).padStart(6)} µs per job, ${kind}\n`);
+for (const [scenario, samples] of cpuTimes) {
+  const median = samples.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)] ?? 0;
+  process.stdout.write(`${(median / JOB_COUNT).toFixed(2).padStart(6)} µs per job, ${scenario}\n`);
 }

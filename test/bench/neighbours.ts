@@ -8,65 +8,67 @@ import { parseAddress } from '../../protocol/address.js';
 import { CertifiedCluster } from '../integration/certified-cluster.js';
 
 const SECONDS = 6;
-const UNDER_WAY = 800;
+const FLOOD_IN_FLIGHT = 800;
 /** The flooding program, and the nodes. */
-const BUSY = 4;
-const FLOOD = fileURLToPath(new URL('./flood.js', import.meta.url));
+const BUSY_PROCESSES = 4;
+const FLOOD_SCRIPT = fileURLToPath(new URL('./flood.js', import.meta.url));
 
-await using certified = await CertifiedCluster.make({ shards: 32, election_ms: null });
-const { cluster } = certified;
-const calm = await cluster.client({ secret: await certified.user('calm', 'write all') });
-const rude = await certified.user('rude', 'write all');
+await using tlsCluster = await CertifiedCluster.make({ shards: 32, election_ms: null });
+const { cluster } = tlsCluster;
+const measuredClient = await cluster.client({ secret: await tlsCluster.user('calm', 'write all') });
+const flooderSecret = await tlsCluster.user('rude', 'write all');
 
 /** A queue of the calm one that has the same leader as the other's: there he would wait for longest. */
-const name = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
-  (queue) => calm.leaderOf(calm.groupOf(queue)) === calm.leaderOf(calm.groupOf('rude')),
+const queueName = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
+  (queue) =>
+    measuredClient.leaderOf(measuredClient.groupOf(queue)) === measuredClient.leaderOf(measuredClient.groupOf('rude')),
 );
 
 /** Milliseconds that half of the calls took at most, and 99 of 100. */
-async function times(): Promise<{ p50: number; p99: number }> {
-  const taken: number[] = [];
+async function measureLatency(): Promise<{ p50: number; p99: number }> {
+  const latencies: number[] = [];
   const end = performance.now() + SECONDS * 1000;
   while (performance.now() < end) {
-    const begun = performance.now();
-    await calm.queue(name).produce('x', { timeout_ms: 60_000 });
-    taken.push(performance.now() - begun);
+    const startedAt = performance.now();
+    await measuredClient.queue(queueName).produce('x', { timeout_ms: 60_000 });
+    latencies.push(performance.now() - startedAt);
   }
-  taken.sort((a, b) => a - b);
-  const at = (part: number) => Math.round(10 * (taken[Math.floor(taken.length * part)] ?? 0)) / 10;
-  return { p50: at(0.5), p99: at(0.99) };
+  latencies.sort((a, b) => a - b);
+  const percentile = (fraction: number) =>
+    Math.round(10 * (latencies[Math.floor(latencies.length * fraction)] ?? 0)) / 10;
+  return { p50: percentile(0.5), p99: percentile(0.99) };
 }
 
 /** Floods from a process of its own, or the calm one would wait for itself. */
-async function flood(bytes: number): Promise<() => Promise<void>> {
-  const words = [FLOOD, `${UNDER_WAY}`, `${bytes}`, ...cluster.addresses];
-  const env = { ...process.env, CONCORD_SECRET: rude };
-  const child = spawn(process.execPath, words, { env, stdio: ['pipe', 'pipe', 'inherit'] });
+async function startFlood(bytes: number): Promise<() => Promise<void>> {
+  const args = [FLOOD_SCRIPT, `${FLOOD_IN_FLIGHT}`, `${bytes}`, ...cluster.addresses];
+  const env = { ...process.env, CONCORD_SECRET: flooderSecret };
+  const child = spawn(process.execPath, args, { env, stdio: ['pipe', 'pipe', 'inherit'] });
   await once(child.stdout, 'data');
   return async () => {
-    const ended = once(child, 'close');
+    const closed = once(child, 'close');
     child.stdin.end();
-    await ended;
+    await closed;
   };
 }
 
 /** As many programs as a flood keeps busy, which only compute: what a call beside them takes, it takes for want of processors. */
-async function computing(): Promise<() => Promise<void>> {
-  const children = Array.from({ length: BUSY }, () =>
+async function startCpuLoad(): Promise<() => Promise<void>> {
+  const children = Array.from({ length: BUSY_PROCESSES }, () =>
     spawn(process.execPath, ['-e', 'for (;;);'], { stdio: 'ignore' }),
   );
   return async () => {
     await Promise.all(
       children.map((child) => {
-        const ended = once(child, 'close');
+        const closed = once(child, 'close');
         child.kill('SIGKILL');
-        return ended;
+        return closed;
       }),
     );
   };
 }
 
-function silent(): Promise<() => Promise<void>> {
+function openIdleConnections(): Promise<() => Promise<void>> {
   const sockets = cluster.addresses.flatMap((address) =>
     Array.from({ length: 300 }, () =>
       net.connect({ ...parseAddress(address), localAddress: '127.0.0.9' }).on('error', () => {}),
@@ -77,19 +79,19 @@ function silent(): Promise<() => Promise<void>> {
   });
 }
 
-const alone = await times();
-process.stdout.write(`baseline: p50 ${alone.p50} ms, p99 ${alone.p99} ms\n`);
-for (const [what, begin] of [
-  [`with ${BUSY} CPU-bound processes`, computing],
-  ['with 900 idle connections', silent],
-  [`with ${UNDER_WAY} small enqueues in flight`, () => flood(100)],
-  [`with ${UNDER_WAY} enqueues of 20 kB in flight`, () => flood(20_000)],
+const baseline = await measureLatency();
+process.stdout.write(`baseline: p50 ${baseline.p50} ms, p99 ${baseline.p99} ms\n`);
+for (const [label, startLoad] of [
+  [`with ${BUSY_PROCESSES} CPU-bound processes`, startCpuLoad],
+  ['with 900 idle connections', openIdleConnections],
+  [`with ${FLOOD_IN_FLIGHT} small enqueues in flight`, () => startFlood(100)],
+  [`with ${FLOOD_IN_FLIGHT} enqueues of 20 kB in flight`, () => startFlood(20_000)],
 ] as const) {
-  const end = await begin();
+  const end = await startLoad();
   await sleep(1000);
-  const { p50, p99 } = await times();
+  const { p50, p99 } = await measureLatency();
   await end();
   process.stdout.write(
-    `${what}: p50 ${p50} ms, p99 ${p99} ms; p50 is ${(p50 / alone.p50).toFixed(1)} times the baseline\n`,
+    `${label}: p50 ${p50} ms, p99 ${p99} ms; p50 is ${(p50 / baseline.p50).toFixed(1)} times the baseline\n`,
   );
 }

@@ -16,14 +16,14 @@ import { fileURLToPath } from 'node:url';
 
 /** An enqueue of 256 bytes, and its answer. */
 const WRITE_BYTES = 300;
-const ANSWER_BYTES = 40;
+const RESPONSE_BYTES = 40;
 const LOG_BYTES = 64 << 20;
 const CONNECTIONS = 8;
 const WARM_UP_MS = 2000;
 const MEASURED_MS = 5000;
 
 /** Calls `came` with all whole pieces of that size, whenever some have come. */
-function pieces(socket: Socket, size: number, came: (bytes: Buffer, count: number) => void): void {
+function readRecords(socket: Socket, size: number, onRecords: (bytes: Buffer, count: number) => void): void {
   let rest: Buffer = Buffer.alloc(0);
   // A client leaves while it is still owed answers.
   socket.on('error', () => {});
@@ -31,35 +31,35 @@ function pieces(socket: Socket, size: number, came: (bytes: Buffer, count: numbe
     const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
     const count = Math.floor(bytes.length / size);
     rest = bytes.subarray(count * size);
-    if (count > 0) came(bytes.subarray(0, count * size), count);
+    if (count > 0) onRecords(bytes.subarray(0, count * size), count);
   });
 }
 
 /** A log that is written again and again: one write at a time, and all that came meanwhile in the next. */
 class PlainLog {
   readonly #file: FileHandle;
-  readonly #synced: (count: number) => void;
-  #waiting: Buffer[] = [];
-  #isBusy = false;
-  #at = 0;
+  readonly #onSynced: (count: number) => void;
+  #pending: Buffer[] = [];
+  #isWriting = false;
+  #offset = 0;
 
-  constructor(file: FileHandle, synced: (count: number) => void) {
+  constructor(file: FileHandle, onSynced: (count: number) => void) {
     this.#file = file;
-    this.#synced = synced;
+    this.#onSynced = onSynced;
   }
 
-  async add(writes: Buffer): Promise<void> {
-    this.#waiting.push(writes);
-    if (this.#isBusy) return;
-    this.#isBusy = true;
-    while (this.#waiting.length > 0) {
-      const bytes = Buffer.concat(this.#waiting.splice(0));
-      if (this.#at + bytes.length > LOG_BYTES) this.#at = 0;
-      await this.#file.write(bytes, 0, bytes.length, this.#at);
-      this.#at += bytes.length;
-      this.#synced(bytes.length / WRITE_BYTES);
+  async append(writes: Buffer): Promise<void> {
+    this.#pending.push(writes);
+    if (this.#isWriting) return;
+    this.#isWriting = true;
+    while (this.#pending.length > 0) {
+      const bytes = Buffer.concat(this.#pending.splice(0));
+      if (this.#offset + bytes.length > LOG_BYTES) this.#offset = 0;
+      await this.#file.write(bytes, 0, bytes.length, this.#offset);
+      this.#offset += bytes.length;
+      this.#onSynced(bytes.length / WRITE_BYTES);
     }
-    this.#isBusy = false;
+    this.#isWriting = false;
   }
 }
 
@@ -69,87 +69,87 @@ async function serve(path: string, ports: readonly number[]): Promise<void> {
   await file.write(Buffer.alloc(LOG_BYTES));
   /** Writes that each process has synced, and whose they were. */
   const synced = [0, ...ports.map(() => 0)];
-  const asked: { readonly socket: Socket; count: number }[] = [];
-  let answered = 0;
-  const advance = (who: number, count: number) => {
-    synced[who] = (synced[who] ?? 0) + count;
+  const pendingRequests: { readonly socket: Socket; count: number }[] = [];
+  let acknowledged = 0;
+  const advance = (replica: number, count: number) => {
+    synced[replica] = (synced[replica] ?? 0) + count;
     const durable = [...synced].sort((a, b) => b - a)[synced.length >> 1] ?? 0;
-    for (let first = asked[0]; first !== undefined && answered < durable; first = asked[0]) {
-      const part = Math.min(first.count, durable - answered);
-      first.socket.write(Buffer.alloc(part * ANSWER_BYTES));
-      answered += part;
-      first.count -= part;
-      if (first.count === 0) asked.shift();
+    for (let first = pendingRequests[0]; first !== undefined && acknowledged < durable; first = pendingRequests[0]) {
+      const ackCount = Math.min(first.count, durable - acknowledged);
+      first.socket.write(Buffer.alloc(ackCount * RESPONSE_BYTES));
+      acknowledged += ackCount;
+      first.count -= ackCount;
+      if (first.count === 0) pendingRequests.shift();
     }
   };
   const log = new PlainLog(file, (count) => advance(0, count));
-  const others = ports.map((port, i) => {
+  const followers = ports.map((port, i) => {
     const socket = connect(port, '127.0.0.1');
-    pieces(socket, ANSWER_BYTES, (_, count) => advance(i + 1, count));
+    readRecords(socket, RESPONSE_BYTES, (_, count) => advance(i + 1, count));
     return socket;
   });
-  let came: Buffer[] = [];
-  const pass = () => {
-    const bytes = Buffer.concat(came);
-    came = [];
-    for (const other of others) other.write(bytes);
-    void log.add(bytes);
+  let batch: Buffer[] = [];
+  const forwardBatch = () => {
+    const bytes = Buffer.concat(batch);
+    batch = [];
+    for (const follower of followers) follower.write(bytes);
+    void log.append(bytes);
   };
   const server = createServer((socket) =>
-    pieces(socket, WRITE_BYTES, (bytes, count) => {
-      asked.push({ socket, count });
+    readRecords(socket, WRITE_BYTES, (bytes, count) => {
+      pendingRequests.push({ socket, count });
       // What comes at once goes on together.
-      if (came.push(bytes) === 1) setImmediate(pass);
+      if (batch.push(bytes) === 1) setImmediate(forwardBatch);
     }),
   );
   server.listen(0, '127.0.0.1', () => process.send?.((server.address() as AddressInfo).port));
 }
 
-async function start(path: string, ports: readonly number[]): Promise<{ child: ChildProcess; port: number }> {
+async function startReplica(path: string, ports: readonly number[]): Promise<{ child: ChildProcess; port: number }> {
   const child = fork(fileURLToPath(import.meta.url), ['serve', path, ...ports.map(String)]);
   const [port] = (await once(child, 'message')) as [number];
   return { child, port };
 }
 
 /** Keeps so many writes under way, and tells how many were answered a second, and their median time. */
-async function load(port: number, underWay: number): Promise<string> {
-  const times: number[] = [];
-  let counts = false;
-  const sockets = Array.from({ length: Math.min(CONNECTIONS, underWay) }, () => {
+async function runLoad(port: number, inFlight: number): Promise<string> {
+  const latencies: number[] = [];
+  let isMeasuring = false;
+  const sockets = Array.from({ length: Math.min(CONNECTIONS, inFlight) }, () => {
     const socket = connect(port, '127.0.0.1');
-    const sent: number[] = [];
+    const sendTimes: number[] = [];
     const send = (count: number) => {
-      sent.push(...new Array<number>(count).fill(performance.now()));
+      sendTimes.push(...new Array<number>(count).fill(performance.now()));
       socket.write(Buffer.alloc(count * WRITE_BYTES));
     };
-    pieces(socket, ANSWER_BYTES, (_, count) => {
+    readRecords(socket, RESPONSE_BYTES, (_, count) => {
       const now = performance.now();
-      for (const at of sent.splice(0, count)) if (counts) times.push(now - at);
+      for (const sentAt of sendTimes.splice(0, count)) if (isMeasuring) latencies.push(now - sentAt);
       send(count);
     });
-    send(Math.ceil(underWay / CONNECTIONS));
+    send(Math.ceil(inFlight / CONNECTIONS));
     return socket;
   });
   await sleep(WARM_UP_MS);
-  counts = true;
+  isMeasuring = true;
   await sleep(MEASURED_MS);
-  counts = false;
+  isMeasuring = false;
   for (const socket of sockets) socket.destroy();
-  times.sort((a, b) => a - b);
-  const rate = Math.round(times.length / (MEASURED_MS / 1000));
-  return `${underWay} in flight: ${rate} writes/s, median ${(times[times.length >> 1] ?? 0).toFixed(2)} ms`;
+  latencies.sort((a, b) => a - b);
+  const rate = Math.round(latencies.length / (MEASURED_MS / 1000));
+  return `${inFlight} in flight: ${rate} writes/s, median ${(latencies[latencies.length >> 1] ?? 0).toFixed(2)} ms`;
 }
 
 async function main(depths: readonly number[]): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), 'plain-log-'));
-  const last = await Promise.all(['2', '3'].map((name) => start(join(folder, name), [])));
-  const ports = last.map(({ port }) => port);
-  const first = await start(join(folder, '1'), ports);
+  const directory = await mkdtemp(join(tmpdir(), 'plain-log-'));
+  const followers = await Promise.all(['2', '3'].map((name) => startReplica(join(directory, name), [])));
+  const ports = followers.map(({ port }) => port);
+  const leader = await startReplica(join(directory, '1'), ports);
   try {
-    for (const depth of depths) process.stdout.write(`${await load(first.port, depth)}\n`);
+    for (const depth of depths) process.stdout.write(`${await runLoad(leader.port, depth)}\n`);
   } finally {
-    for (const { child } of [first, ...last]) child.kill();
-    await rm(folder, { recursive: true });
+    for (const { child } of [leader, ...followers]) child.kill();
+    await rm(directory, { recursive: true });
   }
 }
 

@@ -6,47 +6,47 @@ import HashRing from 'hashring';
 import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
 import { SHARDS_DEFAULT, shardOf } from '../../protocol/shards.js';
 
-const NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
-const COPIES = 3;
+const QUEUE_NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
+const REPLICA_COUNT = 3;
 
 /** The nodes of a name, the one that leads first. */
-type Homes = (name: string) => readonly string[];
+type ReplicaLookup = (name: string) => readonly string[];
 
-function cluster(size: number): string[] {
+function nodeIds(size: number): string[] {
   return Array.from({ length: size }, (_, i) => `n${i + 1}`);
 }
 
 /** The plan after a first start, when every node holds every shard. */
-function founded(shards: number, nodes: readonly string[]): ShardPlacement[] {
+function planInitialPlacements(shards: number, nodes: readonly string[]): ShardPlacement[] {
   const everywhere = Array.from({ length: shards }, () => ({ replicas: nodes, leader: null }));
-  return planPlacements(everywhere, nodes, COPIES);
+  return planPlacements(everywhere, nodes, REPLICA_COUNT);
 }
 
-function byShard(placements: readonly ShardPlacement[]): Homes {
-  const homes = placements.map(({ replicas, leader }) => [...new Set([leader ?? '', ...replicas])]);
-  return (name) => homes[shardOf(name, placements.length)] ?? [];
+function lookupByShard(placements: readonly ShardPlacement[]): ReplicaLookup {
+  const nodesByShard = placements.map(({ replicas, leader }) => [...new Set([leader ?? '', ...replicas])]);
+  return (name) => nodesByShard[shardOf(name, placements.length)] ?? [];
 }
 
-function byHashRing(nodes: readonly string[]): Homes {
+function lookupByHashRing(nodes: readonly string[]): ReplicaLookup {
   // It puts four points on the ring for each of these, as libketama does.
   const ring = new HashRing(nodes, 'md5', { 'vnode count': 64 });
-  return (name) => ring.range(name, COPIES);
+  return (name) => ring.range(name, REPLICA_COUNT);
 }
 
 /** The least, the mean and the most that a node has, when `owners` names it once for each. */
-function spread(nodes: readonly string[], owners: readonly string[]): string {
+function formatDistribution(nodes: readonly string[], owners: readonly string[]): string {
   const counts = nodes.map((node) => owners.filter((owner) => owner === node).length);
-  const figures = [Math.min(...counts), Math.round(owners.length / nodes.length), Math.max(...counts)];
-  return figures.map((figure) => String(figure).padStart(6)).join('');
+  const stats = [Math.min(...counts), Math.round(owners.length / nodes.length), Math.max(...counts)];
+  return stats.map((value) => String(value).padStart(6)).join('');
 }
 
 /** Of the copies of all names, those on a node that did not have one before. */
-function moved(before: Homes, after: Homes): string {
-  const copies = NAMES.flatMap((name) => after(name).map((node) => before(name).includes(node)));
-  return percent(copies.filter((stayed) => !stayed).length / copies.length);
+function formatMovedShare(before: ReplicaLookup, after: ReplicaLookup): string {
+  const copies = QUEUE_NAMES.flatMap((name) => after(name).map((node) => before(name).includes(node)));
+  return formatPercent(copies.filter((stayed) => !stayed).length / copies.length);
 }
 
-function percent(share: number): string {
+function formatPercent(share: number): string {
   return `${(100 * share).toFixed(1)} %`.padStart(10);
 }
 
@@ -54,25 +54,30 @@ function print(...cells: string[]): void {
   process.stdout.write(`${cells.join('  ')}\n`);
 }
 
-function printSpread(size: number): void {
-  const nodes = cluster(size);
-  const placements = founded(SHARDS_DEFAULT, nodes);
-  const led = placements.map(({ leader }) => leader ?? '');
-  const held = placements.flatMap(({ replicas }) => replicas);
-  const queues = (homes: Homes) => [
-    spread(
+function printDistribution(size: number): void {
+  const nodes = nodeIds(size);
+  const placements = planInitialPlacements(SHARDS_DEFAULT, nodes);
+  const leaderNodes = placements.map(({ leader }) => leader ?? '');
+  const replicaNodes = placements.flatMap(({ replicas }) => replicas);
+  const queueColumns = (lookup: ReplicaLookup) => [
+    formatDistribution(
       nodes,
-      NAMES.map((name) => homes(name)[0] ?? ''),
+      QUEUE_NAMES.map((name) => lookup(name)[0] ?? ''),
     ),
-    spread(nodes, NAMES.flatMap(homes)),
+    formatDistribution(nodes, QUEUE_NAMES.flatMap(lookup)),
   ];
-  print(`${size} nodes  Concord `, ...queues(byShard(placements)), spread(nodes, led), spread(nodes, held));
-  print('         hashring', ...queues(byHashRing(nodes)));
+  print(
+    `${size} nodes  Concord `,
+    ...queueColumns(lookupByShard(placements)),
+    formatDistribution(nodes, leaderNodes),
+    formatDistribution(nodes, replicaNodes),
+  );
+  print('         hashring', ...queueColumns(lookupByHashRing(nodes)));
 }
 
 /** Prints what moves when a cluster grows or shrinks to `size`, and returns the shards as they are then. */
 function printChange(before: readonly ShardPlacement[], from: number, size: number): ShardPlacement[] {
-  const after = planPlacements(before, cluster(size), COPIES);
+  const after = planPlacements(before, nodeIds(size), REPLICA_COUNT);
   const isNew = (shard: number) => (node: string) => !before[shard]?.replicas.includes(node);
   const replicas = after.flatMap((placement, shard) => placement.replicas.filter(isNew(shard)));
   const leaders = after.filter(({ leader }, shard) => leader !== before[shard]?.leader);
@@ -80,35 +85,35 @@ function printChange(before: readonly ShardPlacement[], from: number, size: numb
     `${from} to ${size}`,
     String(replicas.length).padStart(8),
     String(leaders.length).padStart(7),
-    moved(byShard(before), byShard(after)),
-    moved(byHashRing(cluster(from)), byHashRing(cluster(size))),
-    percent(1 / Math.max(from, size)),
+    formatMovedShare(lookupByShard(before), lookupByShard(after)),
+    formatMovedShare(lookupByHashRing(nodeIds(from)), lookupByHashRing(nodeIds(size))),
+    formatPercent(1 / Math.max(from, size)),
   );
   return after;
 }
 
 /** The median time of a plan for as many shards as there can be, in ms. */
-function planningTime(): number {
+function measurePlanningTime(): number {
   const times = Array.from({ length: 201 }, () => {
     const start = performance.now();
-    founded(64, cluster(9));
+    planInitialPlacements(64, nodeIds(9));
     return performance.now() - start;
   });
   return times.sort((a, b) => a - b)[100] ?? 0;
 }
 
 print(
-  `${NAMES.length} queues in ${SHARDS_DEFAULT} shards with ${COPIES} replicas: minimum, mean and maximum per node\n`,
+  `${QUEUE_NAMES.length} queues in ${SHARDS_DEFAULT} shards with ${REPLICA_COUNT} replicas: minimum, mean and maximum per node\n`,
 );
 print('                   queues led          queues held         shards led          replicas');
-for (const size of [3, 4, 5, 9]) printSpread(size);
+for (const size of [3, 4, 5, 9]) printDistribution(size);
 
 print(
   '\nWhat moves when a node joins or is lost: shard replicas, shard leaders, and the percentage of all queue replicas\n',
 );
 print('nodes   replicas  leaders     Concord    hashring       ideal');
-let placements = founded(SHARDS_DEFAULT, cluster(3));
+let placements = planInitialPlacements(SHARDS_DEFAULT, nodeIds(3));
 for (let size = 3; size < 9; size++) placements = printChange(placements, size, size + 1);
 for (let size = 9; size > 3; size--) placements = printChange(placements, size, size - 1);
 
-print(`\nPlanning 64 shards on 9 nodes takes ${planningTime().toFixed(1)} ms.`);
+print(`\nPlanning 64 shards on 9 nodes takes ${measurePlanningTime().toFixed(1)} ms.`);

@@ -8,23 +8,23 @@ import { type Cluster, connect } from '../../protocol/client/index.js';
 import { readProcessCpu } from '../../tui/bench/proc.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const TUI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const SECONDS = Number(process.argv[2] ?? 10);
 const WORKERS = 64;
-const LETTERS = 100;
-const FRAMES = 300;
+const KEY_PRESSES = 100;
+const SCREEN_SAMPLES = 300;
 /** Processor time that a process has used, ms. */
-function processorTime(pid: number): number {
+function cpuTimeOf(pid: number): number {
   const { user_us, system_us } = readProcessCpu(pid) ?? { user_us: 0, system_us: 0 };
   return (user_us + system_us) / 1000;
 }
 
 /** The share of one core that the terminal takes, percent, and the frames that it paints a second. */
-async function cost(terminal: PseudoTerminal): Promise<{ processor_percent: number; frames_s: number }> {
-  const [before, frames, began] = [processorTime(terminal.pid), terminal.frames, performance.now()];
+async function measureCpuAndFrames(terminal: PseudoTerminal): Promise<{ processor_percent: number; frames_s: number }> {
+  const [before, frames, startedAt] = [cpuTimeOf(terminal.pid), terminal.frames, performance.now()];
   await sleep(SECONDS * 1000);
-  const ms = performance.now() - began;
-  const share = (100 * (processorTime(terminal.pid) - before)) / ms;
+  const ms = performance.now() - startedAt;
+  const share = (100 * (cpuTimeOf(terminal.pid) - before)) / ms;
   return {
     processor_percent: Math.round(10 * share) / 10,
     frames_s: Math.round((1000 * (terminal.frames - frames)) / ms),
@@ -32,25 +32,25 @@ async function cost(terminal: PseudoTerminal): Promise<{ processor_percent: numb
 }
 
 /** From each key to its letter on the screen, ms: the median and the slowest tenth. */
-async function echo(terminal: PseudoTerminal): Promise<{ p50: number; p90: number }> {
-  const found: number[] = [];
-  for (let nth = 0; nth < LETTERS; nth++) {
-    const typed = 'abcdefghij'[nth % 10] ?? '';
+async function measureInputLatency(terminal: PseudoTerminal): Promise<{ p50: number; p90: number }> {
+  const latencies: number[] = [];
+  for (let i = 0; i < KEY_PRESSES; i++) {
+    const typed = 'abcdefghij'[i % 10] ?? '';
     terminal.keys(`\u0015${typed}`);
-    const began = performance.now();
+    const startedAt = performance.now();
     while (!terminal.rows().at(-2)?.startsWith(`│ › ${typed}`)) await sleep(1);
-    found.push(performance.now() - began);
+    latencies.push(performance.now() - startedAt);
     await sleep(40 + Math.random() * 60);
   }
   terminal.keys('\u0015');
-  found.sort((a, b) => a - b);
-  return { p50: Math.round(found[LETTERS / 2] ?? 0), p90: Math.round(found[LETTERS * 0.9] ?? 0) };
+  latencies.sort((a, b) => a - b);
+  return { p50: Math.round(latencies[KEY_PRESSES / 2] ?? 0), p90: Math.round(latencies[KEY_PRESSES * 0.9] ?? 0) };
 }
 
 /** Rows that are not whole, in many looks at the screen. */
-async function torn(terminal: PseudoTerminal): Promise<number> {
+async function countTornFrames(terminal: PseudoTerminal): Promise<number> {
   let count = 0;
-  for (let nth = 0; nth < FRAMES; nth++) {
+  for (let i = 0; i < SCREEN_SAMPLES; i++) {
     await sleep(10);
     if (terminal.isPainting) continue;
     const [head = '', ...rows] = terminal.rows();
@@ -60,25 +60,24 @@ async function torn(terminal: PseudoTerminal): Promise<number> {
 }
 
 /** Messages that come and go in 16 queues, locks that are waited for, keys that are written: every panel has something new all the time. */
-function load(client: Cluster): () => Promise<void> {
-  let isOver = false;
-  const worker = async (nth: number) => {
-    const queue = client.queue(`jobs-${nth % 16}`);
-    while (!isOver) {
-      await queue.enqueue(nth);
+function startLoad(client: Cluster): () => Promise<void> {
+  let isStopped = false;
+  const runWorker = async (i: number) => {
+    const queue = client.queue(`jobs-${i % 16}`);
+    while (!isStopped) {
+      await queue.enqueue(i);
       await queue.dequeue();
-      if (nth % 8 === 0)
-        await client.withLock(`lock-${nth % 3}`, () => client.cache().set(`key-${nth}`, performance.now()));
+      if (i % 8 === 0) await client.withLock(`lock-${i % 3}`, () => client.cache().set(`key-${i}`, performance.now()));
     }
   };
-  const workers = Array.from({ length: WORKERS }, (_, nth) => worker(nth));
+  const workers = Array.from({ length: WORKERS }, (_, i) => runWorker(i));
   return async () => {
-    isOver = true;
+    isStopped = true;
     await Promise.all(workers);
   };
 }
 
-const terminal = new PseudoTerminal(MAIN, ['--temp'], { columns: 120, rows: 40 });
+const terminal = new PseudoTerminal(TUI_PATH, ['--temp'], { columns: 120, rows: 40 });
 try {
   await terminal.shows('any one node can fail');
   terminal.keys('nodes\r');
@@ -86,11 +85,15 @@ try {
   const nodes = [...new Set(terminal.text().match(/127\.0\.0\.1:\d+/g) ?? [])];
   // Leaders are spread over the nodes first.
   await sleep(10_000);
-  const rest = { ...(await cost(terminal)), echo_ms: await echo(terminal) };
+  const rest = { ...(await measureCpuAndFrames(terminal)), echo_ms: await measureInputLatency(terminal) };
   const client = await connect({ nodes });
-  const stop = load(client);
+  const stop = startLoad(client);
   await sleep(2000);
-  const loaded = { ...(await cost(terminal)), echo_ms: await echo(terminal), torn: await torn(terminal) };
+  const loaded = {
+    ...(await measureCpuAndFrames(terminal)),
+    echo_ms: await measureInputLatency(terminal),
+    torn: await countTornFrames(terminal),
+  };
   const head = terminal.rows()[0]?.trim();
   await stop();
   await client.close();

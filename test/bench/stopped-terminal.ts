@@ -3,13 +3,13 @@ import { measureStoppedTerminal, median } from '../integration/stopped-terminal.
 
 const seconds = Number(process.argv[2] ?? 30);
 const { running, stopped } = await measureStoppedTerminal(seconds * 1000);
-const rounded = (values: readonly number[]) => values.map(Math.round);
+const roundAll = (values: readonly number[]) => values.map(Math.round);
 process.stdout.write(
   `${JSON.stringify({
     stopped_s: seconds,
     running_per_s: Math.round(median(running)),
     stopped_per_s: Math.round(median(stopped)),
     ratio: Number((median(stopped) / median(running)).toFixed(3)),
-    windows: { running: rounded(running), stopped: rounded(stopped) },
+    windows: { running: roundAll(running), stopped: roundAll(stopped) },
   })}\n`,
 );

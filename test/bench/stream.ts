@@ -11,12 +11,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const HEAD_BYTES = 8;
+const HEADER_BYTES = 8;
 const HASH_BYTES = 32;
-const SMALL_BYTES = 4096;
-const PIECE_BYTES = 1 << 16;
+const SMALL_FILE_BYTES = 4096;
+const WRITE_BYTES = 1 << 16;
 /** Connections, with a file under way on each. */
-const TOGETHER = 64;
+const CONNECTIONS_MAX = 64;
 
 /** Sends what has room, and waits until there is more. */
 async function send(socket: Socket, bytes: Buffer): Promise<void> {
@@ -24,7 +24,7 @@ async function send(socket: Socket, bytes: Buffer): Promise<void> {
 }
 
 /** Answers, one after the other. */
-async function* hashes(socket: Socket): AsyncGenerator<Buffer, void> {
+async function* readHashes(socket: Socket): AsyncGenerator<Buffer, void> {
   let rest = Buffer.alloc(0);
   for await (const chunk of socket) {
     rest = Buffer.concat([rest, chunk as Buffer]);
@@ -32,60 +32,60 @@ async function* hashes(socket: Socket): AsyncGenerator<Buffer, void> {
   }
 }
 
-async function dial(port: number): Promise<{ socket: Socket; answers: AsyncGenerator<Buffer, void> }> {
+async function dial(port: number): Promise<{ socket: Socket; responses: AsyncGenerator<Buffer, void> }> {
   const socket = connect({ port, host: '127.0.0.1', noDelay: true });
   await once(socket, 'connect');
-  return { socket, answers: hashes(socket) };
+  return { socket, responses: readHashes(socket) };
 }
 
 /** Takes files from one connection, each behind its length, and passes them on. */
-async function take(socket: Socket, folder: string, ports: readonly number[]): Promise<void> {
-  const others = await Promise.all(ports.map(dial));
-  const name = join(folder, `${process.pid}-${randomBytes(6).toString('hex')}`);
-  let head = Buffer.alloc(0);
-  let left = 0;
+async function receiveFiles(socket: Socket, directory: string, ports: readonly number[]): Promise<void> {
+  const followers = await Promise.all(ports.map(dial));
+  const name = join(directory, `${process.pid}-${randomBytes(6).toString('hex')}`);
+  let header = Buffer.alloc(0);
+  let remaining = 0;
   let count = 0;
   let hash = createHash('sha256');
   let file = await open(`${name}-0`, 'w');
   for await (const chunk of socket) {
-    const passing = others.map((other) => send(other.socket, chunk as Buffer));
+    const forwarding = followers.map((follower) => send(follower.socket, chunk as Buffer));
     for (let rest = chunk as Buffer; rest.length > 0; ) {
-      if (left === 0) {
-        const part = rest.subarray(0, HEAD_BYTES - head.length);
-        head = Buffer.concat([head, part]);
+      if (remaining === 0) {
+        const part = rest.subarray(0, HEADER_BYTES - header.length);
+        header = Buffer.concat([header, part]);
         rest = rest.subarray(part.length);
-        if (head.length < HEAD_BYTES) continue;
-        left = Number(head.readBigUInt64BE());
-        head = Buffer.alloc(0);
+        if (header.length < HEADER_BYTES) continue;
+        remaining = Number(header.readBigUInt64BE());
+        header = Buffer.alloc(0);
       }
-      const part = rest.subarray(0, left);
+      const part = rest.subarray(0, remaining);
       rest = rest.subarray(part.length);
-      left -= part.length;
+      remaining -= part.length;
       hash.update(part);
       await file.write(part);
-      if (left > 0) continue;
+      if (remaining > 0) continue;
       const written = file;
       const digest = hash.digest();
       // What is behind it may be on its way already.
       await Promise.all([
         written.datasync().then(() => written.close()),
-        ...others.map(({ answers }) => answers.next()),
+        ...followers.map(({ responses }) => responses.next()),
       ]);
       await send(socket, digest);
       hash = createHash('sha256');
       file = await open(`${name}-${++count}`, 'w');
     }
-    await Promise.all(passing);
+    await Promise.all(forwarding);
   }
   await file.close();
-  for (const { socket } of others) socket.end();
+  for (const { socket } of followers) socket.end();
 }
 
 /** One of the three: told where its files go and whom to pass them on to, it tells its port. */
 async function serve(): Promise<void> {
-  const [{ folder, ports }] = (await once(process, 'message')) as [{ folder: string; ports: number[] }];
+  const [{ folder: directory, ports }] = (await once(process, 'message')) as [{ folder: string; ports: number[] }];
   const server = createServer({ noDelay: true }, (socket) => {
-    take(socket, folder, ports).catch((error: unknown) => {
+    receiveFiles(socket, directory, ports).catch((error: unknown) => {
       process.stderr.write(`${error}\n`);
       process.exit(1);
     });
@@ -93,62 +93,65 @@ async function serve(): Promise<void> {
   server.listen(0, '127.0.0.1', () => process.send?.((server.address() as AddressInfo).port));
 }
 
-async function start(folder: string, ports: readonly number[]): Promise<{ child: ChildProcess; port: number }> {
+async function startReplica(
+  directory: string,
+  ports: readonly number[],
+): Promise<{ child: ChildProcess; port: number }> {
   const child = fork(fileURLToPath(import.meta.url), ['serve']);
-  child.send({ folder, ports });
+  child.send({ directory, ports });
   const [port] = (await once(child, 'message')) as [number];
   return { child, port };
 }
 
 /** Puts so many files of that size, each when the one before it on its connection is answered. Resolves with the time, ms. */
-async function put(port: number, files: number, size: number): Promise<number> {
-  const noise = randomBytes(Math.min(size, PIECE_BYTES));
-  const connections = await Promise.all(Array.from({ length: Math.min(files, TOGETHER) }, () => dial(port)));
-  let left = files;
-  const began = performance.now();
+async function uploadFiles(port: number, files: number, size: number): Promise<number> {
+  const payload = randomBytes(Math.min(size, WRITE_BYTES));
+  const connections = await Promise.all(Array.from({ length: Math.min(files, CONNECTIONS_MAX) }, () => dial(port)));
+  let remaining = files;
+  const startedAt = performance.now();
   await Promise.all(
-    connections.map(async ({ socket, answers }) => {
-      while (left-- > 0) {
-        const head = Buffer.alloc(HEAD_BYTES);
-        head.writeBigUInt64BE(BigInt(size));
-        await send(socket, head);
+    connections.map(async ({ socket, responses }) => {
+      while (remaining-- > 0) {
+        const header = Buffer.alloc(HEADER_BYTES);
+        header.writeBigUInt64BE(BigInt(size));
+        await send(socket, header);
         const hash = createHash('sha256');
-        for (let at = 0; at < size; at += noise.length) {
-          const piece = noise.subarray(0, size - at);
+        for (let offset = 0; offset < size; offset += payload.length) {
+          const piece = payload.subarray(0, size - offset);
           hash.update(piece);
           await send(socket, piece);
         }
-        const { value } = await answers.next();
+        const { value } = await responses.next();
         if (!hash.digest().equals(value as Buffer))
           throw new Error('hash mismatch: the server received different bytes');
       }
       socket.end();
     }),
   );
-  return performance.now() - began;
+  return performance.now() - startedAt;
 }
 
 async function main(size: number, files: number): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), 'stream-'));
-  const last = await Promise.all([start(folder, []), start(folder, [])]);
-  const first = await start(
-    folder,
-    last.map(({ port }) => port),
+  const directory = await mkdtemp(join(tmpdir(), 'stream-'));
+  const followers = await Promise.all([startReplica(directory, []), startReplica(directory, [])]);
+  const leader = await startReplica(
+    directory,
+    followers.map(({ port }) => port),
   );
   try {
     for (const [count, bytes] of [
       [1, size],
-      [files, SMALL_BYTES],
+      [files, SMALL_FILE_BYTES],
     ] as const) {
-      const seconds = (await put(first.port, count, bytes)) / 1000;
+      const seconds = (await uploadFiles(leader.port, count, bytes)) / 1000;
       const rates = `${((count * bytes) / seconds / 1e6).toFixed(1)} MB/s, ${(count / seconds).toFixed(1)} files/s`;
       process.stdout.write(`${count} files of ${bytes} bytes: ${seconds.toFixed(2)} s, ${rates}\n`);
     }
   } finally {
-    for (const { child } of [first, ...last]) child.kill();
-    await rm(folder, { recursive: true });
+    for (const { child } of [leader, ...followers]) child.kill();
+    await rm(directory, { recursive: true });
   }
 }
 
-const [, , what = '', files = ''] = process.argv;
-await (what === 'serve' ? serve() : main(Number(what) || 256 << 20, Number(files) || 10_000));
+const [, , modeOrSize = '', files = ''] = process.argv;
+await (modeOrSize === 'serve' ? serve() : main(Number(modeOrSize) || 256 << 20, Number(files) || 10_000));
