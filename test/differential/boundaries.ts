@@ -3,25 +3,26 @@ import type { Field } from '../../protocol/fields.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
 import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
-import type { Workload } from './workload.js';
+import type { DifferentialWorkload } from './workload.js';
 
 /** The indexes that lead to a number in an argument. Of a list, the first item is used. */
-type Path = readonly number[];
+type FieldPath = readonly number[];
 
 /** Searches for an accepted request, with random steps before each. */
 const SEARCHES_MAX = 5;
 /** Longer than all ordinary durations, so that what a command has scheduled takes effect. */
 const SETTLE_MS = 7_200_000;
 
-export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, workload: Workload): void {
+export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, workload: DifferentialWorkload): void {
   for (const [path, value] of boundariesOf(declared.operation.argument, []))
     for (let i = 0; i < SEARCHES_MAX; i++) {
       workload.step();
-      if (workload.search(declared, 6, (argument) => replaceAt(argument, path, value)) === undefined) continue;
+      if (workload.findAcceptedRequest(declared, 6, (argument) => replaceAt(argument, path, value)) === undefined)
+        continue;
       pair.restart(true);
-      workload.housekeep(i % 2 === 0 ? 'plan' : 'wallPlan');
+      workload.proposeHousekeeping(i % 2 === 0 ? 'plan' : 'wallPlan');
       pair.time += SETTLE_MS;
-      workload.housekeep('tick');
+      workload.proposeHousekeeping('tick');
       pair.restart(true);
       break;
     }
@@ -29,7 +30,7 @@ export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, w
 }
 
 /** The maximum of the wire type, and the lowest value above the declared range. */
-function* boundariesOf(field: Field<unknown>, path: Path): Generator<readonly [Path, number]> {
+function* boundariesOf(field: Field<unknown>, path: FieldPath): Generator<readonly [FieldPath, number]> {
   const shape = shapeOf(field);
   if (shape.kind === 'orNull') yield* boundariesOf(shape.field, path);
   if (shape.kind === 'list') yield* boundariesOf(shape.item, [...path, 0]);
@@ -41,7 +42,7 @@ function* boundariesOf(field: Field<unknown>, path: Path): Generator<readonly [P
 }
 
 /** Returns the argument unchanged if it has no such path, because a list is empty or a part is null. */
-function replaceAt(argument: unknown, [index, ...rest]: Path, value: number): unknown {
+function replaceAt(argument: unknown, [index, ...rest]: FieldPath, value: number): unknown {
   if (index === undefined) return value;
   if (!Array.isArray(argument) || index >= argument.length) return argument;
   return argument.with(index, replaceAt(argument[index], rest, value));

@@ -6,59 +6,59 @@ import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { type Field, tuple } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
-import type { Request } from './clients.js';
-import type { Dice } from './dice.js';
+import type { ClientRequest } from './clients.js';
+import type { RandomChoices } from './dice.js';
 import type { ReplicaPair } from './pair.js';
 import { shapeOf } from './values.js';
-import type { Workload } from './workload.js';
+import type { DifferentialWorkload } from './workload.js';
 
 /** The limit that the state is to exceed: the rows of a response, the bytes of a frame, or the items of the codec. */
-export type Excess = 'rows' | 'bytes' | 'items';
+export type TargetLimit = 'rows' | 'bytes' | 'items';
 
 /** How a part of the argument is changed. A text is made unique and padded with `filler`; a list or body is filled. */
 interface Variation {
   readonly filler: string;
 }
 /** Variations by the path of the part. All items of a list have the same path. */
-type Plan = ReadonlyMap<string, Variation>;
+type VariationPlan = ReadonlyMap<string, Variation>;
 
 /** Most responses have at most 1,000 rows. The item limit is exceeded by rows of four values. */
-const REPEATS: Readonly<Record<Excess, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
+const REPEATS: Readonly<Record<TargetLimit, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
 const BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const LIST_ITEMS = 64;
 /** Attempts to find a request that grows the state: for a command that is declared to take space, and for others. */
-const ROUNDS = { grows: 120, other: 4 };
+const SEARCH_ROUNDS = { grows: 120, other: 4 };
 const TRIAL_REPEATS = 8;
-const PROBES = 20;
+const PROBES_PER_OPERATION = 20;
 
-export class Bulk {
-  readonly #dice: Dice;
+export class BulkLoader {
+  readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
-  readonly #workload: Workload;
-  readonly #excess: Excess;
+  readonly #workload: DifferentialWorkload;
+  readonly #targetLimit: TargetLimit;
   #serial = 0;
 
-  constructor(dice: Dice, pair: ReplicaPair, workload: Workload, excess: Excess) {
-    this.#dice = dice;
+  constructor(random: RandomChoices, pair: ReplicaPair, workload: DifferentialWorkload, targetLimit: TargetLimit) {
+    this.#random = random;
     this.#pair = pair;
     this.#workload = workload;
-    this.#excess = excess;
+    this.#targetLimit = targetLimit;
   }
 
   /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
-  fill(declared: DeclaredOperation): Request | undefined {
-    const rounds = canGrow(declared) ? ROUNDS.grows : ROUNDS.other;
+  fill(declared: DeclaredOperation): ClientRequest | undefined {
+    const rounds = canGrow(declared) ? SEARCH_ROUNDS.grows : SEARCH_ROUNDS.other;
     for (let round = 0; round < rounds; round++) {
       for (let i = 0; i < 3; i++) this.#workload.step();
-      const request = this.#workload.search(declared);
+      const request = this.#workload.findAcceptedRequest(declared);
       if (request === undefined) continue;
-      const plan = this.#plan(request);
+      const plan = this.#planVariations(request);
       const before = this.#pair.bytes;
       if (this.#repeat(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
       const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
       if (growth < 8) continue;
-      const repeats = REPEATS[this.#excess] / longestList(request.argument);
+      const repeats = REPEATS[this.#targetLimit] / longestListLength(request.argument);
       this.#repeat(request, plan, Math.min(repeats, BYTES_MAX / growth));
       return request;
     }
@@ -66,26 +66,28 @@ export class Bulk {
   }
 
   /** Sends extreme requests to all operations that return lists. Reads come first, since commands shrink the state. */
-  probe(operations: readonly DeclaredOperation[], filled: Request): void {
+  probe(operations: readonly DeclaredOperation[], filled: ClientRequest): void {
     const { clients, values } = this.#workload;
-    const recipe = this.#workload.recipe({ ...filled, result: null });
-    const listing = operations.filter(({ operation }) => hasList(operation.result));
+    const recipe = this.#workload.generatorOptions({ ...filled, result: null });
+    const listOperations = operations.filter(({ operation }) => hasList(operation.result));
     for (const form of ['read', 'command'])
-      for (const declared of listing.filter(({ operation }) => operation.form === form)) {
-        const extremes = Array.from({ length: PROBES }, () => values.extreme(declared.operation.argument, recipe));
-        for (const argument of new Map(extremes.map((one) => [JSON.stringify(one), one])).values())
-          clients.send({ declared, session: this.#workload.anySession(), name: filled.name, argument });
+      for (const declared of listOperations.filter(({ operation }) => operation.form === form)) {
+        const extremes = Array.from({ length: PROBES_PER_OPERATION }, () =>
+          values.generateExtreme(declared.operation.argument, recipe),
+        );
+        for (const argument of new Map(extremes.map((candidate) => [JSON.stringify(candidate), candidate])).values())
+          clients.send({ declared, session: this.#workload.pickSession(), name: filled.name, argument });
       }
   }
 
   /** Adds one variation after the other, and keeps those with which the command is still accepted. */
-  #plan(request: Request): Plan {
-    let plan: Plan = new Map();
-    const isLarge = this.#excess === 'bytes';
+  #planVariations(request: ClientRequest): VariationPlan {
+    let plan: VariationPlan = new Map();
+    const isLarge = this.#targetLimit === 'bytes';
     for (const [path, kind] of variableParts(fieldOf(request), '')) {
-      if (kind === 'text' ? this.#dice.chance(0.3) : !isLarge) continue;
+      if (kind === 'text' ? this.#random.chance(0.3) : !isLarge) continue;
       for (const filler of isLarge && kind === 'text' ? ['€', 'x', ''] : ['']) {
-        const extended: Plan = new Map([...plan, [path, { filler }]]);
+        const extended: VariationPlan = new Map([...plan, [path, { filler }]]);
         if (this.#repeat(request, extended, 1) === 0) continue;
         plan = extended;
         break;
@@ -95,7 +97,7 @@ export class Bulk {
   }
 
   /** Returns how many repetitions were accepted before the first refusal. */
-  #repeat(request: Request, plan: Plan, times: number): number {
+  #repeat(request: ClientRequest, plan: VariationPlan, times: number): number {
     const field = fieldOf(request);
     for (let done = 0; done < times; done++) {
       const [name, argument] = this.#vary(field, [request.name, request.argument], '', plan) as [string, unknown];
@@ -105,7 +107,7 @@ export class Bulk {
     return times;
   }
 
-  #vary(field: Field<unknown>, value: unknown, path: string, plan: Plan): unknown {
+  #vary(field: Field<unknown>, value: unknown, path: string, plan: VariationPlan): unknown {
     const shape = shapeOf(field);
     const variation = plan.get(path);
     if (shape.kind === 'orNull') return value === null ? null : this.#vary(shape.field, value, path, plan);
@@ -129,7 +131,7 @@ export function canGrow({ operation }: DeclaredOperation): boolean {
 }
 
 /** The name and the argument of a request as one field. */
-function fieldOf({ declared }: Request): Field<unknown> {
+function fieldOf({ declared }: ClientRequest): Field<unknown> {
   return tuple(ENVELOPE_FIELDS.name, declared.operation.argument);
 }
 
@@ -141,7 +143,7 @@ function* variableParts(field: Field<unknown>, path: string): Generator<readonly
   if (shape.kind === 'text' || shape.kind === 'bytes' || shape.kind === 'list') yield [path, shape.kind];
 }
 
-function longestList(argument: unknown): number {
+function longestListLength(argument: unknown): number {
   return Math.max(1, ...(argument as unknown[]).map((part) => (Array.isArray(part) ? part.length : 1)));
 }
 

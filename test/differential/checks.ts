@@ -10,10 +10,10 @@ import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/operations.
 import type { Row } from './store.js';
 
 /** An upper bound of the bytes that a reply message has besides its result. */
-const REPLY_HEAD_BYTES = 64;
+const REPLY_HEADER_BYTES = 64;
 
 /** A value as one short line. */
-export function show(value: unknown): string {
+export function formatValue(value: unknown): string {
   const options = { depth: 6, breakLength: Number.POSITIVE_INFINITY, compact: true, maxArrayLength: 8 };
   return inspect(value, { ...options, maxStringLength: 40 })
     .replaceAll(/<Buffer((?: \w\w){8})[^>]*>/g, '<Buffer$1 ...>')
@@ -21,31 +21,36 @@ export function show(value: unknown): string {
 }
 
 /** An outcome as one short line. */
-export function showOutcome(outcome: Outcome | undefined): string {
+export function formatOutcome(outcome: Outcome | undefined): string {
   if (outcome?.form !== 'result') return outcome?.form === 'refusal' ? outcome.code : (outcome?.form ?? '');
-  return showBytes(outcome.bytes);
+  return formatBytes(outcome.bytes);
 }
 
-function showBytes(bytes: Buffer | undefined): string {
+function formatBytes(bytes: Buffer | undefined): string {
   try {
-    return bytes === undefined ? 'missing' : show(decode(bytes));
+    return bytes === undefined ? 'missing' : formatValue(decode(bytes));
   } catch {
-    return show(bytes);
+    return formatValue(bytes);
   }
 }
 
-export function checkEqual<T>(what: string, replayed: T, rebuilt: T, text: (value: T) => string = show): void {
+export function checkEqual<T>(
+  label: string,
+  replayed: T,
+  rebuilt: T,
+  format: (value: T) => string = formatValue,
+): void {
   if (isDeepStrictEqual(replayed, rebuilt)) return;
-  throw new Error(`replicas differ in ${what}: replayed ${text(replayed)}, rebuilt ${text(rebuilt)}`);
+  throw new Error(`replicas differ in ${label}: replayed ${format(replayed)}, rebuilt ${format(rebuilt)}`);
 }
 
 export function checkRowsEqual(replayed: readonly Row[], rebuilt: readonly Row[]): void {
   for (let i = 0; i < Math.max(replayed.length, rebuilt.length); i++) {
     const [a, b] = [replayed[i], rebuilt[i]];
     if (a !== undefined && b !== undefined && a[0].equals(b[0]) && a[1].equals(b[1])) continue;
-    const text = (row?: Row) =>
-      row ? `${JSON.stringify(row[0].toString('latin1'))} = ${showBytes(row[1])}` : 'no row';
-    throw new Error(`replicas differ in rows: replayed ${text(a)}, rebuilt ${text(b)}`);
+    const formatRow = (row?: Row) =>
+      row ? `${JSON.stringify(row[0].toString('latin1'))} = ${formatBytes(row[1])}` : 'no row';
+    throw new Error(`replicas differ in rows: replayed ${formatRow(a)}, rebuilt ${formatRow(b)}`);
   }
 }
 
@@ -65,14 +70,14 @@ export function derivedStateOf(machine: GroupMachine): unknown {
 export function checkDeliverable(name: string, outcome: Outcome): unknown {
   if (outcome.form === 'pending') return undefined;
   const bytes = outcome.form === 'result' ? outcome.bytes : encode([outcome.code, outcome.message, outcome.details]);
-  if (bytes.length + REPLY_HEAD_BYTES > LIMITS.frame_bytes_max)
+  if (bytes.length + REPLY_HEADER_BYTES > LIMITS.frame_bytes_max)
     throw new Error(`the response to ${name} has ${bytes.length} bytes and does not fit in a frame`);
   const value = decode(bytes);
   if (outcome.form === 'result') return value;
   try {
     ERROR_RESULT.check(value);
   } catch (error) {
-    throw new Error(`the error response to ${name} is malformed (${(error as Error).message}): ${show(value)}`);
+    throw new Error(`the error response to ${name} is malformed (${(error as Error).message}): ${formatValue(value)}`);
   }
   return undefined;
 }
@@ -82,7 +87,7 @@ export function checkDeclaredResult({ name, operation }: DeclaredOperation, valu
     operation.result.check(value);
   } catch (error) {
     throw new Error(
-      `the result of ${name} does not match its declaration (${(error as Error).message}): ${show(value)}`,
+      `the result of ${name} does not match its declaration (${(error as Error).message}): ${formatValue(value)}`,
     );
   }
 }
@@ -100,9 +105,10 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
   if (replayed.bytes.equals(rebuilt.bytes)) return;
   const [a, b] = [replayed, rebuilt].map(({ bytes }) => decode(bytes)) as [unknown[], unknown[]];
   const withoutAges = (rows: unknown[]) => rows.map((row) => (row as unknown[]).with(5, 0));
-  const common = Math.max(1, Math.min(a.length, b.length));
+  const commonLength = Math.max(1, Math.min(a.length, b.length));
   if (name === 'queue.find') checkEqual(name, a.with(4, 0), b.with(4, 0));
   else if (name === 'queue.list' || name === 'queue.list_scoped') checkEqual(name, withoutAges(a), withoutAges(b));
-  else if (name === 'queue.look' || name === 'queue.peek') checkEqual(name, a.slice(0, common), b.slice(0, common));
+  else if (name === 'queue.look' || name === 'queue.peek')
+    checkEqual(name, a.slice(0, commonLength), b.slice(0, commonLength));
   else checkEqual(name, a, b);
 }

@@ -8,10 +8,10 @@ import { encodeEnvelope } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type DeclaredOperation, findOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { checkDeclaredResult, checkDeliverable, show } from './checks.js';
+import { checkDeclaredResult, checkDeliverable, formatValue } from './checks.js';
 import type { ReplicaPair } from './pair.js';
 
-export interface Request {
+export interface ClientRequest {
   readonly declared: DeclaredOperation;
   readonly session: number;
   readonly name: string;
@@ -21,30 +21,30 @@ export interface Request {
 }
 
 /** A request that succeeded, with its decoded result. */
-export interface Exchange extends Request {
+export interface Exchange extends ClientRequest {
   readonly result: unknown;
 }
 
-export interface Session {
+export interface ClientSession {
   readonly id: number;
   /** The highest lane number that was consumed. */
-  last: number;
+  lastSequence: number;
   confirmed: number;
   /** The commands that can still be retried or settled, by lane number. */
-  readonly sent: Map<number, Request>;
+  readonly sent: Map<number, ClientRequest>;
   /** Lane numbers of commands that waited, and whose outcome has arrived but is not confirmed. */
   readonly settled: number[];
 }
 
-export function declaredAs(name: OperationName): DeclaredOperation {
+export function declarationOf(name: OperationName): DeclaredOperation {
   return findOperation(OPERATIONS[name].number) as DeclaredOperation;
 }
 
-export class Clients {
+export class SimulatedClients {
   /** The open sessions. */
-  readonly sessions: Session[] = [];
+  readonly sessions: ClientSession[] = [];
   /** The session that was last lent something. Its end is likely to affect other sessions. */
-  borrower = 0;
+  lastRecipient = 0;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;
   /** In a shard: the index of `c`, from which sessions get their ids. */
@@ -63,10 +63,10 @@ export class Clients {
   /** Opens a session with ordinary arguments. */
   open(): void {
     if (this.#pair.group !== COORDINATION_GROUP) this.#add(++this.#coordinationIndex);
-    else this.send({ declared: declaredAs('session.open'), session: 0, name: '', argument: ['client', 10_000] });
+    else this.send({ declared: declarationOf('session.open'), session: 0, name: '', argument: ['client', 10_000] });
   }
 
-  find(id: number): Session | undefined {
+  find(id: number): ClientSession | undefined {
     return this.sessions.find((session) => session.id === id);
   }
 
@@ -74,11 +74,11 @@ export class Clients {
    * Sends a request, by default with the session's next lane number. `confirms`: the request confirms all earlier
    * responses. Returns undefined if the request is too large to be sent.
    */
-  send(request: Request, confirms = true, lane?: number): Outcome | undefined {
+  send(request: ClientRequest, confirms = true, lane?: number): Outcome | undefined {
     const { declared, name, argument, fence = '' } = request;
     const body = encodeArgument(argument);
     if (body === undefined) return undefined;
-    const describe = () => `${declared.name} ${show(name)} ${show(argument)} ${fence}`;
+    const describe = () => `${declared.name} ${formatValue(name)} ${formatValue(argument)} ${fence}`;
     if (declared.operation.form === 'read' && fence === '') {
       const outcome = this.#pair.read(declared, name, body, describe);
       this.#receive(request, outcome, false);
@@ -86,8 +86,8 @@ export class Clients {
     }
     const isOpen = declared.name === 'session.open';
     const session = isOpen ? undefined : this.find(request.session);
-    if (session !== undefined && confirms) session.confirmed = session.last;
-    const number = isOpen ? 0 : (lane ?? (session?.last ?? 0) + 1);
+    if (session !== undefined && confirms) session.confirmed = session.lastSequence;
+    const number = isOpen ? 0 : (lane ?? (session?.lastSequence ?? 0) + 1);
     const { group } = this.#pair;
     const id = isOpen ? 0 : request.session;
     const confirmed = session?.confirmed ?? 0;
@@ -103,12 +103,12 @@ export class Clients {
       operation: declared.operation.number,
       body,
     });
-    const isFirst = group !== COORDINATION_GROUP && session?.last === 0;
+    const isFirst = group !== COORDINATION_GROUP && session?.lastSequence === 0;
     const entry = isFirst ? encodeFirstCommandEntry(this.horizon, envelope) : encodeCommandEntry(envelope);
     const applied = this.#pair.apply(entry, () => `${id}.${number}/${confirmed} ${describe()}`);
     if (session !== undefined) this.#recordSent(session, number, request);
-    const answered = session?.sent.get(number) ?? request;
-    if (applied.outcome !== undefined) this.#receive(answered, applied.outcome, true);
+    const originalRequest = session?.sent.get(number) ?? request;
+    if (applied.outcome !== undefined) this.#receive(originalRequest, applied.outcome, true);
     if (declared.name === 'lane.void' && applied.outcome?.form === 'refusal' && applied.outcome.code === 'VOID')
       this.#onSuccess({ ...request, result: null });
     if (isOpen && applied.outcome?.form === 'result') this.#add(this.#pair.index);
@@ -124,18 +124,19 @@ export class Clients {
   /** Stops using sessions. */
   forget(ids: readonly number[]): void {
     for (const id of ids) {
-      const at = this.sessions.findIndex((session) => session.id === id);
-      if (at !== -1) this.sessions.splice(at, 1);
+      const index = this.sessions.findIndex((session) => session.id === id);
+      if (index !== -1) this.sessions.splice(index, 1);
     }
   }
 
   #add(id: number): void {
-    this.sessions.push({ id, last: 0, confirmed: 0, sent: new Map(), settled: [] });
+    this.sessions.push({ id, lastSequence: 0, confirmed: 0, sent: new Map(), settled: [] });
   }
 
-  #recordSent(session: Session, number: number, request: Request): void {
-    if (number !== session.last + 1 || this.#pair.machine.cachedResponse(session.id, number) === undefined) return;
-    session.last = number;
+  #recordSent(session: ClientSession, number: number, request: ClientRequest): void {
+    if (number !== session.lastSequence + 1 || this.#pair.machine.cachedResponse(session.id, number) === undefined)
+      return;
+    session.lastSequence = number;
     session.sent.set(number, request);
   }
 
@@ -149,11 +150,11 @@ export class Clients {
     this.forget(ended);
   }
 
-  #receive(request: Request, outcome: Outcome, isLogged: boolean): void {
+  #receive(request: ClientRequest, outcome: Outcome, isLogged: boolean): void {
     const { declared } = request;
     const result = checkDeliverable(declared.name, outcome);
     if (result === undefined) return;
-    if (outcome.form === 'result' && outcome.isReserved) this.borrower = request.session;
+    if (outcome.form === 'result' && outcome.isReserved) this.lastRecipient = request.session;
     try {
       checkDeclaredResult(declared, result);
     } catch (error) {

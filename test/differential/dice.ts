@@ -2,7 +2,7 @@ import type { Random } from '../../protocol/env.js';
 import { seededRandom } from '../simulation/time.js';
 
 /** Random choices that a seed reproduces. */
-export class Dice {
+export class RandomChoices {
   readonly #random: Random;
 
   constructor(seed: number) {

@@ -5,14 +5,14 @@ import { LOCK_LIMITS } from '../../node/services/locks/rows.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
-import type { Dice } from './dice.js';
+import type { RandomChoices } from './dice.js';
 
 /** Lowers a random subset of the limits so far that a short run reaches them. */
-export function lowLimits(dice: Dice): MachineLimits {
+export function pickLowLimits(random: RandomChoices): MachineLimits {
   const lower = <L extends object>(limits: L): L => {
     const lowered = Object.entries(limits).map(([name, value]) => {
-      const low = /bytes|_ms/.test(name) ? dice.pick([200, 5000]) : dice.pick([2, 5, 20]);
-      return [name, dice.chance(0.3) ? Math.min(value, low) : value];
+      const low = /bytes|_ms/.test(name) ? random.pick([200, 5000]) : random.pick([2, 5, 20]);
+      return [name, random.chance(0.3) ? Math.min(value, low) : value];
     });
     return Object.fromEntries(lowered);
   };
@@ -23,6 +23,6 @@ export function lowLimits(dice: Dice): MachineLimits {
     semaphores: lower(SEMAPHORE_LIMITS),
     lines: lower(CACHE_LINE_LIMITS),
     files: lower(FILE_LIMITS),
-    fence_marks_max: dice.pick([1, 1000]),
+    fence_marks_max: random.pick([1, 1000]),
   };
 }

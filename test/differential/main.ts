@@ -1,6 +1,6 @@
 /** `npm run differential`: runs seeds of the differential test for a given time, or reproduces one seed. */
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { Finding, runBoundaries, runBulk, runSequence } from './run.js';
+import { DifferentialFailure, runBoundaries, runBulk, runSequence } from './run.js';
 
 /** How each mode is run, and for which seeds if no mode is chosen: a bulk run takes as long as many sequences. */
 const MODES = {
@@ -9,7 +9,7 @@ const MODES = {
   bulk: { run: runBulk, every: 10 },
 } as const;
 
-interface Options {
+interface DifferentialOptions {
   readonly minutes: number;
   readonly first: number;
   readonly seed?: number;
@@ -31,29 +31,31 @@ const options = new Command('differential')
   .addOption(new Option('--mode <mode>', 'run only this mode').choices(Object.keys(MODES)))
   .option('--keep-going', 'continue after a failure, and report each kind of failure once', false)
   .parse()
-  .opts<Options>();
+  .opts<DifferentialOptions>();
 
-const kinds = new Set<string>();
+const failureKinds = new Set<string>();
 
-function attempt(run: (seed: number) => unknown, seed: number): void {
+function runSeed(run: (seed: number) => unknown, seed: number): void {
   try {
     run(seed);
   } catch (error) {
-    if (!(error instanceof Finding)) throw error;
+    if (!(error instanceof DifferentialFailure)) throw error;
     const kind = error.message.replaceAll(/\d+/g, '').slice(0, 50);
-    if (!kinds.has(kind)) console.log(`${error.report}\n`);
-    kinds.add(kind);
+    if (!failureKinds.has(kind)) console.log(`${error.report}\n`);
+    failureKinds.add(kind);
   }
 }
 
 process.setSourceMapsEnabled(true);
-const end = performance.now() + options.minutes * 60_000;
+const deadline = performance.now() + options.minutes * 60_000;
 const first = options.seed ?? options.first;
 let seed = first;
 do {
-  if (options.mode !== undefined) attempt(MODES[options.mode].run, seed);
-  else for (const { run, every } of Object.values(MODES)) if (seed % every === 0) attempt(run, seed / every);
+  if (options.mode !== undefined) runSeed(MODES[options.mode].run, seed);
+  else for (const { run, every } of Object.values(MODES)) if (seed % every === 0) runSeed(run, seed / every);
   seed++;
-} while (options.seed === undefined && performance.now() < end && (kinds.size === 0 || options.keepGoing));
-console.log(`seeds ${first} to ${seed - 1}: ${kinds.size === 0 ? 'no failures' : `${kinds.size} kinds of failures`}`);
-process.exitCode = kinds.size === 0 ? 0 : 1;
+} while (options.seed === undefined && performance.now() < deadline && (failureKinds.size === 0 || options.keepGoing));
+console.log(
+  `seeds ${first} to ${seed - 1}: ${failureKinds.size === 0 ? 'no failures' : `${failureKinds.size} kinds of failures`}`,
+);
+process.exitCode = failureKinds.size === 0 ? 0 : 1;

@@ -5,12 +5,12 @@ import type { MachineLimits } from '../../node/services/machines.js';
 import { RULES_V3 } from '../../node/services/rules.js';
 import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
-import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, show, showOutcome } from './checks.js';
-import { Replica } from './replica.js';
+import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
+import { TestReplica } from './replica.js';
 import type { Row } from './store.js';
 
 /** The version of rows that the previous release reads. */
-const ROWS_BEFORE_SWITCH = 4;
+const PREVIOUS_ROWS_VERSION = 4;
 const TRACE_LINES = 25;
 
 export class ReplicaPair {
@@ -20,17 +20,17 @@ export class ReplicaPair {
   time = 0;
   version = RULES_V3;
   readonly #limits: MachineLimits;
-  #replayed: Replica;
+  #replayed: TestReplica;
   /** Undefined while entries are applied without comparing. */
-  #rebuilt: Replica | undefined;
+  #rebuilt: TestReplica | undefined;
   /** The last events. They are formatted only for a finding. */
   readonly #trace: (() => string)[] = [];
 
   constructor(group: string, limits: MachineLimits) {
     this.group = group;
     this.#limits = limits;
-    this.#replayed = new Replica(group, limits);
-    this.#rebuilt = new Replica(group, limits);
+    this.#replayed = new TestReplica(group, limits);
+    this.#rebuilt = new TestReplica(group, limits);
   }
 
   /** The machine that replays. The workload may read it, as a leader or a client would. */
@@ -50,12 +50,12 @@ export class ReplicaPair {
   apply(entry: Buffer, describe: () => string): ApplyResult {
     const position = { index: ++this.index, term: 1, time: this.time, version: this.version };
     let applied: ApplyResult | undefined;
-    this.#note(
-      () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${showApplied(applied)}`,
+    this.#recordEvent(
+      () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,
     );
     applied = this.#replayed.apply(entry, position);
     if (this.#rebuilt !== undefined)
-      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), showApplied);
+      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), formatApplied);
     return applied;
   }
 
@@ -65,26 +65,26 @@ export class ReplicaPair {
     body: Buffer,
     describe: () => string,
   ): Outcome {
-    this.#note(() => `read ${describe()}`);
+    this.#recordEvent(() => `read ${describe()}`);
     const outcome = this.machine.read(operation.number, body, name, this.time);
-    const other = this.#rebuilt?.machine.read(operation.number, body, name, this.time);
-    if (other !== undefined) checkReadsEqual(operationName, outcome, other);
+    const rebuiltOutcome = this.#rebuilt?.machine.read(operation.number, body, name, this.time);
+    if (rebuiltOutcome !== undefined) checkReadsEqual(operationName, outcome, rebuiltOutcome);
     return outcome;
   }
 
   /** Writes a little of a checkpoint, so that the next entries change rows while they are being written. */
   writeSlice(bytes: number): void {
-    if (this.#rebuilt?.writeSlice(bytes)) this.#note(() => 'checkpoint committed');
+    if (this.#rebuilt?.writeSlice(bytes)) this.#recordEvent(() => 'checkpoint committed');
   }
 
   evict(): void {
-    this.#note(() => 'bodies evicted');
+    this.#recordEvent(() => 'bodies evicted');
     this.#rebuilt?.evict();
   }
 
   /** Restarts the second replica. With `isCheckpointed` it has no entries to replay. */
   restart(isCheckpointed: boolean): void {
-    this.#note(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
+    this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
     if (isCheckpointed) this.#rebuilt?.checkpoint();
     this.#rebuilt?.restart();
   }
@@ -94,7 +94,7 @@ export class ReplicaPair {
     const { machine } = this.#rebuilt;
     checkRowsEqual(this.#replayed.rows(), this.#rebuilt.rows());
     checkEqual('derived state', derivedStateOf(this.machine), derivedStateOf(machine));
-    if (machine.rules.version <= RULES_V3 && machine.rowsVersion > ROWS_BEFORE_SWITCH)
+    if (machine.rules.version <= RULES_V3 && machine.rowsVersion > PREVIOUS_ROWS_VERSION)
       throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
   }
 
@@ -107,14 +107,14 @@ export class ReplicaPair {
   withoutComparing<T>(fill: () => T): T {
     this.#rebuilt = undefined;
     const result = fill();
-    this.#note(() => 'rebuilt from logical rows');
-    this.#rebuilt = new Replica(this.group, this.#limits, this.#replayed.rows(), this.machine.time);
+    this.#recordEvent(() => 'rebuilt from logical rows');
+    this.#rebuilt = new TestReplica(this.group, this.#limits, this.#replayed.rows(), this.machine.time);
     return result;
   }
 
   /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
   restoreBackup(): void {
-    this.#note(() => 'backup restored');
+    this.#recordEvent(() => 'backup restored');
     this.index += RESTORE_JUMP;
     const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
     const change = createRowTransform(cluster, this.index);
@@ -124,23 +124,25 @@ export class ReplicaPair {
       if (row !== null) rows.push(row);
     }
     const { time } = this.machine;
-    this.#replayed = new Replica(this.group, this.#limits, rows, time);
-    this.#rebuilt = new Replica(this.group, this.#limits, rows, time);
+    this.#replayed = new TestReplica(this.group, this.#limits, rows, time);
+    this.#rebuilt = new TestReplica(this.group, this.#limits, rows, time);
   }
 
-  #note(line: () => string): void {
+  #recordEvent(line: () => string): void {
     if (this.#trace.push(line) > 4 * TRACE_LINES) this.#trace.splice(0, 3 * TRACE_LINES);
   }
 }
 
-function showApplied(applied: ApplyResult | undefined): string {
+function formatApplied(applied: ApplyResult | undefined): string {
   if (applied === undefined) return 'exception';
   const { outcome, settled, ended, notices } = applied;
   return [
-    showOutcome(outcome),
-    ...settled.slice(0, 4).map((one) => `settles ${one.session}.${one.lane}: ${showOutcome(one.outcome)}`),
-    ended.length > 0 ? `ends ${show(ended)}` : '',
-    notices.length > 0 ? `notifies ${show(notices)}` : '',
+    formatOutcome(outcome),
+    ...settled
+      .slice(0, 4)
+      .map((completion) => `settles ${completion.session}.${completion.lane}: ${formatOutcome(completion.outcome)}`),
+    ended.length > 0 ? `ends ${formatValue(ended)}` : '',
+    notices.length > 0 ? `notifies ${formatValue(notices)}` : '',
   ]
     .filter((part) => part !== '')
     .join('; ');

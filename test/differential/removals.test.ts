@@ -4,38 +4,38 @@ import { RULES_V4 } from '../../node/services/rules.js';
 import { decode, encode } from '../../protocol/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import { QUEUE_SERVICE } from '../../protocol/services/queues.js';
-import { declaredAs } from './clients.js';
-import { Dice } from './dice.js';
+import { declarationOf } from './clients.js';
+import { RandomChoices } from './dice.js';
 import { ReplicaPair } from './pair.js';
-import { DECLARED } from './run.js';
-import { Workload } from './workload.js';
+import { ALL_OPERATIONS } from './run.js';
+import { DifferentialWorkload } from './workload.js';
 
 describe('a replica that is rebuilt while removed in-flight jobs block their message groups', () => {
   it('matches a replica that only replays the log', () => {
-    const dice = new Dice(1);
+    const random = new RandomChoices(1);
     const pair = new ReplicaPair('s0', {});
-    const workload = new Workload(dice, pair, {
-      operations: DECLARED.filter(
+    const workload = new DifferentialWorkload(random, pair, {
+      operations: ALL_OPERATIONS.filter(
         ({ service, name }) => service === QUEUE_SERVICE && !/\.(set|rate|configure|settings|schedule)$/.test(name),
       ),
       ...{ names: ['a'], sessions: 3, boundary: 0, variety: 0.05, fence: 0, contention: 0.1 },
       ...{ sessionEnd: 0.05, clockStep: 0.5, restart: 0.2, clockSteps_ms: [1, 50, 200] },
     });
     const send = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => {
-      const request = { declared: declaredAs(operation), session: workload.anySession(), name: 'a', argument };
+      const request = { declared: declarationOf(operation), session: workload.pickSession(), name: 'a', argument };
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? decode(outcome.bytes) : undefined;
     };
     pair.version = RULES_V4;
-    workload.housekeep('found');
-    workload.housekeep('date');
+    workload.proposeHousekeeping('found');
+    workload.proposeHousekeeping('date');
     send('queue.keep', [1000]);
     let removed = 0;
     for (let round = 0; round < 20; round++) {
       send('queue.line', [`g${round}`, ['x', 'y'].map((id) => [encode(0), 0, 9, `${id}${round}`, 0])]);
       const [[id = 0] = []] = (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][];
       if (send('queue.discard', [id]) === 'taken') removed++;
-      if (dice.chance(0.3)) send('queue.clear', ['taken', 0]);
+      if (random.chance(0.3)) send('queue.clear', ['taken', 0]);
       pair.restart(true);
       for (let step = 0; step < 5; step++) workload.step();
       pair.compare();

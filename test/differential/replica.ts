@@ -17,34 +17,34 @@ import { Tables } from '../../node/services/tables.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { type Row, RowStore } from './store.js';
 
-type Logged = readonly [entry: Buffer, position: LogPosition];
+type LoggedEntry = readonly [entry: Buffer, position: LogPosition];
 
 /** A checkpoint that is being written. `entries`: the number of entries in the log that it covers. */
-interface Checkpoint {
-  readonly cut: CheckpointView;
+interface PendingCheckpoint {
+  readonly view: CheckpointView;
   readonly slices: Buffer[];
   readonly time: number;
   readonly entries: number;
 }
 
-interface State {
+interface ReplicaState {
   readonly machine: GroupMachine;
   readonly tables: Tables;
   readonly messages: MessageStore;
   readonly values: ValueStore;
 }
 
-export class Replica {
+export class TestReplica {
   readonly #group: string;
   readonly #limits: MachineLimits;
   readonly #store: RowStore;
   readonly #counts = new ServiceCounts();
-  #state: State;
+  #state: ReplicaState;
   /** Cluster time of the last committed checkpoint, ms. */
   #checkpointTime: number;
   /** The entries after the last committed checkpoint. */
-  #log: Logged[] = [];
-  #writing: Checkpoint | undefined;
+  #log: LoggedEntry[] = [];
+  #pendingCheckpoint: PendingCheckpoint | undefined;
   #wasRestarted = false;
 
   /** Starts from `rows`, a checkpoint as of the cluster time `time`. */
@@ -73,25 +73,30 @@ export class Replica {
   /** Writes one slice of a checkpoint, beginning a new one if necessary. Returns true if that committed it. */
   writeSlice(bytes: number): boolean {
     const { machine } = this;
-    if (this.#writing === undefined) machine.enableRowCounts();
-    this.#writing ??= { cut: machine.beginCheckpoint(), slices: [], time: machine.time, entries: this.#log.length };
-    const { cut, slices, time, entries } = this.#writing;
-    const slice = cut.next(bytes, Buffer.allocUnsafeSlow(bytes));
+    if (this.#pendingCheckpoint === undefined) machine.enableRowCounts();
+    this.#pendingCheckpoint ??= {
+      view: machine.beginCheckpoint(),
+      slices: [],
+      time: machine.time,
+      entries: this.#log.length,
+    };
+    const { view, slices, time, entries } = this.#pendingCheckpoint;
+    const slice = view.next(bytes, Buffer.allocUnsafeSlow(bytes));
     if (slice !== null) {
       slices.push(slice);
       return false;
     }
     this.#store.commit(slices);
-    cut.onFlushed();
+    view.onFlushed();
     this.#checkpointTime = time;
     this.#log.splice(0, entries);
-    this.#writing = undefined;
+    this.#pendingCheckpoint = undefined;
     return true;
   }
 
   /** Writes checkpoints until the store has the current state. */
   checkpoint(): void {
-    while (this.#log.length > 0 || this.#writing !== undefined) this.writeSlice(4096);
+    while (this.#log.length > 0 || this.#pendingCheckpoint !== undefined) this.writeSlice(4096);
   }
 
   /** The digest by which a cluster compares its replicas, computed from a new checkpoint. */
@@ -110,7 +115,7 @@ export class Replica {
 
   /** Loses everything in memory, loads the last committed checkpoint and replays the entries after it. */
   restart(): void {
-    this.#writing = undefined;
+    this.#pendingCheckpoint = undefined;
     this.#wasRestarted = true;
     this.#state = this.#load();
     for (const [entry, position] of this.#log) this.#apply(entry, position);
@@ -124,11 +129,12 @@ export class Replica {
     return this.machine.applyEntry(entry, position);
   }
 
-  #load(): State {
+  #load(): ReplicaState {
     const [group, store] = [this.#group, this.#store];
-    const reader = (table: string) => (key: Buffer) => store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));
-    const messages = new MessageStore(reader(MESSAGES_TABLE));
-    const values = new ValueStore(reader(VALUES_TABLE));
+    const rowReader = (table: string) => (key: Buffer) =>
+      store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));
+    const messages = new MessageStore(rowReader(MESSAGES_TABLE));
+    const values = new ValueStore(rowReader(VALUES_TABLE));
     const tables = new Tables(undefined, (table) => new GroupRows(store, group, keyPrefixOf(table)));
     const machine =
       group === COORDINATION_GROUP

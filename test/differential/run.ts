@@ -4,29 +4,29 @@ import { RULES_V3 } from '../../node/services/rules.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/operations.js';
 import { sendBoundaries } from './boundaries.js';
-import { Bulk, canGrow, type Excess } from './bulk.js';
-import { declaredAs } from './clients.js';
-import { Dice } from './dice.js';
-import { lowLimits } from './limits.js';
+import { BulkLoader, canGrow, type TargetLimit } from './bulk.js';
+import { declarationOf } from './clients.js';
+import { RandomChoices } from './dice.js';
+import { pickLowLimits } from './limits.js';
 import { ReplicaPair } from './pair.js';
-import { type Mix, Workload } from './workload.js';
+import { DifferentialWorkload, type WorkloadMix } from './workload.js';
 
-export const DECLARED: readonly DeclaredOperation[] = Object.keys(OPERATIONS).map((name) =>
-  declaredAs(name as OperationName),
+export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIONS).map((name) =>
+  declarationOf(name as OperationName),
 );
 
 /** Consecutive seeds focus on these in turn. The workload sends the commands of lanes in every run. */
-export const COMMANDS = DECLARED.filter(
+export const COMMANDS = ALL_OPERATIONS.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
 );
 
-const EXCESSES: readonly Excess[] = ['rows', 'bytes', 'items'];
+const TARGET_LIMITS: readonly TargetLimit[] = ['rows', 'bytes', 'items'];
 const SHARD = 's0';
 const NAMES = ['a', 'b', 'n2', 'default'];
 const STEPS = 300;
 
 /** A failed check or an exception, with what is needed to reproduce it. */
-export class Finding extends Error {
+export class DifferentialFailure extends Error {
   override readonly name = 'Finding';
   readonly trace: readonly string[];
 
@@ -49,25 +49,25 @@ export function focusOf(seed: number): DeclaredOperation {
 
 /** Runs a random sequence. Returns the names of the operations that succeeded. @throws Finding */
 export function runSequence(seed: number): Iterable<string> {
-  const dice = new Dice(seed);
+  const random = new RandomChoices(seed);
   const focus = focusOf(seed);
-  const pair = new ReplicaPair(groupOf(focus), dice.chance(0.3) ? lowLimits(dice) : {});
-  const workload = new Workload(dice, pair, drawMix(dice, focus));
-  const switchAt = dice.pick([0, 0, 0, dice.below(STEPS / 2), dice.below(STEPS), STEPS]);
-  const restoreAt = dice.chance(0.1) ? dice.below(STEPS) : -1;
-  reporting(`--seed ${seed} --mode sequence`, pair, () => {
-    pair.version = switchAt === 0 ? ENTRIES_VERSION : RULES_V3;
-    if (dice.chance(0.9)) workload.housekeep('found');
-    if (dice.chance(0.8)) workload.housekeep('date');
+  const pair = new ReplicaPair(groupOf(focus), random.chance(0.3) ? pickLowLimits(random) : {});
+  const workload = new DifferentialWorkload(random, pair, randomMix(random, focus));
+  const upgradeStep = random.pick([0, 0, 0, random.below(STEPS / 2), random.below(STEPS), STEPS]);
+  const restoreStep = random.chance(0.1) ? random.below(STEPS) : -1;
+  withFailureReport(`--seed ${seed} --mode sequence`, pair, () => {
+    pair.version = upgradeStep === 0 ? ENTRIES_VERSION : RULES_V3;
+    if (random.chance(0.9)) workload.proposeHousekeeping('found');
+    if (random.chance(0.8)) workload.proposeHousekeeping('date');
     // Commands that change settings matter only if they come early.
-    for (const declared of dice.subset(commandsOf(focus), 0.5)) workload.search(declared, 3);
+    for (const declared of random.subset(commandsOf(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restart(true);
     for (let step = 0; step < STEPS; step++) {
-      if (step === switchAt) pair.version = ENTRIES_VERSION;
-      if (step === restoreAt) pair.restoreBackup();
+      if (step === upgradeStep) pair.version = ENTRIES_VERSION;
+      if (step === restoreStep) pair.restoreBackup();
       workload.step();
     }
-    finish(pair);
+    restartAndCompare(pair);
     pair.compareDigests();
   });
   return workload.succeeded;
@@ -77,10 +77,10 @@ export function runSequence(seed: number): Iterable<string> {
 export function runBoundaries(seed: number): void {
   const declared = focusOf(seed);
   const pair = new ReplicaPair(groupOf(declared), {});
-  const workload = new Workload(new Dice(seed), pair, plainMix(declared));
-  reporting(`--seed ${seed} --mode boundaries`, pair, () => {
-    workload.housekeep('found');
-    workload.housekeep('date');
+  const workload = new DifferentialWorkload(new RandomChoices(seed), pair, plainMix(declared));
+  withFailureReport(`--seed ${seed} --mode boundaries`, pair, () => {
+    workload.proposeHousekeeping('found');
+    workload.proposeHousekeeping('date');
     for (const version of [RULES_V3, ENTRIES_VERSION]) {
       pair.version = version;
       for (let step = 0; step < 10; step++) workload.step();
@@ -94,24 +94,24 @@ export function runBoundaries(seed: number): void {
  * then beyond the item limit. Returns true if the command grew the state. @throws Finding
  */
 export function runBulk(seed: number): boolean {
-  const dice = new Dice(seed);
+  const random = new RandomChoices(seed);
   const declared = focusOf(seed);
-  const excess = EXCESSES[Math.floor(seed / COMMANDS.length) % EXCESSES.length] as Excess;
+  const targetLimit = TARGET_LIMITS[Math.floor(seed / COMMANDS.length) % TARGET_LIMITS.length] as TargetLimit;
   const pair = new ReplicaPair(groupOf(declared), {});
-  const operations = DECLARED.filter(({ service }) => service === declared.service);
-  const workload = new Workload(dice, pair, plainMix(declared));
-  const bulk = new Bulk(dice, pair, workload, excess);
-  return reporting(`--seed ${seed} --mode bulk`, pair, () => {
+  const operations = ALL_OPERATIONS.filter(({ service }) => service === declared.service);
+  const workload = new DifferentialWorkload(random, pair, plainMix(declared));
+  const bulk = new BulkLoader(random, pair, workload, targetLimit);
+  return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
     // Results before the switch may have more rows than declared.
-    pair.version = excess === 'rows' ? ENTRIES_VERSION : dice.pick([RULES_V3, ENTRIES_VERSION]);
-    workload.housekeep('found');
-    workload.housekeep('date');
+    pair.version = targetLimit === 'rows' ? ENTRIES_VERSION : random.pick([RULES_V3, ENTRIES_VERSION]);
+    workload.proposeHousekeeping('found');
+    workload.proposeHousekeeping('date');
     const filled = pair.withoutComparing(() => bulk.fill(declared));
     if (filled === undefined) return false;
     bulk.probe(operations, filled);
     for (let step = 0; step < 10; step++) workload.step();
-    finish(pair);
-    if (excess !== 'bytes') pair.compareDigests();
+    restartAndCompare(pair);
+    if (targetLimit !== 'bytes') pair.compareDigests();
     return true;
   });
 }
@@ -125,29 +125,29 @@ function groupOf({ service }: DeclaredOperation): string {
 }
 
 /** Mostly operations of the service of `focus`, a few of them much more often than the others. */
-function drawMix(dice: Dice, focus: DeclaredOperation): Mix {
-  const ofGroup = DECLARED.filter(({ service }) => service.home === focus.service.home);
-  const ofService = ofGroup.filter(({ service }) => service === focus.service);
+function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
+  const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
+  const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
   const commands = commandsOf(focus);
-  const favorites = [focus, ...dice.subset(commands, 0.3)];
+  const favorites = [focus, ...random.subset(commands, 0.3)];
   return {
     operations: [
-      ...dice.subset(ofGroup, dice.pick([0, 0.1, 0.5])),
-      ...dice.subset(ofService, dice.pick([0.5, 1])),
+      ...random.subset(groupOperations, random.pick([0, 0.1, 0.5])),
+      ...random.subset(serviceOperations, random.pick([0.5, 1])),
       // Little else can succeed without the commands that create something.
       ...commands.filter(canGrow),
-      ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(dice.pick([2, 4, 8])).fill(favorite)),
+      ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(random.pick([2, 4, 8])).fill(favorite)),
     ],
-    names: NAMES.slice(0, dice.pick([1, 1, 2, 4])),
-    sessions: dice.pick([2, 3, 6]),
-    boundary: dice.pick([0, 0.01, 0.05, 0.2]),
-    variety: dice.pick([0.05, 0.2, 0.5]),
-    fence: dice.pick([0, 0, 0.02, 0.3]),
-    contention: dice.pick([0.05, 0.25, 0.5]),
-    sessionEnd: dice.pick([0.005, 0.04, 0.12]),
-    clockStep: dice.pick([0.05, 0.3, 0.8]),
-    restart: dice.pick([0.01, 0.05, 0.2]),
-    clockSteps_ms: dice.pick([
+    names: NAMES.slice(0, random.pick([1, 1, 2, 4])),
+    sessions: random.pick([2, 3, 6]),
+    boundary: random.pick([0, 0.01, 0.05, 0.2]),
+    variety: random.pick([0.05, 0.2, 0.5]),
+    fence: random.pick([0, 0, 0.02, 0.3]),
+    contention: random.pick([0.05, 0.25, 0.5]),
+    sessionEnd: random.pick([0.005, 0.04, 0.12]),
+    clockStep: random.pick([0.05, 0.3, 0.8]),
+    restart: random.pick([0.01, 0.05, 0.2]),
+    clockSteps_ms: random.pick([
       [1, 2, 10],
       [1, 10, 50, 200],
       [1, 100, 1000, 30_000],
@@ -157,7 +157,7 @@ function drawMix(dice: Dice, focus: DeclaredOperation): Mix {
 }
 
 /** Only commands of the service of `focus`, with ordinary arguments and one name. */
-function plainMix(focus: DeclaredOperation): Mix {
+function plainMix(focus: DeclaredOperation): WorkloadMix {
   return {
     operations: [...commandsOf(focus), ...commandsOf(focus).filter(canGrow)],
     names: ['a'],
@@ -173,15 +173,15 @@ function plainMix(focus: DeclaredOperation): Mix {
   };
 }
 
-function finish(pair: ReplicaPair): void {
+function restartAndCompare(pair: ReplicaPair): void {
   pair.restart(true);
   pair.compare();
 }
 
-function reporting<T>(options: string, pair: ReplicaPair, run: () => T): T {
+function withFailureReport<T>(options: string, pair: ReplicaPair, run: () => T): T {
   try {
     return run();
   } catch (error) {
-    throw new Finding(options, error as Error, pair.trace);
+    throw new DifferentialFailure(options, error as Error, pair.trace);
   }
 }

@@ -1,7 +1,7 @@
 /** Generates values from the shapes of fields. Nothing here knows a particular operation. */
 import type { Field, FieldShape } from '../../protocol/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Dice } from './dice.js';
+import type { RandomChoices } from './dice.js';
 
 /** A value, or a part of one, from an earlier argument or result. `label`: see `labelOf`. */
 export interface Hint {
@@ -10,7 +10,7 @@ export interface Hint {
 }
 
 /** The sources of one generated value. */
-export interface Recipe {
+export interface GeneratorOptions {
   /** Values that are reused where they fit. This is how ids, receipts, tokens and versions get into arguments. */
   readonly hints: readonly Hint[];
   /** The probability that a number, text, byte string or list is a boundary value. */
@@ -21,12 +21,12 @@ export interface Recipe {
   readonly names: readonly string[];
 }
 
-const SMALL = [0, 0, 1, 1, 2, 3];
-const LARGER = [2, 3, 5, 10, 20, 100, 1000];
+const SMALL_INTEGERS = [0, 0, 1, 1, 2, 3];
+const LARGER_INTEGERS = [2, 3, 5, 10, 20, 100, 1000];
 const DURATIONS_MS = [1, 10, 100, 1000, 5000, 60_000, 3_600_000];
-const EDGES = [9, 10, 11, 127, 128, 255, 256, 65_535, 65_536, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48, 2 ** 52];
+const EDGE_INTEGERS = [9, 10, 11, 127, 128, 255, 256, 65_535, 65_536, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 48, 2 ** 52];
 /** Texts with a syntax that some operation requires or treats specially. */
-const WELL_FORMED = [
+const SPECIAL_SYNTAX_STRINGS = [
   '*',
   'a*',
   'host:1',
@@ -39,13 +39,27 @@ const WELL_FORMED = [
   'UTC',
   'default',
 ];
-const ODD = ['constructor', '__proto__', '\0', '\u0001', 'a\u00029', ' ', '\n', '\u{1f600}', '\ufeff', '\uffff', '/'];
+const UNUSUAL_STRINGS = [
+  'constructor',
+  '__proto__',
+  '\0',
+  '\u0001',
+  'a\u00029',
+  ' ',
+  '\n',
+  '\u{1f600}',
+  '\ufeff',
+  '\uffff',
+  '/',
+];
 /** Characters of 1, 2, 3 and 4 bytes in UTF-8. */
 const FILLERS = ['x', 'é', '€', '\u{1f600}'];
 /** MessagePack values, and bytes that are not one. */
-const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((one) => Buffer.from(one));
+const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((bytes) =>
+  Buffer.from(bytes),
+);
 /** The number of items of one list that are kept as hints. */
-const HINTED_ITEMS_MAX = 4;
+const HINTS_PER_LIST_MAX = 4;
 
 /** @throws Error if the field has a hand-written check, because no values can be generated for it */
 export function shapeOf(field: Field<unknown>): FieldShape {
@@ -58,7 +72,7 @@ function labelOf({ bound, typeName }: Field<unknown>): string {
   return bound?.name ?? typeName;
 }
 
-function fits(field: Field<unknown>, value: unknown): boolean {
+function isValid(field: Field<unknown>, value: unknown): boolean {
   try {
     field.check(value);
     return true;
@@ -86,16 +100,17 @@ export function collectHints(field: Field<unknown>, value: unknown, hints: Hint[
   }
   hints.push({ label: labelOf(field), value });
   if (!Array.isArray(value)) return;
-  if (shape.kind === 'list') for (const item of value.slice(0, HINTED_ITEMS_MAX)) collectHints(shape.item, item, hints);
+  if (shape.kind === 'list')
+    for (const item of value.slice(0, HINTS_PER_LIST_MAX)) collectHints(shape.item, item, hints);
   if (shape.kind === 'tuple') for (const [i, item] of shape.items.entries()) collectHints(item, value[i], hints);
 }
 
-interface Range {
+interface IntegerRange {
   readonly min: number;
   readonly max: number;
 }
 
-function clamp(value: number, { min, max }: Range): number {
+function clamp(value: number, { min, max }: IntegerRange): number {
   return Math.min(Math.max(value, min), max);
 }
 
@@ -104,148 +119,150 @@ function isInBounds({ bound }: Field<unknown>, value: unknown): boolean {
 }
 
 export class ValueGenerator {
-  readonly #dice: Dice;
+  readonly #random: RandomChoices;
   /** Bytes that the current value may still take, roughly. Keeps nested lists within the size of a command. */
-  #budget = 0;
+  #bytesLeft = 0;
 
-  constructor(dice: Dice) {
-    this.#dice = dice;
+  constructor(random: RandomChoices) {
+    this.#random = random;
   }
 
   /** A value of the field's shape. A check that is stricter than the shape can still reject it. */
-  generate(field: Field<unknown>, recipe: Recipe): unknown {
-    this.#budget = LIMITS.body_bytes_max - 100;
-    return this.#value(field, recipe);
+  generate(field: Field<unknown>, options: GeneratorOptions): unknown {
+    this.#bytesLeft = LIMITS.body_bytes_max - 100;
+    return this.#generateValue(field, options);
   }
 
   /** A copy of `value` in which about one part is generated anew. */
-  mutate(field: Field<unknown>, value: unknown, recipe: Recipe): unknown {
+  mutate(field: Field<unknown>, value: unknown, options: GeneratorOptions): unknown {
     const shape = shapeOf(field);
-    if (!Array.isArray(value) || value.length === 0) return this.generate(field, recipe);
-    const at = this.#dice.below(value.length);
-    const part = shape.kind === 'tuple' ? shape.items[at] : shape.kind === 'list' ? shape.item : undefined;
-    if (part === undefined || (shape.kind === 'list' && this.#dice.chance(0.3))) return this.generate(field, recipe);
-    return value.with(at, this.mutate(part, value[at], recipe));
+    if (!Array.isArray(value) || value.length === 0) return this.generate(field, options);
+    const index = this.#random.below(value.length);
+    const part = shape.kind === 'tuple' ? shape.items[index] : shape.kind === 'list' ? shape.item : undefined;
+    if (part === undefined || (shape.kind === 'list' && this.#random.chance(0.3))) return this.generate(field, options);
+    return value.with(index, this.mutate(part, value[index], options));
   }
 
   /** A value that asks for as much as possible: numbers are at either end of their range, and texts are empty. */
-  extreme(field: Field<unknown>, recipe: Recipe): unknown {
-    const dice = this.#dice;
+  generateExtreme(field: Field<unknown>, options: GeneratorOptions): unknown {
+    const random = this.#random;
     const shape = shapeOf(field);
     switch (shape.kind) {
       case 'integer':
-        return dice.chance(0.5) ? shape.min : shape.max;
+        return random.chance(0.5) ? shape.min : shape.max;
       case 'text':
-        return dice.chance(0.7) ? '' : this.generate(field, recipe);
+        return random.chance(0.7) ? '' : this.generate(field, options);
       case 'orNull':
-        return dice.chance(0.2) ? null : this.extreme(shape.field, recipe);
+        return random.chance(0.2) ? null : this.generateExtreme(shape.field, options);
       case 'tuple':
-        return shape.items.map((item) => this.extreme(item, recipe));
+        return shape.items.map((item) => this.generateExtreme(item, options));
       case 'either':
-        return this.extreme(dice.pick(shape.items), recipe);
+        return this.generateExtreme(random.pick(shape.items), options);
       default:
-        return this.generate(field, recipe);
+        return this.generate(field, options);
     }
   }
 
-  #value(field: Field<unknown>, recipe: Recipe): unknown {
-    const dice = this.#dice;
+  #generateValue(field: Field<unknown>, options: GeneratorOptions): unknown {
+    const random = this.#random;
     const shape = shapeOf(field);
-    const isBoundary = dice.chance(recipe.boundary);
-    const hint = isBoundary ? undefined : this.#hint(field, shape, recipe.hints);
+    const isBoundary = random.chance(options.boundary);
+    const hint = isBoundary ? undefined : this.#pickHint(field, shape, options.hints);
     if (hint !== undefined) return hint.value;
-    this.#budget -= 20;
+    this.#bytesLeft -= 20;
     switch (shape.kind) {
       case 'integer':
-        return isBoundary ? this.#edge(field, shape) : this.#integer(field, shape, recipe);
+        return isBoundary ? this.#pickBoundaryInteger(field, shape) : this.#generateInteger(field, shape, options);
       case 'flag':
-        return dice.chance(0.3);
+        return random.chance(0.3);
       case 'any':
-        return dice.pick([null, 1, 'a', [], { a: 1 }]);
+        return random.pick([null, 1, 'a', [], { a: 1 }]);
       case 'text':
-        return this.#text(shape.max, isBoundary, recipe);
+        return this.#generateString(shape.max, isBoundary, options);
       case 'bytes':
-        return this.#bytes(shape, isBoundary);
+        return this.#generateBytes(shape, isBoundary);
       case 'oneOf':
-        return dice.pick(shape.choices);
+        return random.pick(shape.choices);
       case 'orNull':
-        return dice.chance(0.5) ? null : this.#value(shape.field, recipe);
+        return random.chance(0.5) ? null : this.#generateValue(shape.field, options);
       case 'list':
-        return this.#list(shape.item, shape.max, isBoundary, recipe);
+        return this.#generateList(shape.item, shape.max, isBoundary, options);
       case 'tuple':
-        return shape.items.map((item) => this.#value(item, recipe));
+        return shape.items.map((item) => this.#generateValue(item, options));
       case 'either':
-        return this.#value(dice.pick(shape.items), recipe);
+        return this.#generateValue(random.pick(shape.items), options);
     }
   }
 
   /** Prefers hints with the field's label, and otherwise sometimes takes any hint of the field's type. */
-  #hint(field: Field<unknown>, { kind }: FieldShape, hints: readonly Hint[]): Hint | undefined {
-    const dice = this.#dice;
+  #pickHint(field: Field<unknown>, { kind }: FieldShape, hints: readonly Hint[]): Hint | undefined {
+    const random = this.#random;
     if (hints.length === 0 || kind === 'orNull' || kind === 'flag') return undefined;
     const label = labelOf(field);
     const isScalar = kind === 'integer' || kind === 'text';
     const type = kind === 'integer' ? 'number' : kind === 'text' ? 'string' : 'object';
-    let candidates = dice.chance(isScalar ? 0.8 : 0.2) ? hints.filter((hint) => hint.label === label) : [];
-    if (candidates.length === 0 && !label.endsWith('_ms') && dice.chance(0.3))
+    let candidates = random.chance(isScalar ? 0.8 : 0.2) ? hints.filter((hint) => hint.label === label) : [];
+    if (candidates.length === 0 && !label.endsWith('_ms') && random.chance(0.3))
       candidates = hints.filter(({ value }) => typeof value === type);
-    const hint = candidates.length === 0 ? undefined : dice.pick(candidates);
-    return hint !== undefined && isInBounds(field, hint.value) && fits(field, hint.value) ? hint : undefined;
+    const hint = candidates.length === 0 ? undefined : random.pick(candidates);
+    return hint !== undefined && isInBounds(field, hint.value) && isValid(field, hint.value) ? hint : undefined;
   }
 
-  #integer(field: Field<unknown>, wire: Range, { variety }: Recipe): number {
-    const dice = this.#dice;
+  #generateInteger(field: Field<unknown>, wireRange: IntegerRange, { variety }: GeneratorOptions): number {
+    const random = this.#random;
     const isDuration = labelOf(field).endsWith('_ms');
     const usual = isDuration
-      ? [0, dice.pick(DURATIONS_MS), dice.pick(DURATIONS_MS)]
-      : dice.chance(0.2 + variety)
-        ? LARGER
-        : SMALL;
-    return clamp(dice.pick(usual), field.bound?.kind === 'range' ? field.bound : wire);
+      ? [0, random.pick(DURATIONS_MS), random.pick(DURATIONS_MS)]
+      : random.chance(0.2 + variety)
+        ? LARGER_INTEGERS
+        : SMALL_INTEGERS;
+    return clamp(random.pick(usual), field.bound?.kind === 'range' ? field.bound : wireRange);
   }
 
   /** A value at an end of the declared range or of the wire type. Committed entries can predate a declared range. */
-  #edge({ bound }: Field<unknown>, wire: Range): number {
-    const dice = this.#dice;
-    const { min, max } = bound?.kind === 'range' && dice.chance(0.5) ? bound : wire;
-    return clamp(dice.chance(0.7) ? dice.pick([min - 1, min, max - 1, max, max, max + 1]) : dice.pick(EDGES), wire);
+  #pickBoundaryInteger({ bound }: Field<unknown>, wireRange: IntegerRange): number {
+    const random = this.#random;
+    const { min, max } = bound?.kind === 'range' && random.chance(0.5) ? bound : wireRange;
+    return clamp(
+      random.chance(0.7) ? random.pick([min - 1, min, max - 1, max, max, max + 1]) : random.pick(EDGE_INTEGERS),
+      wireRange,
+    );
   }
 
-  #text(max: number, isBoundary: boolean, { names, variety }: Recipe): string {
-    const dice = this.#dice;
+  #generateString(max: number, isBoundary: boolean, { names, variety }: GeneratorOptions): string {
+    const random = this.#random;
     if (!isBoundary) {
-      const usual = dice.chance(0.15) ? '' : dice.pick(names);
-      return (dice.chance(variety) ? dice.pick(['', dice.pick(WELL_FORMED), `k${dice.below(30)}`]) : usual).slice(
-        0,
-        max,
-      );
+      const usual = random.chance(0.15) ? '' : random.pick(names);
+      return (
+        random.chance(variety) ? random.pick(['', random.pick(SPECIAL_SYNTAX_STRINGS), `k${random.below(30)}`]) : usual
+      ).slice(0, max);
     }
-    if (dice.chance(0.4) || this.#budget < 3 * max) return dice.pick(ODD).slice(0, max);
-    const filler = dice.pick(FILLERS);
-    this.#budget -= 3 * max;
+    if (random.chance(0.4) || this.#bytesLeft < 3 * max) return random.pick(UNUSUAL_STRINGS).slice(0, max);
+    const filler = random.pick(FILLERS);
+    this.#bytesLeft -= 3 * max;
     // Some limits count characters and others count bytes.
-    return filler.repeat(Math.floor(max / (dice.chance(0.7) ? filler.length : Buffer.byteLength(filler))));
+    return filler.repeat(Math.floor(max / (random.chance(0.7) ? filler.length : Buffer.byteLength(filler))));
   }
 
-  #bytes({ min = 0, max }: Extract<FieldShape, { kind: 'bytes' }>, isBoundary: boolean): Buffer {
-    const dice = this.#dice;
+  #generateBytes({ min = 0, max }: Extract<FieldShape, { kind: 'bytes' }>, isBoundary: boolean): Buffer {
+    const random = this.#random;
     // A short maximum is usually an exact length, such as that of a hash.
-    if (min > 0 || (max <= 64 && !isBoundary)) return Buffer.alloc(max, dice.below(3));
-    if (!isBoundary) return dice.pick(BODIES);
-    const wanted = dice.chance(0.1) ? max : dice.pick([0, 255, 256, 4000, 20_000, 65_536]);
-    const length = Math.max(0, Math.min(wanted, max, this.#budget));
-    this.#budget -= length;
-    return Buffer.alloc(length, dice.below(256));
+    if (min > 0 || (max <= 64 && !isBoundary)) return Buffer.alloc(max, random.below(3));
+    if (!isBoundary) return random.pick(BODIES);
+    const wanted = random.chance(0.1) ? max : random.pick([0, 255, 256, 4000, 20_000, 65_536]);
+    const length = Math.max(0, Math.min(wanted, max, this.#bytesLeft));
+    this.#bytesLeft -= length;
+    return Buffer.alloc(length, random.below(256));
   }
 
-  #list(item: Field<unknown>, max: number, isBoundary: boolean, recipe: Recipe): unknown[] {
-    const dice = this.#dice;
-    const long = dice.chance(0.15) ? Math.min(max, 2000) : dice.pick([0, 16, 70]);
-    const length = Math.min(max, isBoundary ? long : dice.pick([0, 1, 1, 1, 1, 2, 3, 8]));
+  #generateList(item: Field<unknown>, max: number, isBoundary: boolean, options: GeneratorOptions): unknown[] {
+    const random = this.#random;
+    const long = random.chance(0.15) ? Math.min(max, 2000) : random.pick([0, 16, 70]);
+    const length = Math.min(max, isBoundary ? long : random.pick([0, 1, 1, 1, 1, 2, 3, 8]));
     // One invalid item makes a whole command fail, so a long list rarely has boundary values.
-    const inner = length > 8 ? { ...recipe, boundary: recipe.boundary / length, hints: [] } : recipe;
+    const inner = length > 8 ? { ...options, boundary: options.boundary / length, hints: [] } : options;
     const items: unknown[] = [];
-    while (items.length < length && this.#budget > 0) items.push(this.#value(item, inner));
+    while (items.length < length && this.#bytesLeft > 0) items.push(this.#generateValue(item, inner));
     return items;
   }
 }

@@ -3,15 +3,15 @@ import { decodeEntry, type InternalEntry } from '../../node/services/entry.js';
 import { ENVELOPE_FIELDS } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import type { DeclaredOperation } from '../../protocol/operations.js';
-import { show } from './checks.js';
-import { Clients, declaredAs, type Exchange, type Request, type Session } from './clients.js';
-import type { Dice } from './dice.js';
-import { Housekeeper, NODES } from './housekeeping.js';
+import { formatValue } from './checks.js';
+import { type ClientRequest, type ClientSession, declarationOf, type Exchange, SimulatedClients } from './clients.js';
+import type { RandomChoices } from './dice.js';
+import { HousekeepingGenerator, NODES } from './housekeeping.js';
 import type { ReplicaPair } from './pair.js';
-import { collectHints, type Hint, numberLabelsOf, type Recipe, ValueGenerator } from './values.js';
+import { collectHints, type GeneratorOptions, type Hint, numberLabelsOf, ValueGenerator } from './values.js';
 
 /** The mix of one run. Runs differ widely, because a feature that is always used hides the bugs of its absence. */
-export interface Mix {
+export interface WorkloadMix {
   /** The operations to draw from. An operation that is listed several times is drawn more often. */
   readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
@@ -32,48 +32,50 @@ const ATTEMPTS_MAX = 12;
 /** Cluster time is stored in 48 bits, so the clock does not jump to deadlines that are further away. */
 const JUMP_MS_MAX = 2 ** 33;
 
-export class Workload {
-  readonly clients: Clients;
+export class DifferentialWorkload {
+  readonly clients: SimulatedClients;
   readonly values: ValueGenerator;
   /** The names of the operations that have succeeded. */
   readonly succeeded = new Set<string>();
-  readonly #dice: Dice;
+  readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
-  readonly #mix: Mix;
-  readonly #housekeeper: Housekeeper;
+  readonly #mix: WorkloadMix;
+  readonly #housekeeping: HousekeepingGenerator;
   /** By operation: its last exchange with an effect or a result that is not empty. The most recent comes last. */
-  readonly #latest = new Map<DeclaredOperation, Exchange>();
+  readonly #lastExchanges = new Map<DeclaredOperation, Exchange>();
   /** By operation: the operation that it last continued with success, as an acknowledgement continues a consume. */
   readonly #predecessors = new Map<DeclaredOperation, DeclaredOperation>();
   /** Requests that had to wait or were lent something. Repeating them from other sessions makes sessions compete. */
-  readonly #contended: Request[] = [];
+  readonly #contended: ClientRequest[] = [];
 
-  constructor(dice: Dice, pair: ReplicaPair, mix: Mix) {
-    this.#dice = dice;
+  constructor(random: RandomChoices, pair: ReplicaPair, mix: WorkloadMix) {
+    this.#random = random;
     this.#pair = pair;
     this.#mix = mix;
-    this.values = new ValueGenerator(dice);
-    this.clients = new Clients(pair, (exchange) => this.#remember(exchange));
-    this.#housekeeper = new Housekeeper(dice, pair, this.clients);
+    this.values = new ValueGenerator(random);
+    this.clients = new SimulatedClients(pair, (exchange) => this.#recordSuccess(exchange));
+    this.#housekeeping = new HousekeepingGenerator(random, pair, this.clients);
   }
 
   step(): void {
-    const [dice, mix] = [this.#dice, this.#mix];
-    if (dice.chance(mix.clockStep)) this.#advanceClock();
+    const [random, mix] = [this.#random, this.#mix];
+    if (random.chance(mix.clockStep)) this.#advanceClock();
     this.#exerciseStore();
     const { sessions } = this.clients;
     if (sessions.length < mix.sessions) this.clients.open();
     if (sessions.length === 0) return;
-    const kinds = Object.keys(this.#housekeeper.entries) as InternalEntry['kind'][];
-    if (dice.chance(mix.sessionEnd)) this.housekeep(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
-    else if (dice.chance(0.08)) this.housekeep(dice.pick(kinds));
-    else if (dice.chance(0.12)) this.#exerciseLane(dice.pick(sessions));
-    else if (this.#contended.length > 0 && dice.chance(mix.contention))
-      this.clients.send({ ...dice.pick(this.#contended), session: this.anySession() }, dice.chance(0.7));
+    const kinds = Object.keys(this.#housekeeping.generators) as InternalEntry['kind'][];
+    if (random.chance(mix.sessionEnd))
+      this.proposeHousekeeping(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
+    else if (random.chance(0.08)) this.proposeHousekeeping(random.pick(kinds));
+    else if (random.chance(0.12)) this.#exerciseLane(random.pick(sessions));
+    else if (this.#contended.length > 0 && random.chance(mix.contention))
+      this.clients.send({ ...random.pick(this.#contended), session: this.pickSession() }, random.chance(0.7));
     else {
-      const declared = dice.pick(mix.operations);
-      const isSearch = declared.operation.form === 'command' && dice.chance(this.#latest.has(declared) ? 0.1 : 0.3);
-      this.search(declared, isSearch ? ATTEMPTS_MAX : 1);
+      const declared = random.pick(mix.operations);
+      const isSearch =
+        declared.operation.form === 'command' && random.chance(this.#lastExchanges.has(declared) ? 0.1 : 0.3);
+      this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_MAX : 1);
     }
   }
 
@@ -81,85 +83,94 @@ export class Workload {
    * Sends variants of a request until one is accepted, and returns that one. A variant that gets a new refusal has
    * probably passed one more check, so the search continues from it. `adjust` is applied to every argument.
    */
-  search(
+  findAcceptedRequest(
     declared: DeclaredOperation,
     attempts = ATTEMPTS_MAX,
     adjust = (argument: unknown) => argument,
-  ): Request | undefined {
-    const related = this.#relatedTo(declared);
-    const recipe = this.recipe(related);
-    const refusals = new Set<string>();
-    let best = this.#request(declared, related, recipe);
+  ): ClientRequest | undefined {
+    const related = this.#pickRelatedExchange(declared);
+    const options = this.generatorOptions(related);
+    const seenErrors = new Set<string>();
+    let best = this.#generateRequest(declared, related, options);
     for (let attempt = 0; attempt < attempts; attempt++) {
-      const variant = () => this.values.mutate(declared.operation.argument, best.argument, { ...recipe, variety: 0.6 });
+      const variant = () =>
+        this.values.mutate(declared.operation.argument, best.argument, { ...options, variety: 0.6 });
       const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
-      const before = this.#latest.get(declared);
-      const outcome = this.clients.send(request, this.#dice.chance(0.7));
+      const before = this.#lastExchanges.get(declared);
+      const outcome = this.clients.send(request, this.#random.chance(0.7));
       if (outcome?.form === 'pending' && !declared.operation.lasting?.includes('wait'))
         throw new Error(
           `${declared.name} waits, but does not declare \`lasting: ['wait']\`: revocation is not tested for it`,
         );
       if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.isReserved))
         this.#contended.push(request);
-      if (outcome?.form === 'pending' || this.#latest.get(declared) !== before) {
+      if (outcome?.form === 'pending' || this.#lastExchanges.get(declared) !== before) {
         if (related !== undefined) this.#predecessors.set(declared, related.declared);
         return request;
       }
       const message = outcome?.form === 'refusal' ? outcome.message : '';
-      if (message === '' || !refusals.has(message)) best = request;
-      refusals.add(message);
+      if (message === '' || !seenErrors.has(message)) best = request;
+      seenErrors.add(message);
     }
     return undefined;
   }
 
-  housekeep(kind: InternalEntry['kind']): void {
-    const entry = this.#housekeeper.entries[kind]();
+  proposeHousekeeping(kind: InternalEntry['kind']): void {
+    const entry = this.#housekeeping.generators[kind]();
     const decoded = decodeEntry(entry);
-    this.clients.propose(entry, () => show(decoded));
+    this.clients.propose(entry, () => formatValue(decoded));
     // A shard does not report the end of a session that it has never seen.
     if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION_GROUP) this.clients.forget(decoded.sessions);
   }
 
   /** The earlier exchange that a request continues: it usually has the same session and name, and reuses its values. */
-  #relatedTo(declared: DeclaredOperation): Exchange | undefined {
-    const dice = this.#dice;
+  #pickRelatedExchange(declared: DeclaredOperation): Exchange | undefined {
+    const random = this.#random;
     const predecessor = this.#predecessors.get(declared);
-    if (predecessor !== undefined && dice.chance(0.4)) return this.#latest.get(predecessor);
-    const candidates = [...this.#latest.values()].filter((one) => one.declared.service === declared.service);
-    const suppliers = candidates.filter((one) => suppliersOf(declared).has(one.declared.operation));
-    if (suppliers.length > 0 && dice.chance(0.6)) return dice.pick(suppliers);
-    return candidates.length > 0 && dice.chance(0.8) ? dice.pick(candidates.slice(-dice.pick([2, 8]))) : undefined;
+    if (predecessor !== undefined && random.chance(0.4)) return this.#lastExchanges.get(predecessor);
+    const candidates = [...this.#lastExchanges.values()].filter(
+      (exchange) => exchange.declared.service === declared.service,
+    );
+    const suppliers = candidates.filter((exchange) => suppliersOf(declared).has(exchange.declared.operation));
+    if (suppliers.length > 0 && random.chance(0.6)) return random.pick(suppliers);
+    return candidates.length > 0 && random.chance(0.8)
+      ? random.pick(candidates.slice(-random.pick([2, 8])))
+      : undefined;
   }
 
-  #request(declared: DeclaredOperation, related: Exchange | undefined, recipe: Recipe): Request {
-    const [dice, mix] = [this.#dice, this.#mix];
+  #generateRequest(
+    declared: DeclaredOperation,
+    related: Exchange | undefined,
+    options: GeneratorOptions,
+  ): ClientRequest {
+    const [random, mix] = [this.#random, this.#mix];
     const { argument: field, about } = declared.operation;
-    const earlier = dice.chance(0.3) ? this.#latest.get(declared) : undefined;
+    const earlier = random.chance(0.3) ? this.#lastExchanges.get(declared) : undefined;
     const argument = earlier
-      ? this.values.mutate(field, earlier.argument, recipe)
-      : this.values.generate(field, recipe);
-    const isSameSession = related !== undefined && this.clients.find(related.session) && dice.chance(0.7);
-    const session = isSameSession ? related.session : this.anySession();
-    const isFreeName = dice.chance(about === undefined ? 0.2 : mix.boundary);
-    const usualName = related?.name || dice.pick(mix.names);
-    const name = isFreeName ? (this.values.generate(ENVELOPE_FIELDS.name, recipe) as string) : usualName;
-    return { declared, session, name, argument, fence: dice.chance(mix.fence) ? this.#fence() : '' };
+      ? this.values.mutate(field, earlier.argument, options)
+      : this.values.generate(field, options);
+    const isSameSession = related !== undefined && this.clients.find(related.session) && random.chance(0.7);
+    const session = isSameSession ? related.session : this.pickSession();
+    const isFreeName = random.chance(about === undefined ? 0.2 : mix.boundary);
+    const usualName = related?.name || random.pick(mix.names);
+    const name = isFreeName ? (this.values.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
+    return { declared, session, name, argument, fence: random.chance(mix.fence) ? this.#generateFence() : '' };
   }
 
   /** The id of an open session. In `c` a limit can prevent opening one; then it is an id that no session has. */
-  anySession(): number {
+  pickSession(): number {
     const { sessions } = this.clients;
     if (sessions.length === 0) this.clients.open();
-    return sessions.length === 0 ? 1 : this.#dice.pick(sessions).id;
+    return sessions.length === 0 ? 1 : this.#random.pick(sessions).id;
   }
 
-  recipe(related?: Exchange): Recipe {
+  generatorOptions(related?: Exchange): GeneratorOptions {
     const { boundary, variety, names } = this.#mix;
     const hints: Hint[] = [
       { label: 'u53', value: this.#pair.time },
-      { label: 'session', value: this.anySession() },
+      { label: 'session', value: this.pickSession() },
       { label: 'nodes', value: NODES },
-      { label: 'node', value: this.#dice.pick(NODES) },
+      { label: 'node', value: this.#random.pick(NODES) },
     ];
     if (related !== undefined) {
       const { declared, name, session, argument, result } = related;
@@ -170,71 +181,71 @@ export class Workload {
     return { hints, boundary, variety, names };
   }
 
-  #remember(exchange: Exchange): void {
+  #recordSuccess(exchange: Exchange): void {
     const { result, declared } = exchange;
     this.succeeded.add(declared.name);
-    if (isEmpty(result)) return;
-    this.#latest.delete(declared);
-    this.#latest.set(declared, exchange);
+    if (isEmptyResult(result)) return;
+    this.#lastExchanges.delete(declared);
+    this.#lastExchanges.set(declared, exchange);
   }
 
-  #fence(): string {
-    const dice = this.#dice;
-    if (dice.chance(this.#mix.boundary / 4)) return dice.pick(['a', 'a:0', `${'€'.repeat(255)}:${2 ** 53 - 1}`]);
-    return `${dice.pick(['a', 'b'])}:${Math.max(1, this.#pair.index - dice.pick([0, 0, 0, 5, 50]))}`;
+  #generateFence(): string {
+    const random = this.#random;
+    if (random.chance(this.#mix.boundary / 4)) return random.pick(['a', 'a:0', `${'€'.repeat(255)}:${2 ** 53 - 1}`]);
+    return `${random.pick(['a', 'b'])}:${Math.max(1, this.#pair.index - random.pick([0, 0, 0, 5, 50]))}`;
   }
 
   /** Retries, cancels or confirms a recent command. */
-  #exerciseLane(session: Session): void {
-    const dice = this.#dice;
-    const lane = Math.max(1, session.last + dice.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));
+  #exerciseLane(session: ClientSession): void {
+    const random = this.#random;
+    const lane = Math.max(1, session.lastSequence + random.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));
     const base = { session: session.id, name: '' };
     const sent = session.sent.get(lane);
-    if (dice.chance(0.35) && sent !== undefined) this.clients.send(sent, false, lane);
-    else if (dice.chance(0.5))
-      this.clients.send({ ...base, declared: declaredAs('lane.void'), argument: [] }, false, lane);
+    if (random.chance(0.35) && sent !== undefined) this.clients.send(sent, false, lane);
+    else if (random.chance(0.5))
+      this.clients.send({ ...base, declared: declarationOf('lane.void'), argument: [] }, false, lane);
     else {
-      const numbers = [...session.settled.splice(0, 100), ...dice.subset([lane], 0.3)];
-      this.clients.send({ ...base, declared: declaredAs('lane.confirm'), argument: [numbers] }, dice.chance(0.5));
+      const numbers = [...session.settled.splice(0, 100), ...random.subset([lane], 0.3)];
+      this.clients.send({ ...base, declared: declarationOf('lane.confirm'), argument: [numbers] }, random.chance(0.5));
     }
   }
 
   #advanceClock(): void {
     const pair = this.#pair;
     const untilDue = pair.machine.deadline() - pair.time;
-    const isJump = untilDue > 0 && untilDue < JUMP_MS_MAX && this.#dice.chance(untilDue < 2000 ? 0.3 : 0.02);
-    pair.time += isJump ? untilDue - this.#dice.pick([0, 0, 1]) : this.#dice.pick(this.#mix.clockSteps_ms);
+    const isJump = untilDue > 0 && untilDue < JUMP_MS_MAX && this.#random.chance(untilDue < 2000 ? 0.3 : 0.02);
+    pair.time += isJump ? untilDue - this.#random.pick([0, 0, 1]) : this.#random.pick(this.#mix.clockSteps_ms);
   }
 
   #exerciseStore(): void {
-    const [dice, pair] = [this.#dice, this.#pair];
-    if (dice.chance(0.2)) pair.writeSlice(dice.pick([1, 200, 4096]));
-    if (dice.chance(0.03)) pair.evict();
-    if (!dice.chance(this.#mix.restart)) return;
+    const [random, pair] = [this.#random, this.#pair];
+    if (random.chance(0.2)) pair.writeSlice(random.pick([1, 200, 4096]));
+    if (random.chance(0.03)) pair.evict();
+    if (!random.chance(this.#mix.restart)) return;
     // A restart would hide a difference that is only in memory.
-    if (dice.chance(0.2)) pair.compare();
-    pair.restart(dice.chance(0.8));
-    if (dice.chance(0.2)) pair.compare();
+    if (random.chance(0.2)) pair.compare();
+    pair.restart(random.chance(0.8));
+    if (random.chance(0.2)) pair.compare();
   }
 }
 
-const SUPPLIERS = new Map<DeclaredOperation, ReadonlySet<unknown>>();
+const SUPPLIER_CACHE = new Map<DeclaredOperation, ReadonlySet<unknown>>();
 
 /** The operations whose results have the most of the named numbers that an operation takes, such as id and delivery. */
 function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
-  const known = SUPPLIERS.get(declared);
-  if (known !== undefined) return known;
+  const cached = SUPPLIER_CACHE.get(declared);
+  if (cached !== undefined) return cached;
   const wanted = numberLabelsOf(declared.operation.argument);
   const operations = Object.values(declared.service.operations);
   const scores = operations.map(
-    ({ result }) => new Set(numberLabelsOf(result).filter((one) => wanted.includes(one))).size,
+    ({ result }) => new Set(numberLabelsOf(result).filter((label) => wanted.includes(label))).size,
   );
   const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
-  SUPPLIERS.set(declared, suppliers);
+  SUPPLIER_CACHE.set(declared, suppliers);
   return suppliers;
 }
 
 /** True for a result that reports that nothing was found or done. */
-function isEmpty(result: unknown): boolean {
-  return Array.isArray(result) ? result.every(isEmpty) : !result;
+function isEmptyResult(result: unknown): boolean {
+  return Array.isArray(result) ? result.every(isEmptyResult) : !result;
 }

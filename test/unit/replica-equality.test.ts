@@ -15,7 +15,7 @@ import { decode, encode } from '../../protocol/codec.js';
 import { encodeEnvelope } from '../../protocol/envelope.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/operations.js';
-import { Replica } from '../differential/replica.js';
+import { TestReplica } from '../differential/replica.js';
 
 const BODY = Buffer.from([1]);
 const { MAX_SAFE_INTEGER } = Number;
@@ -25,14 +25,14 @@ class Group {
   time = 1000;
   version: number;
   readonly #id: string;
-  readonly #replica: Replica;
+  readonly #replica: TestReplica;
   readonly #lanes = new Map<number, number>();
   #index = 100;
 
   constructor(version: number, id = 's0') {
     this.version = version;
     this.#id = id;
-    this.#replica = new Replica(id, {});
+    this.#replica = new TestReplica(id, {});
     this.apply(encodeTimestampEntry(1_800_000_000_000, false));
   }
 
