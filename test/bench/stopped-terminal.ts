@@ -1,8 +1,8 @@
 /** Stops a terminal under load for 30 s, or as many as the first argument says, and prints what the cluster did meanwhile. */
-import { measureStoppedTerminal, median } from '../integration/stopped-terminal.js';
+import { measureStoppedTui, median } from '../integration/stopped-terminal.js';
 
 const seconds = Number(process.argv[2] ?? 30);
-const { running, stopped } = await measureStoppedTerminal(seconds * 1000);
+const { running, stopped } = await measureStoppedTui(seconds * 1000);
 const roundAll = (values: readonly number[]) => values.map(Math.round);
 process.stdout.write(
   `${JSON.stringify({

@@ -10,23 +10,23 @@ import type { CommandContext } from '../../tui/session/call.js';
 import { executeLine } from '../../tui/session/execute.js';
 import { OwnLocks } from '../../tui/session/own-locks.js';
 import { TargetSelection } from '../../tui/session/view.js';
-import { eachWithCluster, type LocalCluster, reached } from './local-cluster.js';
+import { type LocalCluster, useLocalCluster, waitForStates } from './local-cluster.js';
 import { until } from './until.js';
 
-const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
+const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 
 /** A terminal on the local nodes. */
-class Typist implements AsyncDisposable {
-  readonly keeper: Supervisor;
+class CommandRunner implements AsyncDisposable {
+  readonly supervisor: Supervisor;
   readonly cluster: Cluster;
   readonly #context: CommandContext;
 
-  private constructor(keeper: Supervisor, cluster: Cluster) {
-    this.keeper = keeper;
+  private constructor(supervisor: Supervisor, cluster: Cluster) {
+    this.supervisor = supervisor;
     this.cluster = cluster;
     this.#context = {
       cluster: async () => cluster,
-      supervisor: async () => keeper,
+      supervisor: async () => supervisor,
       view: new TargetSelection(),
       locks: new OwnLocks(),
       options: { timeout_ms: 20_000, readonly: false },
@@ -34,58 +34,58 @@ class Typist implements AsyncDisposable {
   }
 
   /** Starts the nodes, unless they run. */
-  static async at(local: LocalCluster): Promise<Typist> {
-    const keeper = await local.attach({ nodeProgram: NODE });
-    const nodes = keeper.nodes.map(({ address }) => address);
-    return new Typist(keeper, await connect({ nodes, timeout_ms: 20_000 }));
+  static async attach(local: LocalCluster): Promise<CommandRunner> {
+    const supervisor = await local.attach({ nodeProgram: NODE_PROGRAM });
+    const nodes = supervisor.nodes.map(({ address }) => address);
+    return new CommandRunner(supervisor, await connect({ nodes, timeout_ms: 20_000 }));
   }
 
   /** Types a line that has to succeed. */
-  async type(line: string): Promise<unknown> {
+  async run(line: string): Promise<unknown> {
     const { error, result } = await executeLine(line, this.#context, new AbortController().signal);
     expect(error, line).to.equal(null);
     return result;
   }
 
   /** The states of all members, as `nodes` tells them. */
-  async states(): Promise<Record<string, string>> {
-    const rows = (await this.type('nodes --group c')) as { id: string; state: string }[];
+  async memberStates(): Promise<Record<string, string>> {
+    const rows = (await this.run('nodes --group c')) as { id: string; state: string }[];
     return Object.fromEntries(rows.map(({ id, state }) => [id, state]));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.cluster.close();
-    await this.keeper.detach();
+    await this.supervisor.detach();
   }
 }
 
 describe('adding and removing nodes of a local cluster', function () {
   this.timeout(180_000);
   let local: LocalCluster;
-  eachWithCluster((made) => {
-    local = made;
+  useLocalCluster((created) => {
+    local = created;
   });
 
   it('adds a node, keeps it across a restart, and removes it', async () => {
     {
-      await using typist = await Typist.at(local);
-      await typist.type('enqueue 5');
-      expect(await typist.type('add')).to.deep.include({ node: 'n4', state: 'member' });
-      await until('all are up', async () => (await typist.states())['n4'] === 'up');
+      await using runner = await CommandRunner.attach(local);
+      await runner.run('enqueue 5');
+      expect(await runner.run('add')).to.deep.include({ node: 'n4', state: 'member' });
+      await until('all are up', async () => (await runner.memberStates())['n4'] === 'up');
     }
-    await local.gone();
+    await local.waitUntilStopped();
 
-    await using typist = await Typist.at(local);
-    await reached(typist.keeper, { n4: 'running' });
-    await until('all are up', async () => (await typist.states())['n4'] === 'up');
-    expect(await typist.type('dequeue')).to.equal(5);
-    const data = typist.keeper.nodes.find(({ id }) => id === 'n4')?.data ?? '';
-    expect(await typist.type('remove n4 --yes')).to.deep.include({ node: 'n4', state: 'removed' });
-    expect(typist.keeper.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2', 'n3']);
-    await until('the client has learned of the removal', () => typist.cluster.members.length === 3);
-    expect(await typist.states()).to.deep.equal({ n1: 'up', n2: 'up', n3: 'up' });
-    expect(await typist.type('add'), "the removed node's name is not reused").to.deep.include({ node: 'n5' });
-    await typist.type('enqueue 6');
+    await using runner = await CommandRunner.attach(local);
+    await waitForStates(runner.supervisor, { n4: 'running' });
+    await until('all are up', async () => (await runner.memberStates())['n4'] === 'up');
+    expect(await runner.run('dequeue')).to.equal(5);
+    const data = runner.supervisor.nodes.find(({ id }) => id === 'n4')?.data ?? '';
+    expect(await runner.run('remove n4 --yes')).to.deep.include({ node: 'n4', state: 'removed' });
+    expect(runner.supervisor.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2', 'n3']);
+    await until('the client has learned of the removal', () => runner.cluster.members.length === 3);
+    expect(await runner.memberStates()).to.deep.equal({ n1: 'up', n2: 'up', n3: 'up' });
+    expect(await runner.run('add'), "the removed node's name is not reused").to.deep.include({ node: 'n5' });
+    await runner.run('enqueue 6');
     // It has heard of it from the others, or was stopped before.
     expect(readFileSync(join(data, 'node.log'), 'utf8'), 'a requested removal logs no error').not.to.include(
       '"level":50',
@@ -95,14 +95,14 @@ describe('adding and removing nodes of a local cluster', function () {
   it('restarts if the only remaining member is a node that joined later', async () => {
     local.configure(['n1']);
     {
-      await using typist = await Typist.at(local);
-      await typist.type('enqueue 5');
-      await typist.type('add');
-      await typist.type('remove n1 --yes');
+      await using runner = await CommandRunner.attach(local);
+      await runner.run('enqueue 5');
+      await runner.run('add');
+      await runner.run('remove n1 --yes');
     }
-    await local.gone();
+    await local.waitUntilStopped();
 
-    await using typist = await Typist.at(local);
-    expect(await typist.type('dequeue')).to.equal(5);
+    await using runner = await CommandRunner.attach(local);
+    expect(await runner.run('dequeue')).to.equal(5);
   });
 });

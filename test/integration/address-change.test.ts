@@ -5,26 +5,26 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
-import { certificateFlags } from './certified-cluster.js';
+import { writeCertificateFlags } from './certified-cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
 describe('node addresses @long', () => {
-  let folder = '';
+  let directory = '';
   let nodes: RealNode[] = [];
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-addresses-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-addresses-'));
   });
 
   afterEach(async () => {
     await Promise.all(nodes.map((node) => node.kill()));
     nodes = [];
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   async function start(id: string, listen: string, peers: string, flags: string[] = [], cluster = 'test') {
-    const data = join(folder, `${cluster}-${id}`);
+    const data = join(directory, `${cluster}-${id}`);
     const node = new RealNode({ id, listen, data, cluster, peers, flags: ['--shards', '1', ...flags], runtime: [] });
     nodes.push(node);
     await node.start();
@@ -49,11 +49,15 @@ describe('node addresses @long', () => {
   });
 
   it('logs why a bootstrapping node cannot reach each member', async () => {
-    const [own = '', refusing, secured = '', foreign = '', misnamed = ''] = await findFreeAddresses(5);
-    await start('n3', secured, `n3=${secured}`, certificateFlags(folder));
+    const [ownAddress = '', refusing, secured = '', foreign = '', misnamed = ''] = await findFreeAddresses(5);
+    await start('n3', secured, `n3=${secured}`, writeCertificateFlags(directory));
     await start('n4', foreign, `n1=${refusing},n4=${foreign}`, [], 'other');
     await start('n9', misnamed, `n9=${misnamed}`);
-    const node = await start('n1', own, `n1=${own},n2=${refusing},n3=${secured},n4=${foreign},n5=${misnamed}`);
+    const node = await start(
+      'n1',
+      ownAddress,
+      `n1=${ownAddress},n2=${refusing},n3=${secured},n4=${foreign},n5=${misnamed}`,
+    );
     const causes = () =>
       node
         .log()

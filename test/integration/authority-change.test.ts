@@ -17,19 +17,19 @@ import { TestCertificateAuthority } from '../authority.js';
 import { TestCluster } from './cluster.js';
 import { until } from './until.js';
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const NAME = 'concord';
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const TLS_NAME = 'concord';
 const IDS = ['n1', 'n2', 'n3'];
 const TIMEOUT_MS = 30_000;
 
 /** Calls of every kind in parallel, on a lasting connection and on new ones. */
-class Load {
+class MixedLoad {
   readonly succeeded: Record<string, number> = {};
   readonly failures: string[] = [];
   readonly #loops: Promise<void>[];
   #isStopped = false;
 
-  constructor(client: Cluster, connectAgain: () => Promise<Cluster>) {
+  constructor(client: Cluster, connectNew: () => Promise<Cluster>) {
     const calls: Record<string, (round: number) => Promise<unknown>> = {
       queue: (round) =>
         client
@@ -44,7 +44,7 @@ class Load {
           .then(() => client.cache().get('key')),
       file: (round) => client.files.put('file', Buffer.from(`${round}`)).then(() => buffer(client.files.get('file'))),
       async connect() {
-        await using fresh = await connectAgain();
+        await using fresh = await connectNew();
         await fresh.queue('jobs').size();
       },
     };
@@ -52,7 +52,7 @@ class Load {
   }
 
   /** Resolves when every kind of call has been made again from start to end. */
-  async advance(): Promise<void> {
+  async waitForProgress(): Promise<void> {
     const before = Object.entries(this.succeeded);
     const hasAdvanced = () => before.every(([kind, count]) => (this.succeeded[kind] ?? 0) >= count + 2);
     while (!hasAdvanced() && this.failures.length === 0) await sleep(50);
@@ -82,92 +82,92 @@ class Load {
 describe('certificate rotation under load @long', () => {
   it('fails no request during a renewal by cert-manager and a change of CA', async function () {
     this.timeout(300_000);
-    const folder = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));
+    const directory = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));
     const oldCa = new TestCertificateAuthority('Old CA', { from: -2 });
-    const first = oldCa.issueNodeCertificate(NAME);
+    const initialFiles = oldCa.issueNodeCertificate(TLS_NAME);
     const flagsOf = (id: string) => {
-      mkdirSync(join(folder, id));
-      const paths = pemPathsIn(join(folder, id));
-      writePemFiles(paths, first);
+      mkdirSync(join(directory, id));
+      const paths = pemPathsIn(join(directory, id));
+      writePemFiles(paths, initialFiles);
       return Object.entries(paths).flatMap(([name, path]) => [`--${name}`, path]);
     };
     await using cluster = await TestCluster.make({ election_ms: null, flagsOf });
     await cluster.start();
 
-    const fileOf = (user: string) => join(folder, `${user}.secret`);
-    const store = (user: string, secrets: string) => {
-      writeFileSync(`${fileOf(user)}.new`, secrets);
-      renameSync(`${fileOf(user)}.new`, fileOf(user));
+    const secretPathOf = (user: string) => join(directory, `${user}.secret`);
+    const storeSecrets = (user: string, secrets: string) => {
+      writeFileSync(`${secretPathOf(user)}.new`, secrets);
+      renameSync(`${secretPathOf(user)}.new`, secretPathOf(user));
     };
-    const concord = (...words: string[]) =>
+    const concord = (...args: string[]) =>
       new Promise<string>((resolve) => {
-        const login = ['--connect', cluster.addresses.join(), '--secret-file', fileOf('ann')];
-        execFile(process.execPath, [TERMINAL, ...login, ...words], (_, out, error) => resolve(out + error));
+        const login = ['--connect', cluster.addresses.join(), '--secret-file', secretPathOf('ann')];
+        execFile(process.execPath, [CLI_PROGRAM, ...login, ...args], (_, out, error) => resolve(out + error));
       });
-    const secretIn = (output: string) => /\S+@concord\/\S{43}/.exec(output)?.[0] ?? expect.fail(output);
+    const extractSecret = (output: string) => /\S+@concord\/\S{43}/.exec(output)?.[0] ?? expect.fail(output);
 
     // The operator's secret is as release 0.2.0 issued it, without a recorded authority.
-    const credentials = parseCredentials(first);
+    const credentials = parseCredentials(initialFiles);
     const root = await cluster.client({ env: { ...realEnv(), network: new TlsNetwork(credentials) } });
-    const { text } = generateSecret('ann', { tls_name: NAME, authorityId: credentials.rootId });
+    const { text } = generateSecret('ann', { tls_name: TLS_NAME, authorityId: credentials.rootId });
     await root.command('user.set', ['ann', [['operate', '', '']], 0, hashSecret(text), 0]);
     await root.close();
-    store('ann', text);
-    store('worker', secretIn(await concord('user', 'worker', 'write', 'all')));
+    storeSecrets('ann', text);
+    storeSecrets('worker', extractSecret(await concord('user', 'worker', 'write', 'all')));
 
-    const secret = () => readFileSync(fileOf('worker'));
+    const secret = () => readFileSync(secretPathOf('worker'));
     const connectWorker = () => connect({ nodes: cluster.addresses, secret, timeout_ms: TIMEOUT_MS });
     await using worker = await connectWorker();
-    const load = new Load(worker, connectWorker);
+    const load = new MixedLoad(worker, connectWorker);
     const install = async (files: PemFiles) => {
       for (const id of IDS) {
         const node = cluster.node(id);
         const reloads = () => node.log().filter(({ msg }) => msg === 'certificate renewed').length;
         const before = reloads();
-        writePemFiles(pemPathsIn(join(folder, id)), files);
+        writePemFiles(pemPathsIn(join(directory, id)), files);
         process.kill(node.pid, 'SIGHUP');
         await until(`${id} has reloaded its files`, () => reloads() > before);
-        await load.advance();
+        await load.waitForProgress();
       }
     };
     try {
       // cert-manager renews the CA certificate with the same key, and the nodes' certificate with a new key.
-      const renewed = { ...oldCa.issueNodeCertificate(NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
+      const renewed = { ...oldCa.issueNodeCertificate(TLS_NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
       await install(renewed);
 
       // Step 1.
       const newCa = new TestCertificateAuthority('New CA', { issuer: new TestCertificateAuthority('Vault Root') });
-      const both = newCa.ca + renewed.ca;
-      await install({ ...renewed, ca: both });
+      const bothCas = newCa.ca + renewed.ca;
+      await install({ ...renewed, ca: bothCas });
       expect(await concord('doctor')).to.match(/the new CA is .*New CA.*no login secret for it yet: ann, worker\n/);
 
       // Step 2. A repeated command must not end the secret that is in use.
       await concord('user', 'worker', 'secret');
-      const newer = new Map<string, string>();
+      const newSecrets = new Map<string, string>();
       for (const user of ['ann', 'worker']) {
-        newer.set(user, secretIn(await concord('user', user, 'secret')));
-        store(user, `${readFileSync(fileOf(user), 'utf8')}\n${newer.get(user)}\n`);
+        newSecrets.set(user, extractSecret(await concord('user', user, 'secret')));
+        storeSecrets(user, `${readFileSync(secretPathOf(user), 'utf8')}\n${newSecrets.get(user)}\n`);
       }
       expect(await concord('user', 'worker', 'forget')).to.contain('still needs the older secret');
       expect(await concord('doctor')).to.contain('all users have a secret for the new CA');
 
       // Steps 3 and 4.
-      const last = newCa.issueNodeCertificate(NAME);
-      await install({ ...last, ca: both });
+      const finalFiles = newCa.issueNodeCertificate(TLS_NAME);
+      await install({ ...finalFiles, ca: bothCas });
       expect(await concord('doctor')).to.match(/all nodes have a certificate from the CA .*New CA/);
-      await install(last);
+      await install(finalFiles);
 
       // Step 5.
-      for (const [user, text] of newer) {
+      for (const [user, text] of newSecrets) {
         expect(await concord('user', user, 'forget')).to.contain(`${user} may`);
-        await load.advance();
-        store(user, text);
+        await load.waitForProgress();
+        storeSecrets(user, text);
       }
-      await load.advance();
+      await load.waitForProgress();
     } finally {
       await load.stop();
       process.stdout.write(`succeeded: ${JSON.stringify(load.succeeded)}, failed: ${load.failures.length}\n`);
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
     expect(load.failures).to.deep.equal([]);
     for (const id of IDS)

@@ -9,10 +9,10 @@ import { BackupWriter, decodeClusterRecord, RECORD_KIND, readBackupRecords } fro
 import type { Cluster } from '../../protocol/client/index.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
-import { useClusters, useOneCluster } from './cluster.js';
-import { refusal } from './local-cluster.js';
-import { queuesByShard, withRestored } from './restored-node.js';
-import { bash } from './shell.js';
+import { useClusters, useSharedCluster } from './cluster.js';
+import { expectRejection } from './local-cluster.js';
+import { queuesByShard, withRestoredNode } from './restored-node.js';
+import { runBash } from './shell.js';
 import { until } from './until.js';
 
 async function lastBackupTime(client: Cluster, node: string): Promise<number> {
@@ -22,17 +22,17 @@ async function lastBackupTime(client: Cluster, node: string): Promise<number> {
 
 describe('a backup through a pipe @long', function () {
   this.timeout(120_000);
-  const running = useOneCluster({ shards: 2 });
+  const shared = useSharedCluster({ shards: 2 });
   const run = (line: string) => {
-    const { folder, addresses } = running().cluster;
-    return bash(folder, line.replace('CONNECT', `--connect ${addresses.join()}`), { TMPDIR: folder });
+    const { directory, addresses } = shared().cluster;
+    return runBash(directory, line.replace('CONNECT', `--connect ${addresses.join()}`), { TMPDIR: directory });
   };
-  const path = (name: string) => join(running().cluster.folder, name);
+  const path = (name: string) => join(shared().cluster.directory, name);
 
   before(async () => {
-    await running().client.queue('jobs').enqueue('precious');
+    await shared().client.queue('jobs').enqueue('precious');
     // Larger than the buffer of a pipe.
-    await running().client.files.put('large', Buffer.alloc(400_000, 'large'));
+    await shared().client.files.put('large', Buffer.alloc(400_000, 'large'));
   });
 
   it('fails on a broken pipe without updating the last backup time', async () => {
@@ -41,7 +41,7 @@ describe('a backup through a pipe @long', function () {
       expect(code, line).to.equal(1);
       expect(err).to.include('LOCAL_FILE');
     }
-    expect(await lastBackupTime(running().client, 'n1')).to.equal(0);
+    expect(await lastBackupTime(shared().client, 'n1')).to.equal(0);
   });
 
   for (const line of [
@@ -64,8 +64,8 @@ describe('a backup through a pipe @long', function () {
     const mixed = await run('printf "size jobs\\nbackup -\\n" | concord CONNECT');
     expect([mixed.code, mixed.out]).to.deep.equal([2, '1\n']);
     for (const target of ['-', '/dev/tty']) {
-      const words = ['--connect', running().cluster.addresses.join(), 'backup', target];
-      const terminal = new PseudoTerminal(join(projectRoot(), 'dist/tui/main.js'), words, { columns: 200, rows: 10 });
+      const args = ['--connect', shared().cluster.addresses.join(), 'backup', target];
+      const terminal = new PseudoTerminal(join(projectRoot(), 'dist/tui/main.js'), args, { columns: 200, rows: 10 });
       await terminal.shows('is a terminal');
       expect(await terminal.exited).to.equal(2);
       await terminal.close();
@@ -83,7 +83,7 @@ describe('a backup through a pipe @long', function () {
     }
     const writing = run('mkfifo whole.fifo; cat whole > whole.fifo');
     await until('the FIFO exists', () => existsSync(path('whole.fifo')));
-    await withRestored(path(''), 'whole.fifo', async (client) => {
+    await withRestoredNode(path(''), 'whole.fifo', async (client) => {
       expect(await client.queue('jobs').size()).to.equal(1);
     });
     await writing;
@@ -99,15 +99,15 @@ describe('a backup through a pipe @long', function () {
       data: path('interrupted'),
       from: path('whole'),
     };
-    const world = createRealEnvironment();
+    const env = createRealEnvironment();
     const fail = (_: string, done: (error: Error) => void) => done(new Error('power cut'));
     // The first removal is that of a temporary log segment, after all rows are written.
-    const failing = { ...world, files: { ...world.files, remove: fail } };
+    const failing = { ...env, files: { ...env.files, remove: fail } };
     expect(await restoreBackup(failing, options).catch((error: Error) => error.message)).to.equal('power cut');
     const started = await run('concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data interrupted');
     expect(started.code).to.be.above(0);
     expect(existsSync(path('interrupted/identity.json'))).to.equal(false);
-    expect(await restoreBackup(world, options)).to.include({ bytes: readFileSync(path('whole')).length });
+    expect(await restoreBackup(env, options)).to.include({ bytes: readFileSync(path('whole')).length });
   });
 
   it('fails verification if the checksums are valid but a row does not load', async () => {
@@ -133,14 +133,14 @@ describe('a backup through a pipe @long', function () {
   });
 
   it('rejects a request for a part that is out of sequence', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const node = await cluster.leader('s0');
     const { reading } = (await client.admin('backup', { group: 's0' }, { node })).value as { reading: number };
-    await refusal(client.admin('backup', { reading, part: 1 }, { node }), 'INVALID');
+    await expectRejection(client.admin('backup', { reading, part: 1 }, { node }), 'INVALID');
   });
 
   it('sets the time of the last backup on every node, also after a restart of all nodes', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     await run('concord CONNECT backup whole');
     const time = await lastBackupTime(client, await cluster.leader('c'));
     expect(time).to.be.above(0);
@@ -154,25 +154,28 @@ describe('a backup through a pipe @long', function () {
 
 describe('a backup with an unavailable shard @long', function () {
   this.timeout(120_000);
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('fails and names the shard, unless missing shards are allowed', async () => {
-    const cluster = await make({ shards: 2, flags: ['--faults'] });
+    const cluster = await createCluster({ shards: 2, flags: ['--faults'] });
     await cluster.start();
     const client = await cluster.client();
     const queues = queuesByShard(client);
     for (const queue of queues.values()) await client.queue(queue).enqueue('job');
     const concord = `concord --connect ${cluster.addresses.join()} --timeout 2s`;
-    await bash(cluster.folder, `${concord} throw queue.produce; ${concord} produce ${queues.get('s1')} 1`);
+    await runBash(cluster.directory, `${concord} throw queue.produce; ${concord} produce ${queues.get('s1')} 1`);
 
-    const refused = await bash(cluster.folder, `${concord} backup -`);
-    expect([refused.code > 0, refused.out]).to.deep.equal([true, '']);
-    expect(refused.err).to.match(/unavailable: s1\..*--allow-missing-shards/);
-    const fifo = await bash(cluster.folder, `mkfifo fifo; ${concord} backup fifo & wc -c < fifo; wait $!`);
-    expect([fifo.code, fifo.out.trim()], 'the reader of a FIFO gets an end of file').to.deep.equal([refused.code, '0']);
-    const allowed = await bash(cluster.folder, `${concord} backup --allow-missing-shards partial`);
+    const rejected = await runBash(cluster.directory, `${concord} backup -`);
+    expect([rejected.code > 0, rejected.out]).to.deep.equal([true, '']);
+    expect(rejected.err).to.match(/unavailable: s1\..*--allow-missing-shards/);
+    const fifo = await runBash(cluster.directory, `mkfifo fifo; ${concord} backup fifo & wc -c < fifo; wait $!`);
+    expect([fifo.code, fifo.out.trim()], 'the reader of a FIFO gets an end of file').to.deep.equal([
+      rejected.code,
+      '0',
+    ]);
+    const allowed = await runBash(cluster.directory, `${concord} backup --allow-missing-shards partial`);
     expect(allowed.code, allowed.err).to.equal(0);
-    const verified = await bash(cluster.folder, 'concord backup --verify partial');
+    const verified = await runBash(cluster.directory, 'concord backup --verify partial');
     expect(verified.out).to.match(/messages 1 .*missing_shards s1/);
     for (const { err } of [allowed, verified]) expect(err).to.include('restored empty: s1');
     expect(await lastBackupTime(client, await cluster.leader('c'))).to.equal(0);

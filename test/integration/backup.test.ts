@@ -6,11 +6,11 @@ import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { useClusters } from './cluster.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 /** Expects a shard and `c` to reject commands and reads that carry these fences. */
 async function expectFenced(client: Cluster, ...fences: readonly string[]): Promise<void> {
@@ -30,10 +30,10 @@ async function expectFenced(client: Cluster, ...fences: readonly string[]): Prom
 describe('backup and restore', function () {
   this.timeout(120_000);
 
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('restores everything acknowledged before the backup into a new cluster that rejects old fencing tokens', async () => {
-    const cluster = await make({ shards: 2 });
+    const cluster = await createCluster({ shards: 2 });
     await cluster.start();
     const before = await cluster.client();
     await before.queue('jobs').produce('the first');
@@ -43,34 +43,34 @@ describe('backup and restore', function () {
     await before.files.put('docs/empty.txt', Buffer.alloc(0));
     const held = await before.lock('leader').acquire();
 
-    let isOver = false;
+    let isDone = false;
     const written: number[] = [];
     const writing = (async () => {
-      for (let i = 0; !isOver; i++) {
+      for (let i = 0; !isDone; i++) {
         await before.queue('busy').produce(i);
         written.push(i);
       }
     })();
     await until('clients write', () => written.length > 20);
-    const file = join(cluster.folder, 'all.backup');
+    const file = join(cluster.directory, 'all.backup');
     const acknowledged = written.length;
-    const backup = new Program(TERMINAL, '--connect', cluster.addresses.join(), 'backup', file);
+    const backup = new ChildProgram(CLI_PROGRAM, '--connect', cluster.addresses.join(), 'backup', file);
     const code = await backup.ended;
-    isOver = true;
+    isDone = true;
     await writing;
-    expect(code, backup.complaints).to.equal(0);
+    expect(code, backup.stderr).to.equal(0);
 
     const later = await before.lock('later').acquire();
 
     const [listen = ''] = await findFreeAddresses(1);
     const { plan } = cluster.node('n1');
     const identityOf = (id: string) =>
-      JSON.parse(readFileSync(join(cluster.folder, id, 'identity.json'), 'utf8')) as { readonly cluster: string };
+      JSON.parse(readFileSync(join(cluster.directory, id, 'identity.json'), 'utf8')) as { readonly cluster: string };
     const restored = new RealNode({
       ...plan,
       id: 'm1',
       listen,
-      data: join(cluster.folder, 'm1'),
+      data: join(cluster.directory, 'm1'),
       peers: `m1=${listen}`,
     });
     await restored.start({ flags: [...plan.flags, '--from', file] });
@@ -93,13 +93,13 @@ describe('backup and restore', function () {
       const lock = await after.lock('leader').acquire();
       expect(lock.token).to.be.greaterThan(held.token + 2 ** 39);
       await after.queue('jobs').enqueue('fenced', { fence: lock.fence });
-      const found: number[] = [];
+      const restoredBodies: number[] = [];
       for (let next = await after.queue<number>('busy').dequeue(); next !== undefined; ) {
-        found.push(next.body);
+        restoredBodies.push(next.body);
         next = await after.queue<number>('busy').dequeue({ wait_ms: 0 });
       }
-      expect(found.length).to.be.at.least(acknowledged);
-      expect(found).to.deep.equal(found.map((_, i) => i));
+      expect(restoredBodies.length).to.be.at.least(acknowledged);
+      expect(restoredBodies).to.deep.equal(restoredBodies.map((_, i) => i));
 
       // It goes on by itself with what it has by now, told the same.
       await restored.stop();
@@ -107,11 +107,11 @@ describe('backup and restore', function () {
       expect(await after.cache<string>().get('key')).to.equal('value');
 
       // A backup of the restored cluster has tokens above the first leap.
-      const second = join(cluster.folder, 'second.backup');
-      expect(await new Program(TERMINAL, '--connect', listen, 'backup', second).ended).to.equal(0);
+      const second = join(cluster.directory, 'second.backup');
+      expect(await new ChildProgram(CLI_PROGRAM, '--connect', listen, 'backup', second).ended).to.equal(0);
       await after.close();
       await restored.stop();
-      rmSync(join(cluster.folder, 'm1'), { recursive: true });
+      rmSync(join(cluster.directory, 'm1'), { recursive: true });
       await restored.start({ flags: [...plan.flags, '--from', second] });
       await using third = await connect({ nodes: [listen], timeout_ms: 30_000 });
       await expectFenced(third, held.fence, lock.fence);

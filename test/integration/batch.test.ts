@@ -9,20 +9,23 @@ import { parseBatch } from '../../tui/batch/read.js';
 import { resolveConfigFile } from '../../tui/cluster/locate.js';
 import { startTestCluster } from '../../tui/testing.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const BATCHES = join(dirname(resolveConfigFile(null)), 'batches');
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const BATCH_DIRECTORY = join(dirname(resolveConfigFile(null)), 'batches');
 /** The one that has something of all others, and those that show a cache, a work queue and files step by step. */
-const SHOWN: readonly string[] = ['tour.yaml', 'cache.yaml', 'work.yaml', 'files.yaml'];
+const QUICK_BATCHES: readonly string[] = ['tour.yaml', 'cache.yaml', 'work.yaml', 'files.yaml'];
 
-interface Ended {
+interface RunResult {
   readonly code: number | null;
   readonly out: string;
   readonly err: string;
 }
 
 /** Runs `concord run` to its end; `onOut` hears what it says meanwhile. */
-function run(words: readonly string[], onOut: (out: string, child: ChildProcess) => void = () => {}): Promise<Ended> {
-  const child = spawn(process.execPath, [MAIN, 'run', ...words], { stdio: ['ignore', 'pipe', 'pipe'] });
+function runBatch(
+  args: readonly string[],
+  onOut: (out: string, child: ChildProcess) => void = () => {},
+): Promise<RunResult> {
+  const child = spawn(process.execPath, [CLI_PROGRAM, 'run', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => {
@@ -35,7 +38,7 @@ function run(words: readonly string[], onOut: (out: string, child: ChildProcess)
   return new Promise((resolve) => child.on('close', (code) => resolve({ code, out, err })));
 }
 
-function objects(out: string): Record<string, unknown>[] {
+function parseJsonLines(out: string): Record<string, unknown>[] {
   return out
     .trimEnd()
     .split('\n')
@@ -60,22 +63,22 @@ describe('concord run', function () {
   });
 
   /** Writes a batch and returns its path. */
-  function file(name: string, text: string): string {
+  function writeBatch(name: string, text: string): string {
     const path = join(home, name);
     writeFileSync(path, text);
     return path;
   }
 
   it('parses every bundled batch file without an error', () => {
-    for (const name of readdirSync(BATCHES)) {
-      const path = join(BATCHES, name);
+    for (const name of readdirSync(BATCH_DIRECTORY)) {
+      const path = join(BATCH_DIRECTORY, name);
       expect(() => parseBatch(readFileSync(path, 'utf8'), path, { set: new Map() })).to.not.throw();
     }
   });
 
-  for (const name of readdirSync(BATCHES))
-    it(`passes the bundled ${name} on a temporary cluster and leaves no files${SHOWN.includes(name) ? '' : ' @long'}`, async () => {
-      const { code, out, err } = await run([join(BATCHES, name), '--temp']);
+  for (const name of readdirSync(BATCH_DIRECTORY))
+    it(`passes the bundled ${name} on a temporary cluster and leaves no files${QUICK_BATCHES.includes(name) ? '' : ' @long'}`, async () => {
+      const { code, out, err } = await runBatch([join(BATCH_DIRECTORY, name), '--temp']);
       expect(code, `${out}${err}`).to.equal(0);
       expect(err).to.equal('');
       expect(out).to.match(new RegExp(`^${basename(name).replace(/\..*/, '')}: all \\d+ steps .*passed`, 'm'));
@@ -83,14 +86,14 @@ describe('concord run', function () {
     });
 
   it('prints the expected and actual result of a failed expectation and exits with code 1', async () => {
-    const batch = file(
+    const batch = writeBatch(
       'miss.yaml',
       'version: 1\ntemp: {nodes: 1}\nsteps:\n  - enqueue(5)\n  - run: dequeue\n    expect: 6\n',
     );
-    const { code, out } = await run([batch]);
+    const { code, out } = await runBatch([batch]);
     expect(code).to.equal(1);
     expect(out).to.contain(`MISS`).and.contain(`${batch}:5:5  step 2\n    - expected  + got\n    - 6\n    + 5\n`);
-    const json = objects((await run([batch, '--json'])).out);
+    const json = parseJsonLines((await runBatch([batch, '--json'])).out);
     expect(json.map(({ command, ok, end }) => [command, ok, end])).to.deep.equal([
       ['enqueue(5)', true, undefined],
       ['dequeue', false, undefined],
@@ -100,7 +103,7 @@ describe('concord run', function () {
 
   it('runs against an existing cluster with --connect, where node control commands fail with NO_KEEPER', async () => {
     await using cluster = await startTestCluster({ nodes: 1 });
-    const batch = file(
+    const batch = writeBatch(
       'b.yaml',
       'version: 1\ntemp: true\nvars: {who: nobody}\nsteps:\n' +
         `  - enqueue("\${who}")\n  - run: sessions\n    expect: {match: '/"client":"main"/'}\n` +
@@ -108,17 +111,17 @@ describe('concord run', function () {
         '  - run: kill n1\n    expect: {error: NO_KEEPER}\n' +
         '  - size\n',
     );
-    const { code, out } = await run([batch, '--connect', cluster.addresses.join(), '--set', 'who=somebody']);
+    const { code, out } = await runBatch([batch, '--connect', cluster.addresses.join(), '--set', 'who=somebody']);
     expect(code, out).to.equal(0);
   });
 
   it('runs the finally steps and cleans up when it is interrupted', async () => {
-    const batch = file(
+    const batch = writeBatch(
       'i.yaml',
       'version: 1\ntemp: {nodes: 1}\nsteps: [size, dequeue --wait 1h, size]\nfinally: [enqueue(5)]\n',
     );
-    const { code, out } = await run([batch], (said, child) => {
-      if (!said.includes('size') || said.includes('stop')) return;
+    const { code, out } = await runBatch([batch], (output, child) => {
+      if (!output.includes('size') || output.includes('stop')) return;
       child.kill('SIGINT');
       // Under npm one Ctrl-C is two signals.
       setTimeout(() => child.kill('SIGINT'), 20);
@@ -131,16 +134,19 @@ describe('concord run', function () {
   });
 
   it('reports every error in an invalid batch file and runs nothing', async () => {
-    const batch = file('bad.yaml', 'version: 1\ntemp: true\nsteps:\n  - enqueu(5)\n  - run: size\n    expet: 5\n');
-    const told = [
+    const batch = writeBatch(
+      'bad.yaml',
+      'version: 1\ntemp: true\nsteps:\n  - enqueu(5)\n  - run: size\n    expet: 5\n',
+    );
+    const expectedErrors = [
       `${batch}:4:5: unknown command "enqueu"; did you mean enqueue?`,
       `${batch}:6:5: unexpected key expet; did you mean expect?`,
       '2 errors; nothing was run\n',
     ].join('\n');
-    expect(await run([batch])).to.deep.equal({ code: 2, out: '', err: told });
-    expect(await run([batch, '--check'])).to.deep.equal({ code: 2, out: '', err: told });
-    const { code, out } = await run([batch, '--json']);
-    const [end = {}] = objects(out);
+    expect(await runBatch([batch])).to.deep.equal({ code: 2, out: '', err: expectedErrors });
+    expect(await runBatch([batch, '--check'])).to.deep.equal({ code: 2, out: '', err: expectedErrors });
+    const { code, out } = await runBatch([batch, '--json']);
+    const [end = {}] = parseJsonLines(out);
     expect(code).to.equal(2);
     expect((end['error'] as { details: { mistakes: unknown } }).details.mistakes).to.deep.equal([
       { line: 4, column: 5, message: 'unknown command "enqueu"; did you mean enqueue?' },
@@ -149,12 +155,16 @@ describe('concord run', function () {
   });
 
   it('checks a valid file without a cluster, and exits with code 2 for misuse and 3 for an unreachable cluster', async () => {
-    const batch = file('good.txt', 'size\n');
-    expect(await run([batch, '--check'])).to.deep.equal({ code: 0, out: `${batch}: 1 step, no errors\n`, err: '' });
-    expect(await run([join(home, 'none.yaml')])).to.include({ code: 2, out: '' });
-    expect(await run([])).to.include({ code: 2, out: '' });
-    expect(await run([batch, '--set', 'x'])).to.include({ code: 2, out: '' });
+    const batch = writeBatch('good.txt', 'size\n');
+    expect(await runBatch([batch, '--check'])).to.deep.equal({
+      code: 0,
+      out: `${batch}: 1 step, no errors\n`,
+      err: '',
+    });
+    expect(await runBatch([join(home, 'none.yaml')])).to.include({ code: 2, out: '' });
+    expect(await runBatch([])).to.include({ code: 2, out: '' });
+    expect(await runBatch([batch, '--set', 'x'])).to.include({ code: 2, out: '' });
     // Nothing can listen there.
-    expect(await run([batch, '--connect', '127.0.0.1:0', '--timeout', '300ms'])).to.include({ code: 3 });
+    expect(await runBatch([batch, '--connect', '127.0.0.1:0', '--timeout', '300ms'])).to.include({ code: 3 });
   });
 });

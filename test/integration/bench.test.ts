@@ -8,39 +8,39 @@ import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { until } from './local-cluster.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-interface Ended {
+interface BenchResult {
   readonly code: number | null;
   readonly out: string;
   readonly err: string;
 }
 
-interface Watch {
+interface OutputListeners {
   /** What is said meanwhile. */
-  note?(text: string, child: ChildProcess): void;
+  onStderr?(text: string, child: ChildProcess): void;
   /** What is found. */
-  found?(text: string, child: ChildProcess): void;
+  onStdout?(text: string, child: ChildProcess): void;
 }
 
 /** Runs `concord bench` to its end. */
-function bench(words: readonly string[], watch: Watch = {}): Promise<Ended> {
-  const child = spawn(process.execPath, [MAIN, 'bench', ...words], { stdio: ['ignore', 'pipe', 'pipe'] });
+function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchResult> {
+  const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => {
     out += chunk;
-    watch.found?.(String(chunk), child);
+    listeners.onStdout?.(String(chunk), child);
   });
   child.stderr.on('data', (chunk) => {
     err += chunk;
-    watch.note?.(String(chunk), child);
+    listeners.onStderr?.(String(chunk), child);
   });
   return new Promise((resolve) => child.on('close', (code) => resolve({ code, out, err })));
 }
 
 /** The results in lines of JSON, all of them good. */
-function resultsIn(out: string): Record<string, unknown>[] {
+function parseResults(out: string): Record<string, unknown>[] {
   const replies = out
     .trimEnd()
     .split('\n')
@@ -50,7 +50,7 @@ function resultsIn(out: string): Record<string, unknown>[] {
 }
 
 /** The load processes of a bench. */
-function loadsOf(parent: number): number[] {
+function findLoadProcesses(parent: number): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .map(Number)
@@ -64,7 +64,7 @@ function loadsOf(parent: number): number[] {
     });
 }
 
-function isThere(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
   } catch {
@@ -77,7 +77,7 @@ const NODES = ['n1', 'n2', 'n3'];
 describe('concord bench', function () {
   this.timeout(90_000);
   // Temporary clusters are made in here: what is left of them can be seen.
-  const usual = process.env['TMPDIR'];
+  const originalTmpdir = process.env['TMPDIR'];
   let home = '';
 
   beforeEach(() => {
@@ -86,14 +86,14 @@ describe('concord bench', function () {
   });
 
   afterEach(() => {
-    if (usual === undefined) delete process.env['TMPDIR'];
-    else Object.assign(process.env, { TMPDIR: usual });
+    if (originalTmpdir === undefined) delete process.env['TMPDIR'];
+    else Object.assign(process.env, { TMPDIR: originalTmpdir });
     rmSync(home, { recursive: true });
   });
 
   it('runs the queue benchmark at each in-flight depth on a temporary cluster and leaves no files', async () => {
-    const words = ['--in-flight', '1,32', '--clients', '2', '--seconds', '0.2', '--size', '100', '--profile'];
-    const { code, out, err } = await bench(['queue', ...words]);
+    const args = ['--in-flight', '1,32', '--clients', '2', '--seconds', '0.2', '--size', '100', '--profile'];
+    const { code, out, err } = await runBench(['queue', ...args]);
     expect(code, err).to.equal(0);
     const lines = out.split('\n');
     expect(lines[0]).to.contain('100 B').and.contain('2 clients');
@@ -105,14 +105,14 @@ describe('concord bench', function () {
   });
 
   it('kills and pauses leaders in the failover benchmark and leaves no files @long', async () => {
-    const { code, out } = await bench(['failover', '--trials', '1', '--json']);
+    const { code, out } = await runBench(['failover', '--trials', '1', '--json']);
     expect(code).to.equal(0);
-    const figures = resultsIn(out);
-    expect(figures.map(({ fault, trials, errors }) => [fault, trials, errors])).to.deep.equal([
+    const measurements = parseResults(out);
+    expect(measurements.map(({ fault, trials, errors }) => [fault, trials, errors])).to.deep.equal([
       ['kill', 1, 0],
       ['pause', 1, 0],
     ]);
-    for (const { gaps_ms, median_ms } of figures) {
+    for (const { gaps_ms, median_ms } of measurements) {
       expect(median_ms).to.be.greaterThan(0);
       expect(gaps_ms).to.deep.equal([median_ms]);
     }
@@ -120,96 +120,102 @@ describe('concord bench', function () {
   });
 
   it('reports each node in the idle benchmark and leaves no files @long', async () => {
-    const { code, out } = await bench(['idle', '--rest', '1', '--seconds', '1', '--json']);
+    const { code, out } = await runBench(['idle', '--rest', '1', '--seconds', '1', '--json']);
     expect(code).to.equal(0);
-    const [figures] = resultsIn(out);
-    expect(figures?.['cpu_percent_of']).to.have.all.keys(NODES);
-    expect(figures?.['cpu_percent']).to.be.at.least(0);
-    if (process.platform === 'linux') expect(figures?.['rss_anon_bytes']).to.have.all.keys(NODES);
+    const [measurements] = parseResults(out);
+    expect(measurements?.['cpu_percent_of']).to.have.all.keys(NODES);
+    expect(measurements?.['cpu_percent']).to.be.at.least(0);
+    if (process.platform === 'linux') expect(measurements?.['rss_anon_bytes']).to.have.all.keys(NODES);
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
   it('exits with code 2 on invalid arguments', async () => {
-    expect(await bench(['queue', '--in-flight', '0'])).to.include({ code: 2, out: '' });
-    expect(await bench(['queue', '--in-flight', '1025', '--clients', '1'])).to.include({ code: 2, out: '' });
-    expect(await bench(['queue', '--size', '1e9'])).to.include({ code: 2, out: '' });
-    expect(await bench(['failover', '--connect', '127.0.0.1:1'])).to.include({ code: 2, out: '' });
-    expect(await bench([])).to.include({ code: 2, out: '' });
+    expect(await runBench(['queue', '--in-flight', '0'])).to.include({ code: 2, out: '' });
+    expect(await runBench(['queue', '--in-flight', '1025', '--clients', '1'])).to.include({ code: 2, out: '' });
+    expect(await runBench(['queue', '--size', '1e9'])).to.include({ code: 2, out: '' });
+    expect(await runBench(['failover', '--connect', '127.0.0.1:1'])).to.include({ code: 2, out: '' });
+    expect(await runBench([])).to.include({ code: 2, out: '' });
   });
 
   describe('on an existing cluster', () => {
-    let others: TestCluster;
-    const onIt = (...words: string[]) => [...words, '--connect', others.addresses.join()];
+    let existing: TestCluster;
+    const withConnect = (...args: string[]) => [...args, '--connect', existing.addresses.join()];
 
     before(async () => {
-      others = await startTestCluster({ faults: true });
+      existing = await startTestCluster({ faults: true });
     });
 
-    after(() => others?.close());
+    after(() => existing?.close());
 
     it('leaves the queue empty, and refuses to run on a queue that has messages', async () => {
-      const { code, out } = await bench(onIt('queue', '--seconds', '0.2', '--json'));
+      const { code, out } = await runBench(withConnect('queue', '--seconds', '0.2', '--json'));
       expect(code).to.equal(0);
-      const [figures] = resultsIn(out);
-      expect(figures).to.include({ in_flight: 64, size: 256, clients: 8 });
-      expect(figures?.['leader']).to.be.oneOf(NODES);
-      const followers = NODES.filter((id) => id !== figures?.['leader']);
-      expect(figures).to.have.property('cpu_us').with.property('followers').that.has.all.keys(followers);
+      const [measurements] = parseResults(out);
+      expect(measurements).to.include({ in_flight: 64, size: 256, clients: 8 });
+      expect(measurements?.['leader']).to.be.oneOf(NODES);
+      const followers = NODES.filter((id) => id !== measurements?.['leader']);
+      expect(measurements).to.have.property('cpu_us').with.property('followers').that.has.all.keys(followers);
 
-      const cluster = await others.connect();
+      const cluster = await existing.connect();
       expect(await cluster.queue().size()).to.equal(0);
       await cluster.queue().enqueue('somebody else’s');
-      const refused = await bench(onIt('queue', '--seconds', '1'));
-      expect(refused).to.include({ code: 1, out: '' });
-      expect(refused.err).to.contain('holds 1 messages');
+      const rejected = await runBench(withConnect('queue', '--seconds', '1'));
+      expect(rejected).to.include({ code: 1, out: '' });
+      expect(rejected.err).to.contain('holds 1 messages');
       expect(await cluster.queue().dequeue()).to.have.property('body', 'somebody else’s');
     });
 
     it('prints the results of the read benchmark as one JSON object', async () => {
-      const { code, out } = await bench(onIt('read', '--seconds', '0.2', '--in-flight', '16', '--json'));
+      const { code, out } = await runBench(withConnect('read', '--seconds', '0.2', '--in-flight', '16', '--json'));
       expect(code).to.equal(0);
-      const [figures, ...more] = resultsIn(out);
+      const [measurements, ...more] = parseResults(out);
       expect(more).to.deep.equal([]);
-      expect(figures).to.deep.include({ bench: 'read', in_flight: 16, clients: 8, errors: 0, interrupted: false });
-      expect(figures?.['per_second']).to.be.greaterThan(0);
-      expect(figures?.['syncs_per_s']).to.have.all.keys(NODES);
+      expect(measurements).to.deep.include({
+        runBench: 'read',
+        in_flight: 16,
+        clients: 8,
+        errors: 0,
+        interrupted: false,
+      });
+      expect(measurements?.['per_second']).to.be.greaterThan(0);
+      expect(measurements?.['syncs_per_s']).to.have.all.keys(NODES);
     });
 
     it('prints the completed results when it is interrupted', async () => {
-      const words = onIt('queue', '--in-flight', '2,4', '--seconds', '0.2', '--json');
+      const args = withConnect('queue', '--in-flight', '2,4', '--seconds', '0.2', '--json');
       const interrupt = (_: string, child: ChildProcess) => child.kill('SIGINT');
       let first = true;
-      const { code, out } = await bench(words, {
-        found(text, child) {
+      const { code, out } = await runBench(args, {
+        onStdout(text, child) {
           if (first) interrupt(text, child);
           first = false;
         },
       });
       expect(code).to.equal(130);
       const replies = out.trimEnd().split('\n');
-      expect(resultsIn(replies[0] ?? '')[0]).to.include({ in_flight: 2, interrupted: false });
+      expect(parseResults(replies[0] ?? '')[0]).to.include({ in_flight: 2, interrupted: false });
       expect(JSON.parse(replies.at(-1) ?? '')).to.have.nested.property('error.code', 'CANCELLED');
     });
 
     it('removes its slow-disk fault and empties the queue when it is interrupted', async () => {
-      const cluster = await others.connect();
-      const inForce = async () => {
-        const answers = await Promise.all(NODES.map((node) => cluster.admin('faults', null, { node })));
-        return answers.map(({ value }) => (value as { readonly faults: readonly { ms: number }[] }).faults);
+      const cluster = await existing.connect();
+      const activeFaults = async () => {
+        const responses = await Promise.all(NODES.map((node) => cluster.admin('faults', null, { node })));
+        return responses.map(({ value }) => (value as { readonly faults: readonly { ms: number }[] }).faults);
       };
-      let meanwhile: unknown;
-      const interrupted = await bench(onIt('queue', '--seconds', '60', '--slow-disk', '20ms'), {
-        note(text, child) {
+      let delaysDuringRun: unknown;
+      const interrupted = await runBench(withConnect('queue', '--seconds', '60', '--slow-disk', '20ms'), {
+        onStderr(text, child) {
           if (!text.includes('64 in flight')) return;
-          void inForce().then((faults) => {
-            meanwhile = faults.map(([fault]) => fault?.ms);
+          void activeFaults().then((faults) => {
+            delaysDuringRun = faults.map(([fault]) => fault?.ms);
             child.kill('SIGINT');
           });
         },
       });
       expect(interrupted).to.include({ code: 130, out: '' });
-      expect(meanwhile).to.deep.equal([20, 20, 20]);
-      expect(await inForce()).to.deep.equal([[], [], []]);
+      expect(delaysDuringRun).to.deep.equal([20, 20, 20]);
+      expect(await activeFaults()).to.deep.equal([[], [], []]);
       expect(await cluster.queue().size()).to.equal(0);
     });
 
@@ -217,10 +223,10 @@ describe('concord bench', function () {
       if (process.platform !== 'linux') return;
       let loads: number[] = [];
       await new Promise((resolve) => {
-        void bench(onIt('read', '--seconds', '60'), {
-          note(text, child) {
+        void runBench(withConnect('read', '--seconds', '60'), {
+          onStderr(text, child) {
             if (!text.includes('64 in flight')) return;
-            loads = loadsOf(child.pid ?? 0);
+            loads = findLoadProcesses(child.pid ?? 0);
             child.once('exit', resolve);
             child.kill('SIGKILL');
           },
@@ -228,9 +234,9 @@ describe('concord bench', function () {
       });
       try {
         expect(loads).to.have.length(1);
-        await until('the load process is gone', () => !loads.some(isThere));
+        await until('the load process is gone', () => !loads.some(isAlive));
       } finally {
-        for (const pid of loads.filter(isThere)) process.kill(pid, 'SIGKILL');
+        for (const pid of loads.filter(isAlive)) process.kill(pid, 'SIGKILL');
       }
     });
   });

@@ -7,16 +7,16 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { hello } from '../unit/greetings.js';
-import { type TestCluster, useClusters, useOneCluster } from './cluster.js';
-import { framed, say } from './raw-client.js';
+import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
+import { frameMessage, sendUntilClosed } from './raw-client.js';
 import { RealNode } from './real-node.js';
-import { Traffic } from './traffic.js';
+import { EnqueueTraffic } from './traffic.js';
 import { until } from './until.js';
 
 const SECTOR_BYTES = 512;
 
 /** The error that a call ends in. */
-async function refusal(call: Promise<unknown>, ...codes: ErrorCode[]): Promise<ConcordError> {
+async function expectRejection(call: Promise<unknown>, ...codes: ErrorCode[]): Promise<ConcordError> {
   const outcome = await call.then(
     () => null,
     (error: unknown) => error,
@@ -27,14 +27,14 @@ async function refusal(call: Promise<unknown>, ...codes: ErrorCode[]): Promise<C
 }
 
 /** The path of a node's first segment. */
-function segment(node: RealNode): string {
-  const folder = join(node.plan.data, 'log');
-  const [first] = readdirSync(folder).filter((name) => name.endsWith('.log'));
-  return join(folder, first ?? '');
+function firstSegmentPath(node: RealNode): string {
+  const directory = join(node.plan.data, 'log');
+  const [first] = readdirSync(directory).filter((name) => name.endsWith('.log'));
+  return join(directory, first ?? '');
 }
 
 /** Resolves when these nodes have everything that the leader has. */
-async function caughtUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
+async function waitForCatchUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
   await until(`${ids} have caught up`, async () => {
     const leader = await cluster.replica('s0', await cluster.leader('s0'));
     return leader.commit === leader.last && ids.every((id) => leader.match[id] === leader.last);
@@ -42,10 +42,12 @@ async function caughtUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
 }
 
 describe('cluster bootstrap and membership', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
-  async function up(...options: Parameters<typeof make>): Promise<{ cluster: TestCluster; client: Cluster }> {
-    const cluster = await make(...options);
+  async function startWithMessage(
+    ...options: Parameters<typeof createCluster>
+  ): Promise<{ cluster: TestCluster; client: Cluster }> {
+    const cluster = await createCluster(...options);
     await cluster.start();
     const client = await cluster.client();
     await client.queue().enqueue('first');
@@ -54,11 +56,11 @@ describe('cluster bootstrap and membership', () => {
 
   describe('first start', () => {
     it('waits for all initial members before it serves requests @long', async () => {
-      const cluster = await make();
+      const cluster = await createCluster();
       await cluster.start('n1', 'n2');
-      const impatient = await cluster.client({ follow: false });
-      await refusal(impatient.queue().enqueue('too early'), 'NO_LEADER');
-      const error = await refusal(impatient.queue().size(), 'NO_LEADER');
+      const noRedirectClient = await cluster.client({ follow: false });
+      await expectRejection(noRedirectClient.queue().enqueue('too early'), 'NO_LEADER');
+      const error = await expectRejection(noRedirectClient.queue().size(), 'NO_LEADER');
       expect(error.message).to.contain('is waiting for all initial members');
       expect(error.definite).to.equal(true);
       const client = await cluster.client();
@@ -69,9 +71,9 @@ describe('cluster bootstrap and membership', () => {
     });
 
     it('bootstraps only once even if the nodes are killed during the bootstrap @long', async () => {
-      const cluster = await make();
-      const bootstraps = () => new Set([...cluster.nodes.values()].flatMap((node) => names(node)));
-      const names = (node: RealNode) =>
+      const cluster = await createCluster();
+      const bootstraps = () => new Set([...cluster.nodes.values()].flatMap((node) => clusterNames(node)));
+      const clusterNames = (node: RealNode) =>
         node.log().flatMap(({ msg, cluster: name }) => (msg === 'member' ? [name] : []));
       for (const delay of [0, 1, 2, 4, 8, 16]) {
         await cluster.start();
@@ -81,14 +83,14 @@ describe('cluster bootstrap and membership', () => {
       await cluster.start();
       expect(await (await cluster.client()).queue().enqueue('first')).to.equal(1);
       for (const node of cluster.nodes.values())
-        await until(`${node.id} has logged its membership`, () => names(node).length > 0);
+        await until(`${node.id} has logged its membership`, () => clusterNames(node).length > 0);
       expect(bootstraps().size).to.equal(1);
     });
   });
 
   describe('lost data directory', () => {
     it('never lets a node that lost its data vote, and stops it once it reaches a peer @long', async () => {
-      const { cluster, client } = await up();
+      const { cluster, client } = await startWithMessage();
       await cluster.kill();
       rmSync(cluster.node('n2').plan.data, { recursive: true });
       await cluster.start('n2');
@@ -99,12 +101,12 @@ describe('cluster bootstrap and membership', () => {
     });
 
     it('does not form a majority from two nodes that lost their data @long', async () => {
-      const { cluster } = await up();
+      const { cluster } = await startWithMessage();
       await cluster.kill();
       for (const id of ['n1', 'n2']) rmSync(cluster.node(id).plan.data, { recursive: true });
       await cluster.start('n1', 'n2');
-      const impatient = await cluster.client({ follow: false });
-      await refusal(impatient.queue().dequeue(), 'NO_LEADER');
+      const noRedirectClient = await cluster.client({ follow: false });
+      await expectRejection(noRedirectClient.queue().dequeue(), 'NO_LEADER');
       await cluster.start('n3');
       for (const id of ['n1', 'n2']) expect((await cluster.node(id).ended).code).to.equal(1);
     });
@@ -112,20 +114,20 @@ describe('cluster bootstrap and membership', () => {
 
   describe('corrupt data', () => {
     it('accepts a log with a torn last write batch and resyncs it from the peers @long', async () => {
-      const { cluster, client } = await up();
+      const { cluster, client } = await startWithMessage();
       await client.queue().enqueue('x'.repeat(10_000));
       // What is torn here was acknowledged, other than after a power cut: so the other two must have it.
-      await caughtUp(cluster, 'n1', 'n2', 'n3');
+      await waitForCatchUp(cluster, 'n1', 'n2', 'n3');
       // All of them: a leader that goes on knows what n3 had made durable, and rightly ends a node that has not.
       await cluster.kill();
-      const path = segment(cluster.node('n3'));
+      const path = firstSegmentPath(cluster.node('n3'));
       const bytes = readFileSync(path);
       const last = bytes.lastIndexOf('xxxx');
       expect(last).to.be.above(0);
       bytes.fill(0, Math.floor(last / SECTOR_BYTES) * SECTOR_BYTES);
       writeFileSync(path, bytes);
       await cluster.start();
-      await caughtUp(cluster, 'n3');
+      await waitForCatchUp(cluster, 'n3');
       await cluster.kill('n1');
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
       expect(await client.queue().dequeue()).to.deep.equal({ id: 2, body: 'x'.repeat(10_000) });
@@ -134,11 +136,11 @@ describe('cluster bootstrap and membership', () => {
 
   describe('foreign nodes', () => {
     it('does not bootstrap together with a node of another cluster @long', async () => {
-      const cluster = await make();
+      const cluster = await createCluster();
       await cluster.start('n1', 'n2');
       await cluster.node('n3').start({ cluster: 'other' });
-      const impatient = await cluster.client({ follow: false, cluster: 'test' });
-      await refusal(impatient.queue().enqueue('too early'), 'NO_LEADER');
+      const noRedirectClient = await cluster.client({ follow: false, cluster: 'test' });
+      await expectRejection(noRedirectClient.queue().enqueue('too early'), 'NO_LEADER');
       await cluster.kill('n3');
       rmSync(cluster.node('n3').plan.data, { recursive: true });
       await cluster.start('n3');
@@ -146,54 +148,56 @@ describe('cluster bootstrap and membership', () => {
     });
 
     it('rejects a member of another cluster that has the same name @long', async () => {
-      const { cluster, client } = await up();
-      const { cluster: twin } = await up();
+      const { cluster, client } = await startWithMessage();
+      const { cluster: twin } = await startWithMessage();
       await cluster.kill('n3');
       await twin.kill('n3');
       const { listen, peers } = cluster.node('n3').plan;
       await twin.node('n3').start({ listen, peers });
-      const refusedN3 = (id: string) =>
+      const hasRejectedN3 = (id: string) =>
         cluster
           .node(id)
           .log()
           .some(({ msg, peer }) => msg === 'peer refused' && peer === 'n3');
-      for (const id of ['n1', 'n2']) await until(`${id} has logged the rejection`, () => refusedN3(id));
+      for (const id of ['n1', 'n2']) await until(`${id} has logged the rejection`, () => hasRejectedN3(id));
       await cluster.kill('n2');
       // With n3 there would be a majority.
-      await refusal(client.queue().size({ timeout_ms: 1000 }), 'DEADLINE', 'NO_LEADER', 'TIMEOUT');
+      await expectRejection(client.queue().size({ timeout_ms: 1000 }), 'DEADLINE', 'NO_LEADER', 'TIMEOUT');
       await cluster.start('n2');
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
     });
 
     it('fails to start on a non-loopback address without a certificate, and explains why', async () => {
-      const cluster = await make({ nodes: 1 });
+      const cluster = await createCluster({ nodes: 1 });
       for (const listen of ['0.0.0.0:20000', 'example.org:20000']) {
-        const { code, stderr } = await cluster.node('n1').fail({ listen });
+        const { code, stderr } = await cluster.node('n1').startExpectingExit({ listen });
         expect(code).to.equal(2);
         expect(stderr).to.contain('listen').and.contain('only on loopback: ');
       }
-      expect(readdirSync(cluster.folder)).to.deep.equal([]);
+      expect(readdirSync(cluster.directory)).to.deep.equal([]);
     });
   });
 
   describe('graceful shutdown', () => {
     it('transfers leadership on SIGTERM, so that commands continue without an election timeout @long', async () => {
       // An election for want of a leader would take longer than the whole test may.
-      const { cluster, client } = await up({ election_ms: 60_000 });
-      const traffic = new Traffic(client);
+      const { cluster, client } = await startWithMessage({ election_ms: 60_000 });
+      const traffic = new EnqueueTraffic(client);
       for (let stops = 0; stops < 3; stops++) {
-        await traffic.flows(200);
+        await traffic.waitForAcks(200);
         const leader = await cluster.leader('s0');
         const { code, stderr } = await cluster.stop(leader);
         expect({ code, stderr }).to.deep.equal({ code: 0, stderr: '' });
-        const said = cluster.node(leader).log();
-        const end = said.slice(said.findLastIndex(({ msg }) => msg === 'stopping'));
-        const handed = end.find(({ msg, group, role }) => msg === 'role' && group === 's0' && role === 'follower');
-        expect(handed?.['reason']).to.match(/^a candidate of term/);
-        expect(end.at(-1)).to.include({ msg: 'stopped' });
-        await traffic.flows(200);
+        const logLines = cluster.node(leader).log();
+        const shutdownLines = logLines.slice(logLines.findLastIndex(({ msg }) => msg === 'stopping'));
+        const stepDown = shutdownLines.find(
+          ({ msg, group, role }) => msg === 'role' && group === 's0' && role === 'follower',
+        );
+        expect(stepDown?.['reason']).to.match(/^a candidate of term/);
+        expect(shutdownLines.at(-1)).to.include({ msg: 'stopped' });
+        await traffic.waitForAcks(200);
         await cluster.start(leader);
-        await caughtUp(cluster, leader);
+        await waitForCatchUp(cluster, leader);
       }
       await traffic.stop();
       expect([...traffic.failed.values()]).to.deep.equal([]);
@@ -204,16 +208,16 @@ describe('cluster bootstrap and membership', () => {
 
 /** Nodes of a cluster that runs: none of these tests harms it for good. */
 describe('startup checks of a node in a three-node cluster', () => {
-  const running = useOneCluster();
+  const shared = useSharedCluster();
 
   it('rejects a known member with an empty data directory, and accepts it again with its data', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const node = cluster.node('n2');
     await node.kill();
     const { data } = node.plan;
     renameSync(data, `${data}.kept`);
     for (let tries = 0; tries < 2; tries++) {
-      const { code, stderr } = await node.fail();
+      const { code, stderr } = await node.startExpectingExit();
       expect(code).to.equal(1);
       expect(stderr).to.match(/^concord-node n2: .*data directory was lost or replaced\n$/);
       await client.queue().enqueue('meanwhile');
@@ -221,18 +225,18 @@ describe('startup checks of a node in a three-node cluster', () => {
     rmSync(data, { recursive: true });
     renameSync(`${data}.kept`, data);
     await node.start();
-    await caughtUp(cluster, 'n2');
+    await waitForCatchUp(cluster, 'n2');
     await cluster.kill('n1');
     expect(await client.queue().size()).to.equal(2);
   });
 
   it('fails to start if only the identity file is missing', async () => {
-    const node = running().cluster.node('n2');
+    const node = shared().cluster.node('n2');
     await node.kill();
     const path = join(node.plan.data, 'identity.json');
     const identity = readFileSync(path);
     rmSync(path);
-    const { code, stderr } = await node.fail();
+    const { code, stderr } = await node.startExpectingExit();
     expect(code).to.equal(1);
     expect(stderr).to.contain('identity.json');
     expect(existsSync(path)).to.equal(false);
@@ -240,28 +244,28 @@ describe('startup checks of a node in a three-node cluster', () => {
   });
 
   it('rejects a client that expects another cluster name', async () => {
-    const { cluster } = running();
-    const error = await refusal(cluster.client({ cluster: 'other' }), 'WRONG_CLUSTER');
+    const { cluster } = shared();
+    const error = await expectRejection(cluster.client({ cluster: 'other' }), 'WRONG_CLUSTER');
     expect(error.message).to.contain('test').and.contain('other');
     await cluster.client({ cluster: 'test' });
   });
 
   it('fails to start with the data directory of another node or another cluster', async () => {
-    const { cluster } = running();
+    const { cluster } = shared();
     await cluster.kill('n1', 'n2');
-    const wrongNode = await cluster.node('n1').fail({ data: cluster.node('n2').plan.data });
+    const wrongNode = await cluster.node('n1').startExpectingExit({ data: cluster.node('n2').plan.data });
     expect(wrongNode.code).to.equal(2);
     expect(wrongNode.stderr).to.contain('belongs to node n2, not n1');
-    const wrongCluster = await cluster.node('n1').fail({ cluster: 'other' });
+    const wrongCluster = await cluster.node('n1').startExpectingExit({ cluster: 'other' });
     expect(wrongCluster.code).to.equal(2);
     expect(wrongCluster.stderr).to.contain('belongs to cluster test, not other');
   });
 
   it('fails to start a second process on a data directory that is in use', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const { plan, pid } = cluster.node('n1');
     const [listen = ''] = await findFreeAddresses(1);
-    const { code, stderr } = await new RealNode({ ...plan, listen }).fail();
+    const { code, stderr } = await new RealNode({ ...plan, listen }).startExpectingExit();
     expect(code).to.equal(1);
     expect(stderr).to.contain(plan.data).and.contain('in use');
     await client.queue().size({ node: 'n1' });
@@ -269,11 +273,11 @@ describe('startup checks of a node in a three-node cluster', () => {
   });
 
   it('does not admit a joining node whose address is in use by a member', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const { plan, pid } = cluster.node('n1');
     const peers = cluster.node('n2').plan.listen;
-    const guest = new RealNode({ ...plan, id: 'n4', data: join(cluster.folder, 'n4'), peers });
-    const { code, stderr } = await guest.fail();
+    const joiner = new RealNode({ ...plan, id: 'n4', data: join(cluster.directory, 'n4'), peers });
+    const { code, stderr } = await joiner.startExpectingExit();
     expect(code).to.equal(1);
     expect(stderr).to.contain(`${plan.listen} is in use by another process`);
     expect(client.members.map(({ id }) => id)).to.not.include('n4');
@@ -282,19 +286,19 @@ describe('startup checks of a node in a three-node cluster', () => {
   });
 
   it('responds with WRONG_NODE to a peer that expects another node at its address', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const [{ plan, pid }, { data }] = [cluster.node('n1'), cluster.node('n2').plan];
     const identity = JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8'));
     const { cluster: name, incarnation } = identity;
     const n2 = { role: 'peer', id: 'n2', cluster: name, incarnation, bootstrapped: true, recorded: 'that of n4' };
-    const [answer] = await say(plan.listen, framed(hello({ ...n2, to: 'n4' })));
-    expect(answer).to.include('WRONG_NODE');
+    const [response] = await sendUntilClosed(plan.listen, frameMessage(hello({ ...n2, to: 'n4' })));
+    expect(response).to.include('WRONG_NODE');
     await client.queue().size({ node: 'n1' });
     expect(cluster.node('n1').pid).to.equal(pid);
   });
 
   it('reports that its port is in use', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const node = cluster.node('n1');
     await node.kill();
     // Whoever comes here meant the node.
@@ -302,7 +306,7 @@ describe('startup checks of a node in a three-node cluster', () => {
     const [host, port] = node.plan.listen.split(':');
     await new Promise<void>((resolve) => server.listen(Number(port), host, resolve));
     try {
-      const { code, stderr } = await node.fail();
+      const { code, stderr } = await node.startExpectingExit();
       expect(code).to.equal(1);
       expect(stderr).to.contain(`${node.plan.listen} is in use by another process`);
     } finally {
@@ -313,10 +317,10 @@ describe('startup checks of a node in a three-node cluster', () => {
 });
 
 describe('a single-node cluster', () => {
-  const running = useOneCluster({ nodes: 1 });
+  const shared = useSharedCluster({ nodes: 1 });
 
   it('stops gracefully on SIGQUIT, survives SIGHUP, SIGUSR2 and SIGALRM, and keeps its data', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     const node = cluster.node('n1');
     await client.queue().enqueue('first');
     for (const signal of ['SIGHUP', 'SIGUSR2', 'SIGALRM'] as const) process.kill(node.pid, signal);
@@ -330,31 +334,31 @@ describe('a single-node cluster', () => {
   });
 
   it('fails to start on a corrupt log because it has no peers, and reports the file and offset', async () => {
-    const { cluster, client } = running();
+    const { cluster, client } = shared();
     await client.queue().enqueue('x'.repeat(10_000));
     const node = cluster.node('n1');
     await node.kill();
-    const path = segment(node);
-    const sound = readFileSync(path);
-    const at = sound.indexOf('xxxx') + 1000;
-    const rotten = Buffer.from(sound);
-    rotten[at] = 0x79;
-    writeFileSync(path, rotten);
-    const { code, stderr } = await node.fail();
+    const path = firstSegmentPath(node);
+    const intact = readFileSync(path);
+    const at = intact.indexOf('xxxx') + 1000;
+    const corrupt = Buffer.from(intact);
+    corrupt[at] = 0x79;
+    writeFileSync(path, corrupt);
+    const { code, stderr } = await node.startExpectingExit();
     expect(code).to.equal(1);
     const [, file, offset] = /^concord-node n1: (\S+), byte (\d+): /.exec(stderr) ?? [];
     expect(file).to.equal(path);
     expect(Number(offset)).to.be.within(at - 10_000, at);
-    writeFileSync(path, sound);
+    writeFileSync(path, intact);
   });
 
   it('fails every start if its log is missing', async () => {
-    const node = running().cluster.node('n1');
+    const node = shared().cluster.node('n1');
     await node.kill();
     const log = join(node.plan.data, 'log');
     renameSync(log, `${log}.kept`);
     for (let tries = 0; tries < 2; tries++) {
-      const { code, stderr } = await node.fail();
+      const { code, stderr } = await node.startExpectingExit();
       expect(code).to.equal(1);
       expect(stderr).to.contain(log).and.contain('missing or empty');
     }

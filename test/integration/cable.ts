@@ -5,41 +5,41 @@ import { type AddressInfo, createServer, connect as dial, type Server, type Sock
  * open: carries everything. silent: carries nothing and tells nobody, like a real one; what was on its way arrives when the cable is
  * open again, as TCP has it. closed: connections break at once, new ones too.
  */
-export type CableMode = 'open' | 'silent' | 'closed';
+export type LinkMode = 'open' | 'silent' | 'closed';
 
-interface Pair {
-  readonly near: Socket;
+interface SocketPair {
+  readonly incoming: Socket;
   /** null while nothing was carried yet. */
-  far: Socket | null;
+  outgoing: Socket | null;
 }
 
 /** A cable: listens at `address` for whoever dials the node at `target`. */
-export class Cable {
+export class LinkProxy {
   readonly #server: Server;
   readonly #target: { host: string; port: number };
-  readonly #pairs = new Set<Pair>();
-  #mode: CableMode = 'open';
+  readonly #pairs = new Set<SocketPair>();
+  #mode: LinkMode = 'open';
 
   private constructor(target: string) {
     const colon = target.lastIndexOf(':');
     this.#target = { host: target.slice(0, colon), port: Number(target.slice(colon + 1)) };
-    this.#server = createServer((near) => this.#accept(near));
+    this.#server = createServer((incoming) => this.#accept(incoming));
   }
 
-  static async open(target: string): Promise<Cable> {
-    const cable = new Cable(target);
-    await new Promise<void>((resolve) => cable.#server.listen(0, '127.0.0.1', resolve));
-    return cable;
+  static async open(target: string): Promise<LinkProxy> {
+    const proxy = new LinkProxy(target);
+    await new Promise<void>((resolve) => proxy.#server.listen(0, '127.0.0.1', resolve));
+    return proxy;
   }
 
   get address(): string {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  set mode(mode: CableMode) {
+  set mode(mode: LinkMode) {
     if (mode === this.#mode) return;
     this.#mode = mode;
-    for (const pair of this.#pairs) this.#obey(pair);
+    for (const pair of this.#pairs) this.#applyMode(pair);
   }
 
   close(): void {
@@ -47,49 +47,49 @@ export class Cable {
     this.#server.close();
   }
 
-  #accept(near: Socket): void {
-    near.setNoDelay(true);
-    near.pause();
-    const pair: Pair = { near, far: null };
+  #accept(incoming: Socket): void {
+    incoming.setNoDelay(true);
+    incoming.pause();
+    const pair: SocketPair = { incoming, outgoing: null };
     this.#pairs.add(pair);
-    this.#end(pair, near);
-    this.#obey(pair);
+    this.#propagateClose(pair, incoming);
+    this.#applyMode(pair);
   }
 
-  #obey(pair: Pair): void {
-    const { near } = pair;
+  #applyMode(pair: SocketPair): void {
+    const { incoming } = pair;
     switch (this.#mode) {
       case 'open':
-        pair.far ??= this.#dial(pair);
-        near.pipe(pair.far).pipe(near);
+        pair.outgoing ??= this.#dial(pair);
+        incoming.pipe(pair.outgoing).pipe(incoming);
         break;
       case 'silent':
-        if (pair.far === null) break;
-        near.unpipe(pair.far).pause();
-        pair.far.unpipe(near).pause();
+        if (pair.outgoing === null) break;
+        incoming.unpipe(pair.outgoing).pause();
+        pair.outgoing.unpipe(incoming).pause();
         break;
       case 'closed':
-        near.destroy();
-        pair.far?.destroy();
+        incoming.destroy();
+        pair.outgoing?.destroy();
         break;
       default:
         this.#mode satisfies never;
     }
   }
 
-  #dial(pair: Pair): Socket {
-    const far = dial(this.#target);
-    far.setNoDelay(true);
-    this.#end(pair, far);
-    return far;
+  #dial(pair: SocketPair): Socket {
+    const outgoing = dial(this.#target);
+    outgoing.setNoDelay(true);
+    this.#propagateClose(pair, outgoing);
+    return outgoing;
   }
 
   // The end of one half is passed on by `pipe`; an error of one breaks the other.
-  #end(pair: Pair, half: Socket): void {
-    half.on('error', () => {});
-    half.on('close', (failed) => {
+  #propagateClose(pair: SocketPair, side: Socket): void {
+    side.on('error', () => {});
+    side.on('close', (failed) => {
       this.#pairs.delete(pair);
-      const other = half === pair.near ? pair.far : pair.near;
+      const other = side === pair.incoming ? pair.outgoing : pair.incoming;
       if (failed) other?.destroy();
       else other?.destroySoon();
     });

@@ -8,38 +8,38 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { TestCertificateAuthority } from '../authority.js';
 import { TestCluster } from './cluster.js';
-import { refusal } from './local-cluster.js';
+import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';
 
 describe('nodes with certificates', () => {
   // The first handshakes of a busy machine take their time.
 
   let authority: TestCertificateAuthority;
-  let folder: string;
+  let directory: string;
   let cluster: TestCluster;
   const names = ['cert', 'key', 'ca'] as const;
 
-  const write = (files: PemFiles) => {
-    for (const name of names) writeFileSync(join(folder, name), files[name]);
+  const writePemFiles = (files: PemFiles) => {
+    for (const name of names) writeFileSync(join(directory, name), files[name]);
   };
   /** As a node asks others. */
-  const env = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
+  const envWith = (files: PemFiles) => ({ ...realEnv(), network: new TlsNetwork(parseCredentials(files)) });
 
   before(async () => {
     authority = new TestCertificateAuthority();
-    folder = mkdtempSync(join(tmpdir(), 'concord-certificates-'));
-    write(authority.issueNodeCertificate('concord.example'));
-    const flags = names.flatMap((name) => [`--${name}`, join(folder, name)]);
+    directory = mkdtempSync(join(tmpdir(), 'concord-certificates-'));
+    writePemFiles(authority.issueNodeCertificate('concord.example'));
+    const flags = names.flatMap((name) => [`--${name}`, join(directory, name)]);
     cluster = await TestCluster.make({ flags, election_ms: null });
     await cluster.start();
   });
   after(async () => {
     await cluster[Symbol.asyncDispose]();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   it('forms a cluster and serves a client that presents a node certificate', async () => {
-    const client = await cluster.client({ env: env(authority.issueNodeCertificate('concord.example')) });
+    const client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
     await client.queue().produce('encrypted');
     expect(await client.queue().dequeue()).to.have.property('body', 'encrypted');
     await client.cache().set('city', 'Oslo');
@@ -47,48 +47,48 @@ describe('nodes with certificates', () => {
   });
 
   it('rejects a client without TLS, and a client with a certificate for another name', async () => {
-    const stranger = {
+    const wrongNameEnv = {
       ...realEnv(),
       network: new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example'), '')),
     };
-    await refusal(cluster.client(), 'TLS_NEEDED');
-    await refusal(cluster.client({ timeout_ms: 1000, env: stranger }), 'UNREACHABLE');
+    await expectRejection(cluster.client(), 'TLS_NEEDED');
+    await expectRejection(cluster.client({ timeout_ms: 1000, env: wrongNameEnv }), 'UNREACHABLE');
   });
 
   it('reloads rotated certificates, including from a new CA, without a failed command', async () => {
-    const client = await cluster.client({ env: env(authority.issueNodeCertificate('concord.example')) });
-    let isOver = false;
+    const client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
+    let isDone = false;
     const load = async () => {
       let commands = 0;
-      for (; !isOver; commands++) await client.queue('load').produce(commands);
+      for (; !isDone; commands++) await client.queue('load').produce(commands);
       return commands;
     };
-    const loaded = load();
-    const renewed = () =>
+    const loadResult = load();
+    const reloadCounts = () =>
       [...cluster.nodes.values()].map((node) => node.log().filter(({ msg }) => msg === 'certificate renewed').length);
-    const successor = new TestCertificateAuthority('Successor');
+    const newCa = new TestCertificateAuthority('Successor');
     try {
       // First everybody trusts both, then they show the new one, then the old one is forgotten.
       const [old, next] = [
         authority.issueNodeCertificate('concord.example'),
-        successor.issueNodeCertificate('concord.example'),
+        newCa.issueNodeCertificate('concord.example'),
       ];
       const both = old.ca + next.ca;
       const rounds = [{ ...old, ca: both }, { ...next, ca: both }, next];
       for (const [round, files] of rounds.entries()) {
-        write(files);
+        writePemFiles(files);
         for (const { pid } of cluster.nodes.values()) process.kill(pid, 'SIGHUP');
-        await until(`round ${round}`, () => renewed().every((times) => times === round + 1));
+        await until(`round ${round}`, () => reloadCounts().every((count) => count === round + 1));
       }
       // Links that are made anew rest on the new ones.
       await cluster.kill('n3');
       await cluster.start('n3');
-      isOver = true;
-      expect(await loaded).to.be.above(10);
-      const later = await cluster.client({ env: env(next) });
-      expect(await later.queue('load').size()).to.equal(await loaded);
+      isDone = true;
+      expect(await loadResult).to.be.above(10);
+      const later = await cluster.client({ env: envWith(next) });
+      expect(await later.queue('load').size()).to.equal(await loadResult);
     } finally {
-      isOver = true;
+      isDone = true;
     }
   });
 });

@@ -19,7 +19,7 @@ import { expect } from 'chai';
 import { build } from 'esbuild';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 
 /** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
@@ -28,12 +28,12 @@ describe('the concord-client package', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   const root = projectRoot();
-  let folder = '';
+  let directory = '';
 
   before(async () => {
     cluster = await startTestCluster({ nodes: 1 });
-    folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-client-')));
-    const packages = join(folder, 'node_modules');
+    directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-client-')));
+    const packages = join(directory, 'node_modules');
     mkdirSync(packages);
     execFileSync(process.execPath, ['.ci/packages.mjs', join(packages, 'concord-client')], { cwd: root });
     install('msgpack-lite', packages);
@@ -41,7 +41,7 @@ describe('the concord-client package', function () {
 
   after(async () => {
     await cluster?.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   /** What npm would bring, from what is here already. */
@@ -49,14 +49,14 @@ describe('the concord-client package', function () {
     const from = join(root, 'node_modules', name);
     cpSync(from, join(packages, name), { recursive: true });
     const { dependencies = {} } = JSON.parse(readFileSync(join(from, 'package.json'), 'utf8'));
-    for (const needed of Object.keys(dependencies)) install(needed, packages);
+    for (const dependency of Object.keys(dependencies)) install(dependency, packages);
   }
 
   const write = (name: string, text: string) => {
-    writeFileSync(join(folder, name), text);
-    return join(folder, name);
+    writeFileSync(join(directory, name), text);
+    return join(directory, name);
   };
-  const use = () => `
+  const usageScript = () => `
     (async () => {
       const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
       const id = await cluster.queue('small').enqueue({ a: 1 });
@@ -66,7 +66,7 @@ describe('the concord-client package', function () {
 
   it('is smaller than 1 MB with its dependencies, plus less than 200 kB of guides', () => {
     const bytesIn = (...path: string[]) =>
-      readdirSync(join(folder, ...path), { recursive: true, withFileTypes: true })
+      readdirSync(join(directory, ...path), { recursive: true, withFileTypes: true })
         .filter((file) => file.isFile())
         .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
     const guides = bytesIn('node_modules', 'concord-client', 'docs');
@@ -75,43 +75,45 @@ describe('the concord-client package', function () {
   });
 
   it('is committed to its own Git branch, from which npm can install it', async () => {
-    const repository = join(folder, 'repository');
+    const repository = join(directory, 'repository');
     const built = join(repository, 'dist', 'concord-client');
     mkdirSync(built, { recursive: true });
-    const git = (...words: string[]) => execFileSync('git', words, { cwd: repository, encoding: 'utf8' }).trim();
+    const git = (...args: string[]) => execFileSync('git', args, { cwd: repository, encoding: 'utf8' }).trim();
     git('init', '--quiet');
     writeFileSync(join(repository, '.gitignore'), 'dist\n');
     git('add', '.');
     git('-c', 'user.name=ada', '-c', 'user.email=ada@localhost', 'commit', '--quiet', '-m', 'Begin');
     const { commitTo } = await import(pathToFileURL(join(root, '.ci', 'branch.mjs')).href);
-    const put = (text: string) => {
+    const commitBuild = (text: string) => {
       writeFileSync(join(built, 'index.js'), text);
       commitTo('concord-client', built, 'Build');
       return git('log', '--format=%an', 'concord-client').split('\n').length;
     };
-    expect([put('one'), put('one'), put('two')], 'no commit without a change').to.deep.equal([1, 1, 2]);
+    expect([commitBuild('one'), commitBuild('one'), commitBuild('two')], 'no commit without a change').to.deep.equal([
+      1, 1, 2,
+    ]);
     expect(git('ls-tree', '-r', '--name-only', 'concord-client')).to.equal('index.js');
     expect(git('status', '--short')).to.equal('');
   });
 
   it('works with import, with require, and inside an ES module bundle', async () => {
-    const module = write('module.mjs', `import { connect } from 'concord-client';${use()}`);
-    const common = write('common.cjs', `const { connect } = require('concord-client');${use()}`);
-    const bundle = join(folder, 'bundle.mjs');
+    const module = write('module.mjs', `import { connect } from 'concord-client';${usageScript()}`);
+    const common = write('common.cjs', `const { connect } = require('concord-client');${usageScript()}`);
+    const bundle = join(directory, 'bundle.mjs');
     await build({ entryPoints: [module], outfile: bundle, bundle: true, platform: 'node', format: 'esm' });
-    rmSync(join(folder, 'node_modules', 'msgpack-lite', 'package.json'), { force: false });
-    const bundled = new Program(bundle);
-    expect([await bundled.ended, bundled.said, bundled.complaints]).to.deep.equal([0, 'true 1\n', '']);
-    install('msgpack-lite', join(folder, 'node_modules'));
-    const withoutRequireOfModules = new Program(...WITHOUT_REQUIRE_OF_MODULES, common);
-    for (const program of [new Program(module), new Program(common), withoutRequireOfModules]) {
+    rmSync(join(directory, 'node_modules', 'msgpack-lite', 'package.json'), { force: false });
+    const bundled = new ChildProgram(bundle);
+    expect([await bundled.ended, bundled.stdout, bundled.stderr]).to.deep.equal([0, 'true 1\n', '']);
+    install('msgpack-lite', join(directory, 'node_modules'));
+    const withoutRequireOfModules = new ChildProgram(...WITHOUT_REQUIRE_OF_MODULES, common);
+    for (const program of [new ChildProgram(module), new ChildProgram(common), withoutRequireOfModules]) {
       const code = await program.ended;
-      expect([code, program.lines], program.complaints).to.deep.equal([0, ['true 1']]);
+      expect([code, program.lines], program.stderr).to.deep.equal([0, ['true 1']]);
     }
   });
 
   it('prints an uncaught error briefly, with its code and the line of the caller', async () => {
-    const program = new Program(
+    const program = new ChildProgram(
       write(
         'uncaught.mjs',
         `import { connect } from 'concord-client';
@@ -120,13 +122,13 @@ describe('the concord-client package', function () {
       ),
     );
     expect(await program.ended).to.equal(1);
-    expect(program.complaints).to.contain("code: 'NOT_FOUND'").and.to.contain('uncaught.mjs:3:');
-    expect(program.complaints.length).to.be.below(2000);
+    expect(program.stderr).to.contain("code: 'NOT_FOUND'").and.to.contain('uncaught.mjs:3:');
+    expect(program.stderr.length).to.be.below(2000);
   });
 
   it('shares its ConcordError class with the CommonJS test cluster of the concord package', async () => {
-    symlinkSync(root, join(folder, 'node_modules', 'concord'));
-    const program = new Program(
+    symlinkSync(root, join(directory, 'node_modules', 'concord'));
+    const program = new ChildProgram(
       ...WITHOUT_REQUIRE_OF_MODULES,
       write(
         'both.cjs',
@@ -137,7 +139,7 @@ describe('the concord-client package', function () {
          });`,
       ),
     );
-    expect([await program.ended, program.lines], program.complaints).to.deep.equal([0, ['NOT_FOUND true,true']]);
+    expect([await program.ended, program.lines], program.stderr).to.deep.equal([0, ['NOT_FOUND true,true']]);
   });
 
   it('has types that resolve with both bundler and node16 module resolution', () => {
@@ -152,15 +154,28 @@ describe('the concord-client package', function () {
          await jobs.enqueue({ name: 'a' });
        }`,
     );
-    cpSync(join(folder, 'typed.ts'), join(folder, 'typed.cts'));
+    cpSync(join(directory, 'typed.ts'), join(directory, 'typed.cts'));
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-    const words = ['--noEmit', '--strict', '--target', 'es2023', '--typeRoots', join(root, 'node_modules', '@types')];
+    const args = ['--noEmit', '--strict', '--target', 'es2023', '--typeRoots', join(root, 'node_modules', '@types')];
     for (const [module, resolution] of [
       ['esnext', 'bundler'],
       ['node16', 'node16'],
     ] as const) {
-      const how = ['--module', module, '--moduleResolution', resolution, '--types', 'node', 'typed.ts', 'typed.cts'];
-      execFileSync(process.execPath, [compiler, ...words, ...how], { cwd: folder, stdio: 'pipe', encoding: 'utf8' });
+      const moduleFlags = [
+        '--module',
+        module,
+        '--moduleResolution',
+        resolution,
+        '--types',
+        'node',
+        'typed.ts',
+        'typed.cts',
+      ];
+      execFileSync(process.execPath, [compiler, ...args, ...moduleFlags], {
+        cwd: directory,
+        stdio: 'pipe',
+        encoding: 'utf8',
+      });
     }
   });
 });

@@ -13,17 +13,17 @@ import {
   type NodeState,
 } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
-import { Cable, type CableMode } from './cable.js';
-import { type Ended, type NodePlan, RealNode } from './real-node.js';
+import { type LinkMode, LinkProxy } from './cable.js';
+import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
 import { until } from './until.js';
 
 /** Elections in these tests come after 300 to 600 ms of silence, where a test does not say otherwise. */
 const ELECTION_MS = 300;
 /** Heartbeats in an election timeout. */
-const HEARTBEATS = 6;
+const HEARTBEATS_PER_ELECTION = 6;
 
 /** What a cluster is made of. */
-export interface ClusterOptions {
+export interface RealClusterOptions {
   /** Number of nodes: n1, n2, ... Default 3. */
   readonly nodes?: number;
   /** Silence after which a leader is replaced, ms; null: as a node has it when it is told nothing. */
@@ -31,7 +31,7 @@ export interface ClusterOptions {
   /** Default 1: then all queues are in s0. */
   readonly shards?: number;
   /** The nodes are connected by cables, which can be cut. */
-  readonly cables?: boolean;
+  readonly proxies?: boolean;
   /** Name of the cluster. */
   readonly name?: string;
   /** Further flags of every node. */
@@ -39,75 +39,75 @@ export interface ClusterOptions {
   /** Further flags of one node. */
   readonly flagsOf?: (id: string) => readonly string[];
   /** Flags of Node itself for a node; `folder` is that of the cluster. */
-  readonly runtime?: (id: string, folder: string) => readonly string[];
+  readonly runtime?: (id: string, directory: string) => readonly string[];
 }
 
 /** The replicas of one group as their nodes tell of them, by node. */
-type Replicas = Map<string, GroupState>;
+type ReplicaStates = Map<string, GroupState>;
 
 /** Folders of clusters that have not ended: they must not outlive this process, in which nodes end before (`real-node.ts`). */
-const folders = new Set<string>();
+const liveDirectories = new Set<string>();
 process.on('exit', () => {
-  for (const folder of folders) rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
+  for (const directory of liveDirectories) rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 });
 
 /** A cluster of real nodes, none of which runs before it is started. */
 export class TestCluster implements AsyncDisposable {
-  readonly folder: string;
+  readonly directory: string;
   readonly nodes: Map<string, RealNode>;
   readonly addresses: readonly string[];
   /** By the node that dials and the one that is dialled: for lack of another way, either may. */
-  readonly #cables: ReadonlyMap<readonly [string, string], Cable>;
-  readonly #cut = new Map<string, CableMode>();
+  readonly #linkProxies: ReadonlyMap<readonly [string, string], LinkProxy>;
+  readonly #partition = new Map<string, LinkMode>();
   readonly #clients: Cluster[] = [];
   /** What every node last pushed of each group, by group. */
-  readonly #seen = new Map<string, Replicas>();
-  #watcher: Promise<Cluster> | null = null;
+  readonly #replicaStates = new Map<string, ReplicaStates>();
+  #observer: Promise<Cluster> | null = null;
 
   private constructor(
-    folder: string,
+    directory: string,
     nodes: Map<string, RealNode>,
-    cables: ReadonlyMap<readonly [string, string], Cable>,
+    cables: ReadonlyMap<readonly [string, string], LinkProxy>,
   ) {
-    this.folder = folder;
+    this.directory = directory;
     this.nodes = nodes;
-    this.#cables = cables;
+    this.#linkProxies = cables;
     this.addresses = [...nodes.values()].map(({ plan }) => plan.listen);
   }
 
   static async make({
     nodes = 3,
     election_ms = ELECTION_MS,
-    cables: wired = false,
+    proxies: useProxies = false,
     name = 'test',
     shards = 1,
     flags = [],
     flagsOf = () => [],
     runtime = () => [],
-  }: ClusterOptions = {}) {
-    const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
-    folders.add(folder);
+  }: RealClusterOptions = {}) {
+    const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
+    liveDirectories.add(directory);
     const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`);
     const addresses = await findFreeAddresses(nodes);
     const listen = (id: string) => addresses[ids.indexOf(id)] ?? '';
-    const cables = new Map<readonly [string, string], Cable>();
-    if (wired)
+    const cables = new Map<readonly [string, string], LinkProxy>();
+    if (useProxies)
       for (const from of ids)
-        for (const to of ids) if (from !== to) cables.set([from, to], await Cable.open(listen(to)));
+        for (const to of ids) if (from !== to) cables.set([from, to], await LinkProxy.open(listen(to)));
     // A node also tries the address that a member advertises, which would bypass a cut cable. So none listens there.
-    const unused = wired ? await findFreeAddresses(nodes) : [];
-    const advertise = (id: string) => (wired ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
-    const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS);
+    const unused = useProxies ? await findFreeAddresses(nodes) : [];
+    const advertise = (id: string) => (useProxies ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);
+    const heartbeat_ms = Math.floor((election_ms ?? 0) / HEARTBEATS_PER_ELECTION);
     const timing = election_ms === null ? [] : ['--election-ms', `${election_ms}`, '--heartbeat-ms', `${heartbeat_ms}`];
-    const made = ids.map((id) => {
+    const created = ids.map((id) => {
       const address = (to: string) =>
         [...cables].find(([ends]) => ends[0] === id && ends[1] === to)?.[1].address ?? listen(to);
       const peers = ids.map((to) => `${to}=${address(to)}`).join(',');
       // Small segments: several of them in a few seconds.
-      const plan: NodePlan = {
+      const plan: RealNodeSettings = {
         id,
         listen: listen(id),
-        data: join(folder, id),
+        data: join(directory, id),
         cluster: name,
         peers,
         flags: [
@@ -120,11 +120,11 @@ export class TestCluster implements AsyncDisposable {
           ...flags,
           ...flagsOf(id),
         ],
-        runtime: runtime(id, folder),
+        runtime: runtime(id, directory),
       };
       return [id, new RealNode(plan)] as const;
     });
-    return new TestCluster(folder, new Map(made), cables);
+    return new TestCluster(directory, new Map(created), cables);
   }
 
   /** Starts a new node that joins the others, with the flags of the first one and these. Resolves when it listens. */
@@ -132,8 +132,8 @@ export class TestCluster implements AsyncDisposable {
     const [first] = this.nodes.values();
     const [listen = ''] = await findFreeAddresses(1);
     if (first === undefined) throw new Error('there is no cluster to join');
-    const own = { id, listen, data: join(this.folder, id), peers: this.addresses.join() };
-    const plan = { ...first.plan, ...own, flags: [...first.plan.flags, ...flags] };
+    const overrides = { id, listen, data: join(this.directory, id), peers: this.addresses.join() };
+    const plan = { ...first.plan, ...overrides, flags: [...first.plan.flags, ...flags] };
     const node = new RealNode(plan);
     this.nodes.set(id, node);
     await node.start();
@@ -147,16 +147,16 @@ export class TestCluster implements AsyncDisposable {
 
   /** Starts these nodes, or all. Resolves when they listen. */
   async start(...ids: string[]): Promise<void> {
-    await Promise.all(this.#these(ids).map((node) => node.start()));
+    await Promise.all(this.#selectNodes(ids).map((node) => node.start()));
   }
 
   /** kill -9 for these nodes, or all, at the same time. */
   async kill(...ids: string[]): Promise<void> {
-    await Promise.all(this.#these(ids).map((node) => node.kill()));
+    await Promise.all(this.#selectNodes(ids).map((node) => node.kill()));
   }
 
   /** SIGTERM. */
-  stop(id: string): Promise<Ended> {
+  stop(id: string): Promise<NodeExit> {
     return this.node(id).stop();
   }
 
@@ -169,32 +169,32 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Cuts all cables of a node to the others; clients still reach it. */
-  cut(id: string, mode: Exclude<CableMode, 'open'> = 'silent'): void {
-    this.#cut.set(id, mode);
-    this.#setCables();
+  partition(id: string, mode: Exclude<LinkMode, 'open'> = 'silent'): void {
+    this.#partition.set(id, mode);
+    this.#updateProxies();
   }
 
   heal(id: string): void {
-    this.#cut.delete(id);
-    this.#setCables();
+    this.#partition.delete(id);
+    this.#updateProxies();
   }
 
   /** The node that leads `group`, agreed on by a majority of all nodes, counting only those that run and can be reached by the others. */
   async leader(group: string): Promise<string> {
-    await this.#watch();
+    await this.#observe();
     let leader = '';
-    const agreed = () => {
-      leader = this.#agreed(group);
+    const hasLeader = () => {
+      leader = this.#agreedLeader(group);
       return leader !== '';
     };
-    await until(`${group} has a leader`, agreed, () => JSON.stringify([...(this.#seen.get(group) ?? [])]));
+    await until(`${group} has a leader`, hasLeader, () => JSON.stringify([...(this.#replicaStates.get(group) ?? [])]));
     return leader;
   }
 
   /** The state of a group's replica on one node, as it is now. */
   async replica(group: string, id: string): Promise<GroupState> {
-    const watcher = await this.#watch();
-    const { value } = await watcher.admin('status', {}, { node: id });
+    const observerClient = await this.#observe();
+    const { value } = await observerClient.admin('status', {}, { node: id });
     const state = (value as NodeState).groups[group];
     if (state === undefined) throw new Error(`${id} has no replica of ${group}`);
     return state;
@@ -213,49 +213,52 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const node of this.nodes.values()) if (!node.active) node.resume();
-    const watcher = await this.#watcher?.catch(() => null);
-    await Promise.all([...this.#clients, ...(watcher ? [watcher] : [])].map((client) => client.close()));
+    for (const node of this.nodes.values()) if (!node.isActive) node.resume();
+    const observerClient = await this.#observer?.catch(() => null);
+    await Promise.all([...this.#clients, ...(observerClient ? [observerClient] : [])].map((client) => client.close()));
     await this.kill();
-    for (const cable of this.#cables.values()) cable.close();
-    rmSync(this.folder, { recursive: true, force: true });
-    folders.delete(this.folder);
+    for (const proxy of this.#linkProxies.values()) proxy.close();
+    rmSync(this.directory, { recursive: true, force: true });
+    liveDirectories.delete(this.directory);
   }
 
-  #these(ids: readonly string[]): RealNode[] {
+  #selectNodes(ids: readonly string[]): RealNode[] {
     return ids.length === 0 ? [...this.nodes.values()] : ids.map((id) => this.node(id));
   }
 
-  #setCables(): void {
-    for (const [[a, b], cable] of this.#cables) cable.mode = this.#cut.get(a) ?? this.#cut.get(b) ?? 'open';
+  #updateProxies(): void {
+    for (const [[a, b], proxy] of this.#linkProxies)
+      proxy.mode = this.#partition.get(a) ?? this.#partition.get(b) ?? 'open';
   }
 
-  #watch(): Promise<Cluster> {
-    this.#watcher ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher' }).then((client) => {
+  #observe(): Promise<Cluster> {
+    this.#observer ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher' }).then((client) => {
       client.observe(
-        (news) => {
-          if (news.kind === 'down') for (const replicas of this.#seen.values()) replicas.delete(news.node);
-          if (news.kind !== 'status') return;
-          for (const [group, state] of Object.entries(news.state.groups ?? {})) {
-            const replicas = this.#seen.get(group) ?? new Map<string, GroupState>();
-            if (state === null) replicas.delete(news.node);
-            else this.#seen.set(group, replicas.set(news.node, state));
+        (event) => {
+          if (event.kind === 'down') for (const replicas of this.#replicaStates.values()) replicas.delete(event.node);
+          if (event.kind !== 'status') return;
+          for (const [group, state] of Object.entries(event.state.groups ?? {})) {
+            const replicas = this.#replicaStates.get(group) ?? new Map<string, GroupState>();
+            if (state === null) replicas.delete(event.node);
+            else this.#replicaStates.set(group, replicas.set(event.node, state));
           }
         },
         { interval_ms: 100 },
       );
       return client;
     });
-    return this.#watcher;
+    return this.#observer;
   }
 
-  #agreed(group: string): string {
-    const able = [...(this.#seen.get(group) ?? [])].filter(([id]) => this.node(id).active && !this.#cut.has(id));
-    const led = able.find(([id, { role, term }]) => {
-      const followers = able.filter(([, state]) => state.leader === id && state.term === term);
+  #agreedLeader(group: string): string {
+    const reachable = [...(this.#replicaStates.get(group) ?? [])].filter(
+      ([id]) => this.node(id).isActive && !this.#partition.has(id),
+    );
+    const leaderEntry = reachable.find(([id, { role, term }]) => {
+      const followers = reachable.filter(([, state]) => state.leader === id && state.term === term);
       return role === 'leader' && followers.length * 2 > this.nodes.size;
     });
-    return led?.[0] ?? '';
+    return leaderEntry?.[0] ?? '';
   }
 }
 
@@ -263,31 +266,31 @@ export class TestCluster implements AsyncDisposable {
  * For a suite: returns what makes clusters. After each test they are ended, whatever came of it, and the nodes of one that failed tell
  * what they saw.
  */
-export function useClusters(): (options?: ClusterOptions) => Promise<TestCluster> {
-  const made: TestCluster[] = [];
+export function useClusters(): (options?: RealClusterOptions) => Promise<TestCluster> {
+  const created: TestCluster[] = [];
   afterEach(async function () {
-    const clusters = made.splice(0);
+    const clusters = created.splice(0);
     if (this.currentTest?.state === 'failed')
       for (const cluster of clusters) process.stderr.write(`${cluster.tail()}\n`);
     await Promise.all(clusters.map((cluster) => cluster[Symbol.asyncDispose]()));
   });
   return async (options) => {
     const cluster = await TestCluster.make(options);
-    made.push(cluster);
+    created.push(cluster);
     return cluster;
   };
 }
 
 /** A cluster that runs, and a client of it. */
-export interface Running {
+export interface SharedCluster {
   readonly cluster: TestCluster;
   readonly client: Cluster;
 }
 
 /** For a suite whose tests leave the cluster as it was, but for nodes that they ended: returns what gives the one for all of them. */
-export function useOneCluster(options: ClusterOptions = {}): () => Running {
-  let running: Running | undefined;
-  const given = () => {
+export function useSharedCluster(options: RealClusterOptions = {}): () => SharedCluster {
+  let running: SharedCluster | undefined;
+  const getShared = () => {
     if (running === undefined) throw new Error('there is no cluster yet');
     return running;
   };
@@ -298,10 +301,10 @@ export function useOneCluster(options: ClusterOptions = {}): () => Running {
     await cluster.leader('s0');
   });
   afterEach(async function () {
-    const { cluster } = given();
+    const { cluster } = getShared();
     if (this.currentTest?.state === 'failed') process.stderr.write(`${cluster.tail()}\n`);
     await Promise.all([...cluster.nodes.values()].filter(({ pid }) => pid === 0).map((node) => node.start()));
   });
   after(() => running?.cluster[Symbol.asyncDispose]());
-  return given;
+  return getShared;
 }

@@ -6,12 +6,12 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { resolveConfigFile } from '../../tui/cluster/locate.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const DRILLS = join(dirname(resolveConfigFile(null)), 'drills');
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const DRILL_DIRECTORY = join(dirname(resolveConfigFile(null)), 'drills');
 
 /** What `concord` says on standard output, and its exit code. */
-async function played(words: readonly string[]): Promise<{ code: unknown; text: string }> {
-  const child = spawn(process.execPath, [MAIN, ...words], { stdio: ['ignore', 'pipe', 'inherit'] });
+async function runCli(args: readonly string[]): Promise<{ code: unknown; text: string }> {
+  const child = spawn(process.execPath, [CLI_PROGRAM, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const chunks: Buffer[] = [];
   child.stdout.on('data', (chunk) => chunks.push(chunk));
   const code = await new Promise((resolve) => child.on('close', resolve));
@@ -23,7 +23,13 @@ describe('concord drill', function () {
 
   it('exits with code 2 before running a drill if the JUnit report cannot be written', async () => {
     const file = join(tmpdir(), 'no-such-folder', 'drills.xml');
-    const { code, text } = await played(['drill', join(DRILLS, 'leader-killed.yaml'), '--json', '--junit', file]);
+    const { code, text } = await runCli([
+      'drill',
+      join(DRILL_DIRECTORY, 'leader-killed.yaml'),
+      '--json',
+      '--junit',
+      file,
+    ]);
     expect(code).to.equal(2);
     expect(text.trim().split('\n'), 'no verdict').to.have.length(1);
     expect(JSON.parse(text).error.message).to.include(`cannot write ${file}`);

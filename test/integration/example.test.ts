@@ -7,13 +7,13 @@ import { decodeRecording } from '../../tui/session/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
 import { columnsOf } from '../unit/page.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 
-const [EXAMPLE, CONCORD, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map((path) =>
-  join(projectRoot(), path),
+const [EXAMPLE, CLI_PROGRAM, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map(
+  (path) => join(projectRoot(), path),
 ) as [string, string, string];
 /** Between two uploads, ms. */
-const PACE_MS = 300;
+const UPLOAD_INTERVAL_MS = 300;
 
 describe('client library examples', function () {
   this.timeout(120_000);
@@ -26,27 +26,30 @@ describe('client library examples', function () {
   after(() => cluster?.close());
 
   /** Starts the service, and resolves with where it listens. */
-  async function service() {
-    const program = new Program(EXAMPLE, cluster.addresses.join(), '0');
-    await program.says('http://');
+  async function startService() {
+    const program = new ChildProgram(EXAMPLE, cluster.addresses.join(), '0');
+    await program.waitForOutput('http://');
     const [address = ''] = program.lines;
-    const ask = async (method: string, path: string, body?: Buffer) => {
+    const request = async (method: string, path: string, body?: Buffer) => {
       const type = { 'content-type': 'image/png' };
       const response = await fetch(`${address}/${path}`, { method, headers: type, ...(body && { body }) });
       const bytes = Buffer.from(await response.arrayBuffer());
       return { status: response.status, type: response.headers.get('content-type'), bytes };
     };
-    const told = async (method: string, path: string, body?: Buffer) =>
-      JSON.parse((await ask(method, path, body)).bytes.toString());
-    return { program, ask, told };
+    const requestJson = async (method: string, path: string, body?: Buffer) =>
+      JSON.parse((await request(method, path, body)).bytes.toString());
+    return { program, request, requestJson };
   }
 
   it("runs the migration guide's code, which is never longer than the BullMQ equivalent", async () => {
     const steps = columnsOf('protocol/client/docs/migrating.md');
     const lines = (text: string) => text.split('\n').length;
-    for (const [theirs, ours] of steps) expect(lines(ours), ours).to.be.at.most(lines(theirs));
-    const ours = steps.map(([, text]) => text.replace("'127.0.0.1:7101'", `'${cluster.addresses.join("', '")}'`));
-    const use = `
+    for (const [bullMqCode, concordCode] of steps)
+      expect(lines(concordCode), concordCode).to.be.at.most(lines(bullMqCode));
+    const concordCode = steps.map(([, text]) =>
+      text.replace("'127.0.0.1:7101'", `'${cluster.addresses.join("', '")}'`),
+    );
+    const usageScript = `
       for (const name of ['a', 'b', 'a']) {
         const { views, thumb } = await view(await upload(name, Buffer.alloc(1000, 7)));
         console.log(name, views, thumb.length);
@@ -57,56 +60,60 @@ describe('client library examples', function () {
       while ((await cluster.files.stat('thumb/a')) !== undefined);
       for await (const { path } of cluster.files.list('thumb/')) console.log(path);
       process.kill(process.pid, 'SIGTERM');`;
-    const program = new Program('--input-type=module', '--eval', [...ours.slice(0, -1), use, ours.at(-1)].join('\n'));
-    expect(await program.ended, program.complaints).to.equal(0);
+    const program = new ChildProgram(
+      '--input-type=module',
+      '--eval',
+      [...concordCode.slice(0, -1), usageScript, concordCode.at(-1)].join('\n'),
+    );
+    expect(await program.ended, program.stderr).to.equal(0);
     expect(program.lines).to.deep.equal(['a 1 99', 'b 1 99', 'a 2 99', 'false', 'thumb/b']);
   });
 
   it('loses no upload to the example service during a leader failure, a rolling restart and a killed worker @long', async () => {
-    const [first, second] = [await service(), await service()];
+    const [first, second] = [await startService(), await startService()];
     const picture = (i: number) => Buffer.alloc(50_000, i + 1);
     const files = ['leader-killed', 'rolling-restart'].map((name) => join(DRILLS, `${name}.yaml`));
-    const verdicts = join(cluster.folder, 'drills.xml');
-    const drill = new Program(
-      CONCORD,
+    const junitFile = join(cluster.folder, 'drills.xml');
+    const drill = new ChildProgram(
+      CLI_PROGRAM,
       'drill',
       ...files,
       '--data',
       cluster.folder,
       '--json',
       '--junit',
-      verdicts,
+      junitFile,
       '--recordings',
       cluster.folder,
     );
-    const isOver = drill.ended.then(() => true);
+    const drillEnded = drill.ended.then(() => true);
     const jobs: number[] = [];
-    while (!(await Promise.race([isOver, sleep(PACE_MS, false)]))) {
-      const { size, job } = await first.told('PUT', `img/${jobs.length}.png`, picture(jobs.length));
+    while (!(await Promise.race([drillEnded, sleep(UPLOAD_INTERVAL_MS, false)]))) {
+      const { size, job } = await first.requestJson('PUT', `img/${jobs.length}.png`, picture(jobs.length));
       expect(size).to.equal(50_000);
       if (jobs.push(job) === 10) second.program.process.kill('SIGKILL');
     }
-    expect(await drill.ended, drill.said + drill.complaints).to.equal(0);
+    expect(await drill.ended, drill.stdout + drill.stderr).to.equal(0);
     const [killed, restarted] = drill.lines.map((line) => JSON.parse(line).result);
     expect(killed).to.include({ drill: 'leader-killed', passed: true });
     expect(restarted).to.include({ drill: 'rolling-restart', passed: true });
     // It was felt: else nothing was shown.
     expect(killed.outages[0].ms).to.be.above(100);
-    expect(readFileSync(verdicts, 'utf8')).to.include('<testsuite name="rolling-restart"');
+    expect(readFileSync(junitFile, 'utf8')).to.include('<testsuite name="rolling-restart"');
     const recording = decodeRecording(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');
     const told = recording.stateAt(recording.endTime).feed.map((event) => event.text);
     expect(told.join('\n')).to.match(/drill started\n(?:.*\n)*.*drill step: kill n\d/);
     expect(recording.opensAt).to.be.within(recording.startTime, recording.endTime);
     expect(jobs.length).to.be.above(10);
     for (const [i, job] of jobs.entries()) {
-      expect(await first.told('GET', `job/${job}`)).to.deep.include({
+      expect(await first.requestJson('GET', `job/${job}`)).to.deep.include({
         kind: 'completed',
         value: { path: `thumb/${i}.png` },
       });
-      const thumb = await first.ask('GET', `thumb/${i}.png`);
+      const thumb = await first.request('GET', `thumb/${i}.png`);
       expect(thumb).to.deep.include({ status: 200, type: 'image/png', bytes: picture(i).subarray(0, 100) });
     }
-    const page = await first.told('GET', '');
+    const page = await first.requestJson('GET', '');
     expect(page.pictures).to.have.length(jobs.length);
     expect(page.pictures[0]).to.deep.equal({ path: 'thumb/0.png', views: 1 });
     expect(page.jobs).to.include({ ready: 0, taken: 0, dead: 0 });

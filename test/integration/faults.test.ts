@@ -6,113 +6,113 @@ import type { Cluster, Fault, NodeState } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { executeLine } from '../../tui/session/execute.js';
 import { ClusterHandle } from '../../tui/session/terminal.js';
-import { type TestCluster, useClusters, useOneCluster } from './cluster.js';
-import { Traffic } from './traffic.js';
+import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
+import { EnqueueTraffic } from './traffic.js';
 import { until } from './until.js';
 
 /** Acknowledgements that have to come during each fault. */
-const FLOW = 200;
+const ACKS_PER_FAULT = 200;
 
 describe('fault injection', function () {
   this.timeout(120_000);
-  const make = useClusters();
+  const createCluster = useClusters();
   let cluster: TestCluster;
   let client: Cluster;
 
-  async function up(options: Parameters<typeof make>[0] = {}): Promise<void> {
-    cluster = await make({ flags: ['--faults'], ...options });
+  async function startCluster(options: Parameters<typeof createCluster>[0] = {}): Promise<void> {
+    cluster = await createCluster({ flags: ['--faults'], ...options });
     await cluster.start();
     await cluster.leader('s0');
     client = await cluster.client();
   }
 
   /** Gives a node an order; what is in force there then. */
-  async function order(node: string, word: string, argument: object = {}): Promise<readonly Fault[]> {
-    const { value } = await client.admin(word, argument, { node });
+  async function sendFault(node: string, command: string, argument: object = {}): Promise<readonly Fault[]> {
+    const { value } = await client.admin(command, argument, { node });
     return (value as { faults: readonly Fault[] }).faults;
   }
 
-  async function orderAll(word: string, argument: object = {}): Promise<void> {
-    await Promise.all([...cluster.nodes.keys()].map((id) => order(id, word, argument)));
+  async function sendFaultToAll(command: string, argument: object = {}): Promise<void> {
+    await Promise.all([...cluster.nodes.keys()].map((id) => sendFault(id, command, argument)));
   }
 
-  async function state(node: string): Promise<NodeState> {
+  async function statusOf(node: string): Promise<NodeState> {
     return (await client.admin('status', {}, { node })).value as NodeState;
   }
 
   /** Resolves when all replicas of `s0` follow one leader and hold the same. */
-  async function converged(): Promise<void> {
+  async function waitForConvergence(): Promise<void> {
     await until('all replicas have converged', async () => {
       const states = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
-      const alike = new Set(states.map(({ term, leader, applied, last }) => [term, leader, applied, last].join()));
-      return alike.size === 1 && states[0]?.leader !== '';
+      const distinct = new Set(states.map(({ term, leader, applied, last }) => [term, leader, applied, last].join()));
+      return distinct.size === 1 && states[0]?.leader !== '';
     });
   }
 
-  async function judge(traffic: Traffic): Promise<void> {
+  async function stopAndVerify(traffic: EnqueueTraffic): Promise<void> {
     await traffic.stop();
-    await converged();
+    await waitForConvergence();
     await traffic.verify(await cluster.client());
     expect([...traffic.failed.values()]).to.deep.equal([]);
   }
 
   it('is rejected with FAULTS_OFF unless the node was started with --faults', async () => {
-    await up({ flags: [], nodes: 1 });
-    for (const word of ['partition', 'slow', 'lose', 'fill', 'heal', 'faults', 'flip']) {
-      const error = await order('n1', word, { peers: ['n2'], way: 'both' }).catch((thrown: unknown) => thrown);
+    await startCluster({ flags: [], nodes: 1 });
+    for (const command of ['partition', 'slow', 'lose', 'fill', 'heal', 'faults', 'flip']) {
+      const error = await sendFault('n1', command, { peers: ['n2'], way: 'both' }).catch((thrown: unknown) => thrown);
       expect(error).to.be.instanceOf(ConcordError).and.include({ code: 'FAULTS_OFF', definite: true });
     }
-    expect(await state('n1')).to.not.have.property('faults');
+    expect(await statusOf('n1')).to.not.have.property('faults');
   });
 
   it('is enabled in a temporary cluster, where the fault commands reach their nodes', async () => {
-    const own = { connect: [], cluster: '', clientId: '', temp: true } as const;
-    const terminal = new ClusterHandle({ ...own, follow: true, readonly: false, timeout_ms: 30_000 });
+    const connectOptions = { connect: [], cluster: '', clientId: '', temp: true } as const;
+    const handle = new ClusterHandle({ ...connectOptions, follow: true, readonly: false, timeout_ms: 30_000 });
     const run = async (line: string) => {
-      const { ok, error, result } = await executeLine(line, terminal.context, new AbortController().signal);
+      const { ok, error, result } = await executeLine(line, handle.context, new AbortController().signal);
       expect(ok, `${line}: ${error?.message}`).to.equal(true);
       return (result as { faults: readonly { node: string; fault: string }[] }).faults;
     };
     try {
-      await executeLine('enqueue 1', terminal.context, new AbortController().signal);
+      await executeLine('enqueue 1', handle.context, new AbortController().signal);
       // A terminal that dialled a node before it listened was led there by another one: the first cut parts it from both.
-      const first = () => executeLine('partition n1 | n2', terminal.context, new AbortController().signal);
+      const first = () => executeLine('partition n1 | n2', handle.context, new AbortController().signal);
       await until('n1 and n2 are partitioned', async () => (await first()).ok);
       const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
       for (const line of lines) await run(line);
-      const gist = (await run('faults')).map(({ node, fault }) => `${node} ${fault}`);
+      const summary = (await run('faults')).map(({ node, fault }) => `${node} ${fault}`);
       const expected = ['n1 partition', 'n1 slow', 'n2 partition', 'n2 slow', 'n3 fill', 'n3 lose'];
-      expect([...new Set(gist)].sort()).to.deep.equal(expected);
+      expect([...new Set(summary)].sort()).to.deep.equal(expected);
       expect(await run('heal')).to.deep.equal([]);
     } finally {
-      await terminal.close();
+      await handle.close();
     }
   });
 
   for (const way of ['out', 'in'] as const)
     it(`replaces the leader without loss if it is partitioned in one direction (${way}) @long`, async () => {
-      await up();
-      const traffic = new Traffic(await cluster.client());
-      await traffic.flows(FLOW);
-      const old = await cluster.leader('s0');
-      await order(old, 'partition', { peers: null, way });
-      await until('another node leads', async () => (await cluster.leader('s0')) !== old);
-      await traffic.flows(FLOW);
-      await order(old, 'heal', { peers: null });
-      await judge(traffic);
+      await startCluster();
+      const traffic = new EnqueueTraffic(await cluster.client());
+      await traffic.waitForAcks(ACKS_PER_FAULT);
+      const oldLeader = await cluster.leader('s0');
+      await sendFault(oldLeader, 'partition', { peers: null, way });
+      await until('another node leads', async () => (await cluster.leader('s0')) !== oldLeader);
+      await traffic.waitForAcks(ACKS_PER_FAULT);
+      await sendFault(oldLeader, 'heal', { peers: null });
+      await stopAndVerify(traffic);
     });
 
   it('delays the bootstrap until a partition is healed', async () => {
-    cluster = await make({ flags: ['--faults'] });
+    cluster = await createCluster({ flags: ['--faults'] });
     await cluster.start('n1', 'n2');
     client = await cluster.client();
-    await until('n1 and n2 are connected', async () => (await state('n1')).members[1]?.connected === true);
-    await order('n1', 'partition', { peers: null, way: 'both' });
+    await until('n1 and n2 are connected', async () => (await statusOf('n1')).members[1]?.connected === true);
+    await sendFault('n1', 'partition', { peers: null, way: 'both' });
     await cluster.start('n3');
-    const impatient = await cluster.client({ follow: false });
-    await until('n2 and n3 are connected', async () => (await state('n3')).members[1]?.connected === true);
+    const noRedirectClient = await cluster.client({ follow: false });
+    await until('n2 and n3 are connected', async () => (await statusOf('n3')).members[1]?.connected === true);
     await until('n1 reports that it is waiting', () =>
-      impatient
+      noRedirectClient
         .queue()
         .size({ node: 'n1' })
         .then(
@@ -120,46 +120,46 @@ describe('fault injection', function () {
           (error: Error) => error.message.includes('n1 is waiting for all initial members'),
         ),
     );
-    expect((await state('n1')).members[2]?.connected).to.equal(false);
-    await order('n1', 'heal', { peers: null });
-    await converged();
+    expect((await statusOf('n1')).members[2]?.connected).to.equal(false);
+    await sendFault('n1', 'heal', { peers: null });
+    await waitForConvergence();
     expect(await client.queue().size({ node: 'n1' })).to.equal(0);
   });
 
   it('keeps committing with 30 % message loss @long', async () => {
-    await up();
-    const traffic = new Traffic(await cluster.client());
-    await orderAll('lose', { percent: 30, peers: null });
-    await traffic.flows(FLOW);
-    await orderAll('heal', { peers: null });
-    await judge(traffic);
+    await startCluster();
+    const traffic = new EnqueueTraffic(await cluster.client());
+    await sendFaultToAll('lose', { percent: 30, peers: null });
+    await traffic.waitForAcks(ACKS_PER_FAULT);
+    await sendFaultToAll('heal', { peers: null });
+    await stopAndVerify(traffic);
   });
 
   it('keeps committing without an election if every link has a 200 ms delay @long', async () => {
-    await up({ election_ms: null });
+    await startCluster({ election_ms: null });
     const before = await cluster.replica('s0', 'n1');
-    const traffic = new Traffic(await cluster.client());
-    await orderAll('slow', { ms: 200, disk: false, peers: null });
-    await traffic.flows(FLOW);
-    await orderAll('slow', { ms: 10, disk: true, peers: null });
-    await traffic.flows(FLOW);
-    await orderAll('heal', { peers: null });
-    await judge(traffic);
+    const traffic = new EnqueueTraffic(await cluster.client());
+    await sendFaultToAll('slow', { ms: 200, disk: false, peers: null });
+    await traffic.waitForAcks(ACKS_PER_FAULT);
+    await sendFaultToAll('slow', { ms: 10, disk: true, peers: null });
+    await traffic.waitForAcks(ACKS_PER_FAULT);
+    await sendFaultToAll('heal', { peers: null });
+    await stopAndVerify(traffic);
     const { term, leader } = await cluster.replica('s0', 'n1');
     expect({ term, leader }).to.deep.equal({ term: before.term, leader: before.leader });
   });
 
   it('loses no acknowledged message in simulated power cuts of all nodes under load', async () => {
     // Segments so small that the power also goes while one is being made or named.
-    await up({ flags: ['--faults-hold-writes', '--segment-bytes', '65536'] });
-    const traffic = new Traffic(await cluster.client());
+    await startCluster({ flags: ['--faults-hold-writes', '--segment-bytes', '65536'] });
+    const traffic = new EnqueueTraffic(await cluster.client());
     for (let cuts = 0; cuts < 3; cuts++) {
-      await traffic.flows(5 * FLOW);
+      await traffic.waitForAcks(5 * ACKS_PER_FAULT);
       await cluster.kill();
       await cluster.start();
     }
-    await traffic.flows(FLOW);
-    await judge(traffic);
+    await traffic.waitForAcks(ACKS_PER_FAULT);
+    await stopAndVerify(traffic);
     for (const { plan } of cluster.nodes.values()) {
       expect(readdirSync(plan.data)).to.include('.unnamed');
       expect(readdirSync(join(plan.data, 'log')).length).to.be.above(3);
@@ -167,54 +167,61 @@ describe('fault injection', function () {
   });
 
   describe('on a shared cluster', () => {
-    const running = useOneCluster({ flags: ['--faults'] });
+    const shared = useSharedCluster({ flags: ['--faults'] });
     beforeEach(() => {
-      ({ cluster, client } = running());
+      ({ cluster, client } = shared());
     });
-    afterEach(() => orderAll('heal', { peers: null }));
+    afterEach(() => sendFaultToAll('heal', { peers: null }));
 
     it("pushes active faults in the node's status, and clears them on restart", async () => {
-      const seen = new Map<string, readonly Fault[]>();
-      client.observe((news) => {
-        if (news.kind === 'status' && news.state.faults !== undefined) seen.set(news.node, news.state.faults);
+      const reportedFaults = new Map<string, readonly Fault[]>();
+      client.observe((event) => {
+        if (event.kind === 'status' && event.state.faults !== undefined)
+          reportedFaults.set(event.node, event.state.faults);
       });
-      await until('n2 reports no faults', () => seen.get('n2')?.length === 0);
-      await order('n2', 'lose', { percent: 5, peers: ['n3'] });
-      await until('n2 reports the message loss', () => seen.get('n2')?.[0]?.percent === 5);
-      expect((await state('n2')).faults).to.have.length(1);
-      await order('n2', 'heal', { peers: null });
-      await until('n2 reports that it is healed', () => seen.get('n2')?.length === 0);
-      await order('n2', 'fill');
+      await until('n2 reports no faults', () => reportedFaults.get('n2')?.length === 0);
+      await sendFault('n2', 'lose', { percent: 5, peers: ['n3'] });
+      await until('n2 reports the message loss', () => reportedFaults.get('n2')?.[0]?.percent === 5);
+      expect((await statusOf('n2')).faults).to.have.length(1);
+      await sendFault('n2', 'heal', { peers: null });
+      await until('n2 reports that it is healed', () => reportedFaults.get('n2')?.length === 0);
+      await sendFault('n2', 'fill');
       await cluster.kill('n2');
       await cluster.start('n2');
       await until('n2 is back', () => client.members.some(({ id, connected }) => id === 'n2' && connected));
-      const isMet = async (id: string) => (await state(id)).members.every(({ connected }) => connected);
-      await until('n1 and n3 have reconnected to n2', async () => (await isMet('n1')) && (await isMet('n3')));
-      expect(await order('n2', 'faults')).to.deep.equal([]);
+      const isFullyConnected = async (id: string) => (await statusOf(id)).members.every(({ connected }) => connected);
+      await until(
+        'n1 and n3 have reconnected to n2',
+        async () => (await isFullyConnected('n1')) && (await isFullyConnected('n3')),
+      );
+      expect(await sendFault('n2', 'faults')).to.deep.equal([]);
     });
 
     it('replaces a partitioned leader, which steps down and catches up after healing', async () => {
-      const traffic = new Traffic(await cluster.client());
-      await traffic.flows(FLOW);
-      const old = await cluster.leader('s0');
-      await order(old, 'partition', { peers: null, way: 'both' });
-      await until('another node leads', async () => (await cluster.leader('s0')) !== old);
-      await traffic.flows(FLOW);
-      await until(`${old} has stepped down`, async () => (await cluster.replica('s0', old)).role !== 'leader');
+      const traffic = new EnqueueTraffic(await cluster.client());
+      await traffic.waitForAcks(ACKS_PER_FAULT);
+      const oldLeader = await cluster.leader('s0');
+      await sendFault(oldLeader, 'partition', { peers: null, way: 'both' });
+      await until('another node leads', async () => (await cluster.leader('s0')) !== oldLeader);
+      await traffic.waitForAcks(ACKS_PER_FAULT);
+      await until(
+        `${oldLeader} has stepped down`,
+        async () => (await cluster.replica('s0', oldLeader)).role !== 'leader',
+      );
       // As a cut cable, it closed nothing.
-      expect((await state(old)).members.map(({ connected }) => connected)).to.deep.equal([true, true, true]);
-      const behind = await cluster.replica('s0', old);
-      await traffic.flows(FLOW);
-      expect((await cluster.replica('s0', old)).commit).to.equal(behind.commit);
-      expect(await order(old, 'heal', { peers: null })).to.deep.equal([]);
-      await judge(traffic);
+      expect((await statusOf(oldLeader)).members.map(({ connected }) => connected)).to.deep.equal([true, true, true]);
+      const staleReplica = await cluster.replica('s0', oldLeader);
+      await traffic.waitForAcks(ACKS_PER_FAULT);
+      expect((await cluster.replica('s0', oldLeader)).commit).to.equal(staleReplica.commit);
+      expect(await sendFault(oldLeader, 'heal', { peers: null })).to.deep.equal([]);
+      await stopAndVerify(traffic);
     });
 
     it('blocks new connections across a partition, and allows them soon after healing', async () => {
       const connected = async (id: string, peer: string) =>
-        (await state(id)).members.find((member) => member.id === peer)?.connected === true;
+        (await statusOf(id)).members.find((member) => member.id === peer)?.connected === true;
       // Who dials does not, and who is dialled refuses: n1 dials n2, n2 dials n3.
-      await order('n2', 'partition', { peers: null, way: 'both' });
+      await sendFault('n2', 'partition', { peers: null, way: 'both' });
       await cluster.kill('n1', 'n3');
       await cluster.start('n1', 'n3');
       await until('n1 and n3 are connected', () => connected('n1', 'n3'));
@@ -225,12 +232,12 @@ describe('fault injection', function () {
           .some(({ msg, message }) => msg === 'peer refused' && /partitions n2 from n1/.test(`${message}`)),
       );
       expect([await connected('n2', 'n1'), await connected('n2', 'n3')]).to.deep.equal([false, false]);
-      await order('n2', 'heal', { peers: ['n3'] });
+      await sendFault('n2', 'heal', { peers: ['n3'] });
       await until('n2 and n3 are connected', () => connected('n2', 'n3'));
       expect(await connected('n2', 'n1')).to.equal(false);
-      await order('n2', 'heal', { peers: null });
+      await sendFault('n2', 'heal', { peers: null });
       await until('n1 and n2 are connected', () => connected('n1', 'n2'));
-      await converged();
+      await waitForConvergence();
     });
 
     it('makes a node quarantine its log and resync after a bit flip', async () => {
@@ -243,40 +250,40 @@ describe('fault injection', function () {
       expect(before ^ after).to.equal(8);
       await cluster.kill(follower);
       await cluster.start(follower);
-      const said = () => cluster.node(follower).log();
-      await until('the node is repaired', () => said().some(({ msg }) => msg === 'repaired'));
-      const damaged = said().find(({ msg }) => msg === 'damaged');
-      expect(damaged?.['error']).to.match(/0000000001\.log, byte \d+: .*corrupt/);
-      expect(damaged?.['aside']).to.match(/log\.damaged-1$/);
+      const logLines = () => cluster.node(follower).log();
+      await until('the node is repaired', () => logLines().some(({ msg }) => msg === 'repaired'));
+      const corruptionLine = logLines().find(({ msg }) => msg === 'damaged');
+      expect(corruptionLine?.['error']).to.match(/0000000001\.log, byte \d+: .*corrupt/);
+      expect(corruptionLine?.['aside']).to.match(/log\.damaged-1$/);
       expect(await client.queue().size()).to.equal(size + 20);
     });
 
     it('rejects enqueues with NO_SPACE while the disks are filled, and accepts them after healing', async () => {
-      await orderAll('fill');
+      await sendFaultToAll('fill');
       const queue = client.queue();
-      let refused: unknown = null;
-      let put = await queue.size();
+      let rejection: unknown = null;
+      let enqueued = await queue.size();
       await until('an enqueue is rejected', async () => {
         await queue.enqueue(Buffer.alloc(100_000)).then(
-          () => put++,
+          () => enqueued++,
           (error: unknown) => {
-            refused = error;
+            rejection = error;
           },
         );
-        return refused !== null;
+        return rejection !== null;
       });
-      expect(refused).to.be.instanceOf(ConcordError).and.include({ code: 'NO_SPACE', definite: true });
-      const spaces = await Promise.all([...cluster.nodes.keys()].map(async (id) => (await state(id)).space));
+      expect(rejection).to.be.instanceOf(ConcordError).and.include({ code: 'NO_SPACE', definite: true });
+      const spaces = await Promise.all([...cluster.nodes.keys()].map(async (id) => (await statusOf(id)).space));
       expect(spaces.filter((space) => space !== 'ok').length, 'a majority is low on space').to.be.at.least(2);
       expect(await queue.dequeue()).to.not.equal(undefined);
-      await orderAll('heal', { peers: null });
+      await sendFaultToAll('heal', { peers: null });
       await until('there is free space', () =>
         queue.enqueue('more').then(
           () => true,
           () => false,
         ),
       );
-      expect(await queue.size()).to.equal(put);
+      expect(await queue.size()).to.equal(enqueued);
     });
   });
 });

@@ -5,50 +5,50 @@
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
 import { encode } from '../../protocol/codec.js';
-import { bomb, frame, framed, hello } from './raw-client.js';
+import { createBomb, frameBytes, frameMessage, helloFrame } from './raw-client.js';
 
 const CONNECTIONS = 64;
-const PAUSE_MS = 100;
+const INTERVAL_MS = 100;
 
 const [host, port] = (process.argv[2] ?? '').split(':');
-const BOMB = bomb();
+const BOMB = createBomb();
 /** What they say, each connection its own: with and without hello, framed and not, bombs in every place that is decoded. */
-const TIRADES: readonly (() => Buffer)[] = [
-  () => frame(BOMB),
-  () => Buffer.concat([hello(), frame(BOMB)]),
-  () => Buffer.concat([hello(), framed({ kind: 'command', correlation: 1, envelope: BOMB })]),
+const PAYLOADS: readonly (() => Buffer)[] = [
+  () => frameBytes(BOMB),
+  () => Buffer.concat([helloFrame(), frameBytes(BOMB)]),
+  () => Buffer.concat([helloFrame(), frameMessage({ kind: 'command', correlation: 1, envelope: BOMB })]),
   () => randomBytes(4096),
-  () => Buffer.concat([hello(), frame(randomBytes(4096))]),
-  () => Buffer.concat([hello(), frame(encode([10, 'no correlation', {}]))]),
+  () => Buffer.concat([helloFrame(), frameBytes(randomBytes(4096))]),
+  () => Buffer.concat([helloFrame(), frameBytes(encode([10, 'no correlation', {}]))]),
 ];
 
-const open = new Set<Socket>();
+const openSockets = new Set<Socket>();
 let timers: NodeJS.Timeout[] = [];
-let came = 0;
+let connectionCount = 0;
 
-function come(index: number): void {
+function sendPayload(index: number): void {
   const socket = connect({ host: host ?? '', port: Number(port) });
-  open.add(socket);
+  openSockets.add(socket);
   socket.on('error', () => {});
-  socket.on('close', () => open.delete(socket));
+  socket.on('close', () => openSockets.delete(socket));
   socket.on('connect', () => {
-    came++;
-    socket.write(TIRADES[index % TIRADES.length]?.() ?? BOMB);
+    connectionCount++;
+    socket.write(PAYLOADS[index % PAYLOADS.length]?.() ?? BOMB);
   });
   socket.resume();
   // Whatever the node has made of it by then.
-  setTimeout(() => socket.destroy(), PAUSE_MS);
+  setTimeout(() => socket.destroy(), INTERVAL_MS);
 }
 
-process.on('message', (word) => {
+process.on('message', (command) => {
   for (const timer of timers) clearInterval(timer);
   timers = [];
-  if (word === 'on') {
-    came = 0;
-    timers = Array.from({ length: CONNECTIONS }, (_, index) => setInterval(() => come(index), PAUSE_MS));
+  if (command === 'on') {
+    connectionCount = 0;
+    timers = Array.from({ length: CONNECTIONS }, (_, index) => setInterval(() => sendPayload(index), INTERVAL_MS));
   } else {
-    for (const socket of open) socket.destroy();
-    process.send?.(came);
+    for (const socket of openSockets) socket.destroy();
+    process.send?.(connectionCount);
   }
 });
 process.on('disconnect', () => process.exit(0));

@@ -8,9 +8,17 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/codec.js';
 import { type TestCluster, useClusters } from './cluster.js';
-import { ask, BOMBS, bomb, frame, framed, hello, say } from './raw-client.js';
+import {
+  BOMB_KINDS,
+  createBomb,
+  frameBytes,
+  frameMessage,
+  helloFrame,
+  sendAndAwait,
+  sendUntilClosed,
+} from './raw-client.js';
 
-const LOAD = fileURLToPath(new URL('./hostile-load.js', import.meta.url));
+const FLOOD_PROGRAM = fileURLToPath(new URL('./hostile-load.js', import.meta.url));
 const WELCOME = 2;
 const REFUSED = 3;
 const FAILURE = 22;
@@ -22,12 +30,12 @@ const PHASE_MS = 1000;
 const MEMORY_BYTES_MAX = 200e6;
 
 describe('malicious input', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
-  async function up(
-    ...options: Parameters<typeof make>
+  async function startCluster(
+    ...options: Parameters<typeof createCluster>
   ): Promise<{ cluster: TestCluster; client: Cluster; leader: string; address: string }> {
-    const cluster = await make(...options);
+    const cluster = await createCluster(...options);
     await cluster.start();
     const client = await cluster.client();
     await client.queue().enqueue('first');
@@ -36,42 +44,46 @@ describe('malicious input', () => {
   }
 
   /** The very process that was there before still serves. */
-  async function unharmed(cluster: TestCluster, client: Cluster, pids: readonly number[]): Promise<void> {
+  async function expectUnharmed(cluster: TestCluster, client: Cluster, pids: readonly number[]): Promise<void> {
     expect([...cluster.nodes.values()].map(({ pid }) => pid)).to.deep.equal(pids);
     const id = await client.queue().enqueue('still there');
     expect(id).to.be.above(1);
   }
 
   it('rejects a 256 KiB decode bomb at every level of a request', async () => {
-    const { cluster, client, address } = await up();
+    const { cluster, client, address } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
-    for (const kind of BOMBS) {
-      const charge = bomb(kind);
-      const command = framed({ kind: 'command', correlation: 7, envelope: charge });
-      const inEnvelope = encode([1, 's0', 2, 1, 0, 5000, '', '', '', 16, charge]);
-      const inBody = framed({ kind: 'command', correlation: 7, envelope: inEnvelope });
+    for (const kind of BOMB_KINDS) {
+      const payload = createBomb(kind);
+      const command = frameMessage({ kind: 'command', correlation: 7, envelope: payload });
+      const inEnvelope = encode([1, 's0', 2, 1, 0, 5000, '', '', '', 16, payload]);
+      const inBody = frameMessage({ kind: 'command', correlation: 7, envelope: inEnvelope });
       const read = { kind: 'read', correlation: 7, deadline_ms: 1000, group: 's0', name: '', fence: '' } as const;
-      const inRead = framed({ ...read, operation: 18, body: charge });
+      const inRead = frameMessage({ ...read, operation: 18, body: payload });
 
-      const first = await say(address, frame(charge));
+      const first = await sendUntilClosed(address, frameBytes(payload));
       expect(first.map(([kind, code]) => [kind, code])).to.deep.equal([[REFUSED, 'BAD_FRAME']]);
-      const later = await say(address, hello(), frame(charge));
+      const later = await sendUntilClosed(address, helloFrame(), frameBytes(payload));
       expect(later[0]?.[0]).to.equal(WELCOME);
       expect(later.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED, 'BAD_MESSAGE']);
       for (const bytes of [command, inBody, inRead]) {
-        const answer = await ask(address, [hello(), bytes], ([kind]) => kind === FAILURE || kind === 21);
-        expect(answer[1]).to.equal(7);
+        const response = await sendAndAwait(
+          address,
+          [helloFrame(), bytes],
+          ([kind]) => kind === FAILURE || kind === 21,
+        );
+        expect(response[1]).to.equal(7);
       }
     }
-    await unharmed(cluster, client, pids);
+    await expectUnharmed(cluster, client, pids);
   });
 
   it('stores a decode bomb in a message body without harm to the nodes or the consumer', async () => {
-    const { cluster, client } = await up();
+    const { cluster, client } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
-    for (const [nth, kind] of BOMBS.entries()) {
-      const body = bomb(kind);
+    for (const [nth, kind] of BOMB_KINDS.entries()) {
+      const body = createBomb(kind);
       const { value: id } = await client.command('queue.enqueue', [body]);
       expect(id).to.equal(2 + nth);
       // No value that JavaScript holds, so it arrives as its bytes.
@@ -80,75 +92,79 @@ describe('malicious input', () => {
       expect(body.equals(message?.body as Buffer), kind).to.equal(true);
     }
     await client.admin('log', { group: 's0', count: 20, from: null });
-    await unharmed(cluster, client, pids);
+    await expectUnharmed(cluster, client, pids);
   });
 
   it('rejects random bytes, peer-only messages and HTTP requests', async () => {
-    const { cluster, client, address } = await up();
+    const { cluster, client, address } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     for (let size = 1; size <= 1 << 16; size *= 4) {
-      await say(address, randomBytes(size), Buffer.from([0xff, 0xff, 0xff, 0xff]));
-      const answers = await say(address, hello(), frame(randomBytes(size)));
-      expect(answers.at(-1)?.[0]).to.equal(REFUSED);
+      await sendUntilClosed(address, randomBytes(size), Buffer.from([0xff, 0xff, 0xff, 0xff]));
+      const responses = await sendUntilClosed(address, helloFrame(), frameBytes(randomBytes(size)));
+      expect(responses.at(-1)?.[0]).to.equal(REFUSED);
     }
-    const peer = await say(address, hello(), framed({ kind: 'timeout_now', group: 's0', term: 1 }));
+    const peer = await sendUntilClosed(
+      address,
+      helloFrame(),
+      frameMessage({ kind: 'timeout_now', group: 's0', term: 1 }),
+    );
     expect(peer.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED, 'NOT_ALLOWED']);
-    expect(await say(address, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).to.have.length(1);
-    await unharmed(cluster, client, pids);
+    expect(await sendUntilClosed(address, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).to.have.length(1);
+    await expectUnharmed(cluster, client, pids);
   });
 
   it('keeps median latency within 3 times normal and memory bounded during a flood from 64 connections @long', async () => {
-    const { cluster, client, leader, address } = await up({ election_ms: null });
+    const { cluster, client, leader, address } = await startCluster({ election_ms: null });
     const before = await cluster.replica('s0', leader);
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
-    const crowd = fork(LOAD, [address], { stdio: 'inherit' });
+    const flood = fork(FLOOD_PROGRAM, [address], { stdio: 'inherit' });
     try {
       const quiet: number[] = [];
-      const loud: number[] = [];
-      let came = 0;
+      const flooded: number[] = [];
+      let connectionCount = 0;
       let memory_bytes = 0;
       // What a cold process does first is not compared.
-      await latencies(client);
+      await measureLatencies(client);
       const before_bytes = cluster.node(leader).memory_bytes;
       for (let phase = 0; phase < PHASES; phase++) {
-        quiet.push(...(await latencies(client)));
-        crowd.send('on');
-        loud.push(...(await latencies(client)));
+        quiet.push(...(await measureLatencies(client)));
+        flood.send('on');
+        flooded.push(...(await measureLatencies(client)));
         memory_bytes = Math.max(memory_bytes, cluster.node(leader).memory_bytes);
-        came += await off(crowd);
+        connectionCount += await stopFlood(flood);
       }
       expect(quiet.length, 'too little traffic').to.be.above(20 * PHASES);
-      expect(loud.length, 'too little traffic').to.be.above(20 * PHASES);
+      expect(flooded.length, 'too little traffic').to.be.above(20 * PHASES);
       // 64 every 100 ms; less than half of it would say that the crowd itself was held up.
-      expect(came, 'too few flood connections').to.be.above(PHASES * 320);
-      expect(median(loud) / median(quiet), 'median latency').to.be.below(3);
+      expect(connectionCount, 'too few flood connections').to.be.above(PHASES * 320);
+      expect(median(flooded) / median(quiet), 'median latency').to.be.below(3);
       expect(memory_bytes - before_bytes).to.be.below(MEMORY_BYTES_MAX);
       expect(await cluster.leader('s0')).to.equal(leader);
       expect((await cluster.replica('s0', leader)).term, 'no election').to.equal(before.term);
-      await unharmed(cluster, client, pids);
+      await expectUnharmed(cluster, client, pids);
     } finally {
-      crowd.kill('SIGKILL');
+      flood.kill('SIGKILL');
     }
   });
 });
 
 /** Latencies of commands, one after the other, over a phase, ms. */
-async function latencies(client: Cluster): Promise<number[]> {
-  const found: number[] = [];
+async function measureLatencies(client: Cluster): Promise<number[]> {
+  const samples: number[] = [];
   for (const end = performance.now() + PHASE_MS; performance.now() < end; ) {
     const { ms } = await client.command('queue.enqueue', [Buffer.from('x')]);
-    found.push(ms);
+    samples.push(ms);
   }
-  return found;
+  return samples;
 }
 
 /** Sends the crowd away; resolves with how often it came. */
-async function off(crowd: ChildProcess): Promise<number> {
-  crowd.send('off');
-  const [came] = (await once(crowd, 'message')) as [number];
+async function stopFlood(flood: ChildProcess): Promise<number> {
+  flood.send('off');
+  const [connectionCount] = (await once(flood, 'message')) as [number];
   // What it has left behind is closed by the node.
   await sleep(100);
-  return came;
+  return connectionCount;
 }
 
 function median(values: readonly number[]): number {

@@ -11,17 +11,21 @@ import { SHARDS_DEFAULT } from '../../protocol/shards.js';
 import type { Reply } from '../../tui/session/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-interface Ended {
+interface CliResult {
   readonly code: number | null;
   readonly out: string;
   readonly err: string;
 }
 
 /** Starts `concord` with these words. */
-function start(...words: string[]): { child: ChildProcess; ended: Promise<Ended>; said(text: string): Promise<void> } {
-  const child = spawn(process.execPath, [MAIN, ...words], { stdio: 'pipe' });
+function startCli(...args: string[]): {
+  child: ChildProcess;
+  ended: Promise<CliResult>;
+  waitForOutput(text: string): Promise<void>;
+} {
+  const child = spawn(process.execPath, [CLI_PROGRAM, ...args], { stdio: 'pipe' });
   let out = '';
   let err = '';
   child.stdout?.on('data', (chunk) => {
@@ -32,30 +36,30 @@ function start(...words: string[]): { child: ChildProcess; ended: Promise<Ended>
   });
   // Whoever has left early does not read what is still sent to it.
   child.stdin?.on('error', () => {});
-  const ended = new Promise<Ended>((resolve) => child.on('close', (code) => resolve({ code, out, err })));
-  const said = async (text: string) => {
+  const ended = new Promise<CliResult>((resolve) => child.on('close', (code) => resolve({ code, out, err })));
+  const waitForOutput = async (text: string) => {
     while (!out.includes(text)) await new Promise((resolve) => child.stdout?.once('data', resolve));
   };
-  return { child, ended, said };
+  return { child, ended, waitForOutput };
 }
 
 /** Runs `concord` with this input to its end. */
-function concord(input: string, ...words: string[]): Promise<Ended> {
-  const { child, ended } = start(...words);
+function concord(input: string, ...args: string[]): Promise<CliResult> {
+  const { child, ended } = startCli(...args);
   child.stdin?.end(input);
   return ended;
 }
 
 /** Runs a line of the shell, in which "$0" "$1" is `concord`. */
-function shell(line: string): Promise<Ended> {
+function shell(line: string): Promise<CliResult> {
   return new Promise((resolve) => {
-    const child = execFile('sh', ['-c', line, process.execPath, MAIN], (_, out, err) =>
+    const child = execFile('sh', ['-c', line, process.execPath, CLI_PROGRAM], (_, out, err) =>
       resolve({ code: child.exitCode, out, err }),
     );
   });
 }
 
-function replies(out: string): Reply[] {
+function parseReplies(out: string): Reply[] {
   return out
     .trimEnd()
     .split('\n')
@@ -63,7 +67,7 @@ function replies(out: string): Reply[] {
 }
 
 /** An address at which nobody listens. */
-async function deadAddress(): Promise<string> {
+async function unusedAddress(): Promise<string> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as { port: number };
@@ -77,7 +81,7 @@ describe('line mode without a cluster', () => {
     expect(await concord('', 'exec', 'help log', 'help size')).to.include({ code: 0 });
     const unknown = await concord('', 'nonsense', '--json');
     expect(unknown).to.include({ code: 2, err: '' });
-    expect(replies(unknown.out)[0]?.error?.code).to.equal('UNKNOWN_WORD');
+    expect(parseReplies(unknown.out)[0]?.error?.code).to.equal('UNKNOWN_WORD');
     const misuse = await concord('', '--nonsense');
     expect(misuse).to.include({ code: 2, out: '' });
     expect(misuse.err).to.contain("unknown option '--nonsense'");
@@ -85,21 +89,21 @@ describe('line mode without a cluster', () => {
   });
 
   it('exits with code 3 if the cluster is unreachable', async () => {
-    const { code, out } = await concord('', 'size', '--json', '--timeout', '300ms', '--connect', await deadAddress());
+    const { code, out } = await concord('', 'size', '--json', '--timeout', '300ms', '--connect', await unusedAddress());
     expect(code).to.equal(3);
-    expect(replies(out)[0]?.error).to.include({ code: 'UNREACHABLE', definite: true });
+    expect(parseReplies(out)[0]?.error).to.include({ code: 'UNREACHABLE', definite: true });
   });
 
   it('exits quietly if stdout is closed', async () => {
-    const { child, ended } = start('exec', ...Array(200).fill('help'));
+    const { child, ended } = startCli('exec', ...Array(200).fill('help'));
     child.stdout?.destroy();
     expect(await ended).to.include({ code: 0, err: '' });
   });
 
   it('fails and prints the reply to stderr if stdout cannot take all of it', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'output-test-'));
+    const directory = mkdtempSync(join(tmpdir(), 'output-test-'));
     try {
-      const file = join(folder, 'out');
+      const file = join(directory, 'out');
       const { code, err } = await shell(`ulimit -f 1; "$0" "$1" help > '${file}'`);
       const written = readFileSync(file, 'utf8');
       expect(code).to.equal(1);
@@ -108,7 +112,7 @@ describe('line mode without a cluster', () => {
         .and.to.contain(written);
       expect(written).to.match(/^Queues:\n/);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 
@@ -124,14 +128,14 @@ describe('line mode without a cluster', () => {
     const silent = createServer(() => {});
     await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve));
     const { port } = silent.address() as { port: number };
-    const { child, ended, said } = start('--json', '--timeout', '1m', '--connect', `127.0.0.1:${port}`);
+    const { child, ended, waitForOutput } = startCli('--json', '--timeout', '1m', '--connect', `127.0.0.1:${port}`);
     child.stdin?.write('help\nsize\nsize\n');
-    await said('"command":"help"');
+    await waitForOutput('"command":"help"');
     child.kill('SIGINT');
     const { code, out } = await ended;
     silent.close();
     expect(code).to.equal(130);
-    expect(replies(out).map((reply) => reply.error?.code ?? 'ok')).to.deep.equal(['ok', 'CANCELLED']);
+    expect(parseReplies(out).map((reply) => reply.error?.code ?? 'ok')).to.deep.equal(['ok', 'CANCELLED']);
   });
 });
 
@@ -139,7 +143,7 @@ describe('line mode with a cluster', () => {
   it('prints one JSON object per command and exits with code 0', async () => {
     const { code, out, err } = await concord('enqueue(5)\nenqueue(7)\ndequeue\n', '--temp', '--json');
     expect({ code, err }).to.deep.equal({ code: 0, err: '' });
-    const [first, second, third, ...more] = replies(out);
+    const [first, second, third, ...more] = parseReplies(out);
     expect(more).to.be.empty;
     expect(first).to.deep.include({
       command: 'enqueue(5)',
@@ -165,7 +169,7 @@ describe('line mode with a cluster', () => {
     ];
     await using cluster = await startTestCluster({ nodes: 1 });
     const { code, out } = await concord(input.join('\n'), '--connect', cluster.addresses.join(), '--json');
-    const results = replies(out).slice(values.length);
+    const results = parseReplies(out).slice(values.length);
     expect(results.map((reply) => reply.result)).to.deep.equal([
       { $bytes: 'AP8=' },
       { a: [1, null], 'b c': true },
@@ -202,7 +206,7 @@ describe('line mode with a cluster', () => {
       '--temp',
       '--json',
     );
-    const [, killed, health, node, started, dequeued] = replies(out).map((reply) => reply.result);
+    const [, killed, health, node, started, dequeued] = parseReplies(out).map((reply) => reply.result);
     expect(killed).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
     expect(health).to.deep.include({ healthy: false });
     expect(node).to.include({ id: 'n2', state: 'down', role: null });

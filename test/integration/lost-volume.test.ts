@@ -7,24 +7,33 @@ import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import { listMembers } from '../../protocol/client/listings.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 
-const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('a node that has lost its data', () => {
-  const running = new Map<string, Program>();
-  let folder = '';
+  const running = new Map<string, ChildProgram>();
+  let directory = '';
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-lost-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-lost-'));
   });
   afterEach(async () => {
     await Promise.all([...running.keys()].map(kill));
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
-  function start(id: string, listen: string, ...flags: string[]): Program {
-    const program = new Program(NODE, '--id', id, '--listen', listen, '--data', join(folder, id), ...flags);
+  function start(id: string, listen: string, ...flags: string[]): ChildProgram {
+    const program = new ChildProgram(
+      NODE_PROGRAM,
+      '--id',
+      id,
+      '--listen',
+      listen,
+      '--data',
+      join(directory, id),
+      ...flags,
+    );
     running.set(id, program);
     return program;
   }
@@ -36,7 +45,7 @@ describe('a node that has lost its data', () => {
 
   async function wipe(id: string): Promise<void> {
     await kill(id);
-    rmSync(join(folder, id), { recursive: true });
+    rmSync(join(directory, id), { recursive: true });
   }
 
   /** Returns the current members once the node at `address` serves requests. */
@@ -45,9 +54,9 @@ describe('a node that has lost its data', () => {
     return (await listMembers(cluster)).rows.filter(([, , , state]) => state === 'member').map(([id]) => id);
   }
 
-  async function expectRefusal(program: Program, text: string): Promise<void> {
-    expect(await program.ended, program.complaints).to.equal(2);
-    expect(program.complaints).to.contain(text);
+  async function expectStartFailure(program: ChildProgram, text: string): Promise<void> {
+    expect(await program.ended, program.stderr).to.equal(2);
+    expect(program.stderr).to.contain(text);
   }
 
   it('stops permanently if it has bootstrapped alone and a member of its original cluster connects @long', async () => {
@@ -57,9 +66,9 @@ describe('a node that has lost its data', () => {
     start('n2', second, '--join', first);
     expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
     await wipe('n1');
-    await expectRefusal(startFirst(), 'bootstrapped a second cluster');
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
     await kill('n2');
-    await expectRefusal(startFirst(), 'bootstrapped a second cluster');
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
   });
 
   it('rejoins under a new id after its removal, and keeps that id @long', async function () {
@@ -72,9 +81,9 @@ describe('a node that has lost its data', () => {
     for (const address of addresses) await membersAt(address);
     await wipe('pod-0');
     await membersAt(second);
-    await expectRefusal(startPod(0), 'concord remove pod-0 --force --yes');
-    const removal = new Program(TERMINAL, '--connect', second, 'remove', 'pod-0', '--force', '--yes');
-    expect(await removal.ended, removal.said + removal.complaints).to.equal(0);
+    await expectStartFailure(startPod(0), 'concord remove pod-0 --force --yes');
+    const removal = new ChildProgram(CLI_PROGRAM, '--connect', second, 'remove', 'pod-0', '--force', '--yes');
+    expect(await removal.ended, removal.stdout + removal.stderr).to.equal(0);
     for (let starts = 0; starts < 2; starts++) {
       startPod(0);
       expect(await membersAt(first)).to.deep.equal(['pod-0-r2', 'pod-1', 'pod-2']);

@@ -10,7 +10,7 @@ import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
 import { CertifiedCluster } from './certified-cluster.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 import { until } from './until.js';
 
 const GUIDES = 'protocol/client/docs';
@@ -27,16 +27,16 @@ const SECRET_FILE = '/run/secrets/concord';
 const IMPORT = /^import .*\n/gm;
 const FINISHED = 'all examples have finished';
 
-function programsOf(page: string): string[] {
+function extractPrograms(page: string): string[] {
   const text = readFileSync(join(projectRoot(), page), 'utf8');
   const examples = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, code = '']) => code);
   const isProgram = (code: string) => /\b(connect|startTestCluster)\(/.test(code);
   const fragments = examples.filter((code) => !isProgram(code));
-  return [...examples.filter(isProgram), ...(fragments.length > 0 ? [joined(fragments)] : [])];
+  return [...examples.filter(isProgram), ...(fragments.length > 0 ? [joinFragments(fragments)] : [])];
 }
 
 /** Nests each fragment in the scope of the previous one, so that it can use or redeclare earlier names. */
-function joined(fragments: readonly string[]): string {
+function joinFragments(fragments: readonly string[]): string {
   return [
     ...new Set(fragments.join('').match(IMPORT)),
     "import { connect } from 'concord';",
@@ -67,18 +67,18 @@ describe('the JavaScript examples of the manual @long', function () {
 
   async function run(code: string, addresses: readonly string[]): Promise<void> {
     const file = join(directory, 'example.mjs');
-    const addressed = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
-    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${addressed}`);
+    const withAddresses = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
+    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses}`);
     const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
-    const program = new Program(file);
+    const program = new ChildProgram(file);
     try {
       if (code.includes(FINISHED) || code.includes('.work(')) {
-        const hasPrinted = () => program.said !== '' && expected.every((line) => program.lines.includes(line));
-        const output = () => program.said + program.complaints;
+        const hasPrinted = () => program.stdout !== '' && expected.every((line) => program.lines.includes(line));
+        const output = () => program.stdout + program.stderr;
         await until('the expected output', () => hasPrinted() || program.process.exitCode !== null, output);
         program.process.kill('SIGTERM');
       }
-      expect([await program.ended, program.complaints], program.said).to.deep.equal([0, '']);
+      expect([await program.ended, program.stderr], program.stdout).to.deep.equal([0, '']);
       expect(program.lines).to.include.members(expected);
     } finally {
       program.process.kill('SIGKILL');
@@ -97,7 +97,7 @@ describe('the JavaScript examples of the manual @long', function () {
   }
 
   for (const page of PAGES)
-    for (const [i, code] of programsOf(page).entries())
+    for (const [i, code] of extractPrograms(page).entries())
       it(`runs program ${i + 1} of ${page} with the stated output and no warnings`, () =>
         code.includes(SECRET_FILE) ? runWithSecret(code) : run(code, cluster.addresses));
 });

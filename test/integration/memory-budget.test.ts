@@ -7,38 +7,40 @@ import { MIB } from '../soak/figures.js';
 import { Peaks } from '../soak/memory.js';
 import { TestCluster } from './cluster.js';
 
-const BUDGET = 16 * MIB;
+const BUDGET_BYTES = 16 * MIB;
 /** A node takes about 100 MB beside its budget, and 100 MB more while it writes or replays its log. */
-const BESIDE = 220 * MIB;
+const OVERHEAD_BYTES = 220 * MIB;
 const QUEUES = Array.from({ length: 32 }, (_, i) => `q${i}`);
 const RESULT = encode(Buffer.alloc(60_000, 1));
 const BODY = encode(Buffer.alloc(900_000, 2));
-const HOUR = 3_600_000;
+const HOUR_MS = 3_600_000;
 
 /** Stores 6 MB of results, 10,000 grouped messages and 3.6 MB of schedule bodies. */
-async function fill(client: Cluster, queue: string): Promise<void> {
-  const products = (count: number) => new Array(count).fill([encode(0), 0, 4, '', 0]);
-  await client.command('queue.keep', [HOUR], { queue });
-  await client.command('queue.produce', [products(100), 0], { queue });
-  const { value } = await client.command('queue.consume', [100, 0, HOUR, false], { queue });
-  const taken = value as ResultOf<'queue.consume'>;
-  await Promise.all(taken.map(([id, , delivery]) => client.command('queue.finish', [id, delivery, RESULT], { queue })));
-  for (let i = 0; i < 10; i++) await client.command('queue.line', [`${i}`.repeat(200), products(1000)], { queue });
+async function fillQueue(client: Cluster, queue: string): Promise<void> {
+  const newMessages = (count: number) => new Array(count).fill([encode(0), 0, 4, '', 0]);
+  await client.command('queue.keep', [HOUR_MS], { queue });
+  await client.command('queue.produce', [newMessages(100), 0], { queue });
+  const { value } = await client.command('queue.consume', [100, 0, HOUR_MS, false], { queue });
+  const deliveries = value as ResultOf<'queue.consume'>;
+  await Promise.all(
+    deliveries.map(([id, , delivery]) => client.command('queue.finish', [id, delivery, RESULT], { queue })),
+  );
+  for (let i = 0; i < 10; i++) await client.command('queue.line', [`${i}`.repeat(200), newMessages(1000)], { queue });
   for (let i = 0; i < 4; i++)
-    await client.command('queue.schedule', [`s${i}`, BODY, 4, '', '', HOUR, false], { queue });
+    await client.command('queue.schedule', [`s${i}`, BODY, 4, '', '', HOUR_MS, false], { queue });
 }
 
 describe('memory_budget', function () {
   this.timeout(240_000);
 
   it('bounds results, message groups and schedules of 32 shards, while writing and after a restart @long', async () => {
-    const flags = ['--memory-budget', `${BUDGET}`, '--segment-bytes', `${16 * MIB}`];
+    const flags = ['--memory-budget', `${BUDGET_BYTES}`, '--segment-bytes', `${16 * MIB}`];
     await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags });
     using memory = Peaks.ofMemory(cluster);
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
-    for (const queue of QUEUES) await fill(client, queue);
-    expect(memory.greatest, `${memory}`).to.be.below(BUDGET + BESIDE);
+    for (const queue of QUEUES) await fillQueue(client, queue);
+    expect(memory.greatest, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
 
     await cluster.stop('n1');
     memory.clear();
@@ -47,6 +49,6 @@ describe('memory_budget', function () {
       const { value } = await client.command('queue.listen', [0, 1000, 0], { queue });
       expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(RESULT);
     }
-    expect(memory.greatest, `${memory}`).to.be.below(BUDGET + BESIDE);
+    expect(memory.greatest, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
   });
 });

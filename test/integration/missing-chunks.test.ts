@@ -4,15 +4,15 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { useClusters } from './cluster.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('a backup with missing file chunks', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('completes and reports the missing chunks of live and removed file versions', async () => {
-    const cluster = await make({ shards: 1 });
+    const cluster = await createCluster({ shards: 1 });
     await cluster.start();
     const client = await cluster.client();
     const chunks = [Buffer.alloc(1 << 19, 1), Buffer.alloc(10, 2)];
@@ -26,9 +26,9 @@ describe('a backup with missing file chunks', () => {
     await client.files.remove('removed');
     await cluster.node('n3').start();
 
-    const file = join(cluster.folder, 'all.backup');
-    const backup = new Program(TERMINAL, '--connect', cluster.addresses.join(), '--json', 'backup', file);
-    expect(await backup.ended, backup.complaints).to.equal(0);
+    const file = join(cluster.directory, 'all.backup');
+    const backup = new ChildProgram(CLI_PROGRAM, '--connect', cluster.addresses.join(), '--json', 'backup', file);
+    expect(await backup.ended, backup.stderr).to.equal(0);
     expect(JSON.parse(backup.lines.join('')).result).to.include({ chunks: 3, missing: 2 });
   });
 });

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
-import { certificateFlags, nodeEnv } from './certified-cluster.js';
+import { createNodeCertificateEnv, writeCertificateFlags } from './certified-cluster.js';
 import { useClusters } from './cluster.js';
 
 describe('a local cluster that moves to other machines', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('keeps all its data at the new addresses, with TLS enabled', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-moved-'));
-    const cluster = await make({ election_ms: null });
+    const directory = mkdtempSync(join(tmpdir(), 'concord-moved-'));
+    const cluster = await createCluster({ election_ms: null });
     await cluster.start();
     const before = await cluster.client();
     await before.queue('jobs').produce('from home');
@@ -24,13 +24,17 @@ describe('a local cluster that moves to other machines', () => {
     const addresses = await findFreeAddresses(ids.length);
     const peers = ids.map((id, i) => `${id}=${addresses[i]}`).join(',');
     const starting = [...cluster.nodes.values()].map((node, i) =>
-      node.start({ listen: addresses[i] ?? '', peers, flags: [...node.plan.flags, ...certificateFlags(folder)] }),
+      node.start({
+        listen: addresses[i] ?? '',
+        peers,
+        flags: [...node.plan.flags, ...writeCertificateFlags(directory)],
+      }),
     );
     await Promise.all(starting);
-    const after = await cluster.client({ nodes: addresses, env: nodeEnv() });
+    const after = await cluster.client({ nodes: addresses, env: createNodeCertificateEnv() });
     expect((await after.queue('jobs').dequeue())?.body).to.equal('from home');
     expect((await after.files.stat('notes.txt'))?.size).to.equal(4);
     expect(after.members.map(({ address }) => address).sort()).to.deep.equal([...addresses].sort());
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 });

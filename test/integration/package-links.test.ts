@@ -9,21 +9,21 @@ import { projectRoot } from '../mutations/source.js';
 const ROOT = projectRoot();
 const DIRECTORIES = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'];
 
-const filesIn = (directory: string) => readdirSync(directory, { recursive: true, encoding: 'utf8' });
+const listFiles = (directory: string) => readdirSync(directory, { recursive: true, encoding: 'utf8' });
 
 /** The targets of a page's relative links, as paths from `root`, without anchors. */
-function targetsOf(root: string, page: string): string[] {
+function findLinkTargets(root: string, page: string): string[] {
   const prose = readFileSync(join(root, page), 'utf8').replace(/^```.*?^```|`[^`\n]*`/gms, '');
   const links = prose.matchAll(/(?:\]\(|^\[[^\]]+\]: |(?:href|src)=")(?![a-z]+:)([^)#\s"]+)/gm);
   return [...links].map(([, path = '']) => join(dirname(page), path));
 }
 
-function deadLinks(root: string, files: readonly string[]): string[] {
+function findDeadLinks(root: string, files: readonly string[]): string[] {
   const isPackaged = (target: string) => files.some((file) => file === target || file.startsWith(join(target, '/')));
   return files
     .filter((file) => file.endsWith('.md'))
     .flatMap((page) =>
-      targetsOf(root, page)
+      findLinkTargets(root, page)
         .filter((target) => !isPackaged(target))
         .map((target) => `${page} -> ${target}`),
     );
@@ -41,26 +41,26 @@ describe('documentation links in installed packages', () => {
     // npm packs a copy with only the pages and their links' targets. In the repository it would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
     const pages = DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
-      .flatMap((name) => filesIn(join(ROOT, name)).map((path) => join(name, path)))
+      .flatMap((name) => listFiles(join(ROOT, name)).map((path) => join(name, path)))
       .filter((path) => path.endsWith('.md'));
     const linked = new Set(['README.md', ...pages]);
     for (const path of linked) {
       if (!existsSync(join(ROOT, path))) continue;
       cpSync(join(ROOT, path), join(directory, path), { recursive: true });
-      if (path.endsWith('.md')) for (const target of targetsOf(ROOT, path)) linked.add(target);
+      if (path.endsWith('.md')) for (const target of findLinkTargets(ROOT, path)) linked.add(target);
     }
     writeFileSync(join(directory, 'package.json'), JSON.stringify(manifest));
     const flags = ['--dry-run', '--json', '--offline', '--no-update-notifier'];
     const [packed] = JSON.parse(execFileSync('npm', ['pack', ...flags], { cwd: directory, encoding: 'utf8' }));
     const files = packed.files.map(({ path }: { path: string }) => path);
     expect(files).to.include('protocol/client/docs/queues.md');
-    expect(deadLinks(directory, files)).to.deep.equal([]);
+    expect(findDeadLinks(directory, files)).to.deep.equal([]);
   });
 
   it('has no dead links in concord-client, and names the pages that only the concord package contains', () => {
     execFileSync(process.execPath, ['.ci/packages.mjs', directory], { cwd: ROOT });
-    expect(targetsOf(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
-    expect(deadLinks(directory, filesIn(directory))).to.deep.equal([]);
+    expect(findLinkTargets(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
+    expect(findDeadLinks(directory, listFiles(directory))).to.deep.equal([]);
     const readme = readFileSync(join(directory, 'README.md'), 'utf8');
     expect(readme).to.include('(`node/docs/security.md` in the `concord` package)');
   });

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { until } from './until.js';
 
 /** The library, as a program imports it. */
-export const LIBRARY = fileURLToPath(new URL('../../protocol/client/index.js', import.meta.url));
+export const LIBRARY_PATH = fileURLToPath(new URL('../../protocol/client/index.js', import.meta.url));
 
 /** They must not outlive this process. */
 const running = new Set<ChildProcess>();
@@ -12,24 +12,24 @@ process.on('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
 
-export class Program {
+export class ChildProgram {
   readonly process: ChildProcess;
   /** Its exit code; null when a signal has ended it. */
   readonly ended: Promise<number | null>;
   /** What it has written, and what it has complained about. */
-  said = '';
-  complaints = '';
+  stdout = '';
+  stderr = '';
 
   /** `words`: what Node is told to run. */
-  constructor(...words: readonly string[]) {
-    const child = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'pipe'] });
+  constructor(...args: readonly string[]) {
+    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     running.add(child);
     this.process = child;
     child.stdout?.setEncoding('utf8').on('data', (text) => {
-      this.said += text;
+      this.stdout += text;
     });
     child.stderr?.setEncoding('utf8').on('data', (text) => {
-      this.complaints += text;
+      this.stderr += text;
     });
     this.ended = new Promise((resolve) => {
       child.once('close', (code) => {
@@ -40,28 +40,28 @@ export class Program {
   }
 
   /** One that has the library's `connect`, and `compute(ms)`, during which its loop does nothing else. */
-  static of(text: string): Program {
-    return new Program('--input-type=module', '--eval', `${preludeOf(LIBRARY)}\n${text}`);
+  static fromSource(text: string): ChildProgram {
+    return new ChildProgram('--input-type=module', '--eval', `${createPrelude(LIBRARY_PATH)}\n${text}`);
   }
 
   get lines(): string[] {
-    return this.said.split('\n').filter((line) => line !== '');
+    return this.stdout.split('\n').filter((line) => line !== '');
   }
 
   /** Waits until it has written that. */
-  async says(word: string): Promise<void> {
-    const stand = () => JSON.stringify([this.said, this.complaints]);
-    await until(`the program prints ${word}`, () => this.said.includes(word), stand);
+  async waitForOutput(expected: string): Promise<void> {
+    const describeOutput = () => JSON.stringify([this.stdout, this.stderr]);
+    await until(`the program prints ${expected}`, () => this.stdout.includes(expected), describeOutput);
   }
 }
 
 /** Keeps the loop busy for so long. It sleeps where programs compute: the loop stands still alike, and other tests have the processor. */
-export const standStill = (ms: number): void => {
+export const blockEventLoop = (ms: number): void => {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 };
 
 /** What programs begin with. */
-export function preludeOf(library: string): string {
+export function createPrelude(library: string): string {
   return `import { connect } from ${JSON.stringify(library)};
-const compute = ${standStill.toString()};`;
+const compute = ${blockEventLoop.toString()};`;
 }

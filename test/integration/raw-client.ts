@@ -12,61 +12,61 @@ const BOMB_BYTES = 256 << 10;
  * further; maps: the same of maps; deep: arrays of one item, as many in each other as there are bytes; lies: arrays of more items than
  * there can be.
  */
-export const BOMBS = ['arrays', 'maps', 'deep', 'lies'] as const;
+export const BOMB_KINDS = ['arrays', 'maps', 'deep', 'lies'] as const;
 
 /** 256 KiB that end the process of whoever decodes them in good faith. */
-export function bomb(kind: (typeof BOMBS)[number] = 'arrays'): Buffer {
+export function createBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer {
   if (kind === 'deep') return Buffer.alloc(BOMB_BYTES, 0x91);
   const bytes = Buffer.alloc(BOMB_BYTES, kind === 'maps' ? 0xdf : 0xdd);
   for (let at = 1; at + 4 <= bytes.length; at += 5) {
-    const left = bytes.length - at - 4;
-    bytes.writeUInt32BE(kind === 'arrays' ? left : kind === 'maps' ? Math.floor(left / 2) : 0xffffffff, at);
+    const remaining = bytes.length - at - 4;
+    bytes.writeUInt32BE(kind === 'arrays' ? remaining : kind === 'maps' ? Math.floor(remaining / 2) : 0xffffffff, at);
   }
   return bytes;
 }
 
 /** A body with its length before it. */
-export function frame(body: Buffer): Buffer {
+export function frameBytes(body: Buffer): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32BE(body.length);
   return Buffer.concat([length, body]);
 }
 
 /** A message as it travels. */
-export function framed(message: Message): Buffer {
-  return frame(encode(messageToArray(message)));
+export function frameMessage(message: Message): Buffer {
+  return frameBytes(encode(messageToArray(message)));
 }
 
 /** The hello of a client. */
-export function hello(): Buffer {
-  return framed(greeting({ id: 'stranger' }));
+export function helloFrame(): Buffer {
+  return frameMessage(greeting({ id: 'stranger' }));
 }
 
 /** Sends these bytes, and resolves with all messages that came back until the node closed the connection. */
-export async function say(address: string, ...bytes: readonly Buffer[]): Promise<unknown[][]> {
-  const socket = open(address);
-  const heard: Buffer[] = [];
-  socket.on('data', (chunk) => heard.push(chunk));
+export async function sendUntilClosed(address: string, ...bytes: readonly Buffer[]): Promise<unknown[][]> {
+  const socket = openSocket(address);
+  const received: Buffer[] = [];
+  socket.on('data', (chunk) => received.push(chunk));
   // A node that has closed does not take the rest.
   socket.on('error', () => {});
   for (const chunk of bytes) socket.write(chunk);
   await new Promise((resolve) => socket.on('close', resolve));
-  return [...messages(Buffer.concat(heard))];
+  return [...decodeFrames(Buffer.concat(received))];
 }
 
 /** Sends these bytes, and resolves with the first message that `wanted` takes. */
-export async function ask(
+export async function sendAndAwait(
   address: string,
   bytes: readonly Buffer[],
-  wanted: (message: readonly unknown[]) => boolean,
+  isExpected: (message: readonly unknown[]) => boolean,
 ): Promise<unknown[]> {
-  const socket = open(address);
+  const socket = openSocket(address);
   try {
     return await new Promise((resolve, reject) => {
-      let heard = Buffer.alloc(0);
+      let received = Buffer.alloc(0);
       socket.on('data', (chunk) => {
-        heard = Buffer.concat([heard, chunk]);
-        for (const message of messages(heard)) if (wanted(message)) resolve(message);
+        received = Buffer.concat([received, chunk]);
+        for (const message of decodeFrames(received)) if (isExpected(message)) resolve(message);
       });
       socket.on('error', reject);
       socket.on('close', () => reject(new Error('the connection closed before the expected response')));
@@ -77,12 +77,12 @@ export async function ask(
   }
 }
 
-function open(address: string): Socket {
+function openSocket(address: string): Socket {
   const [host, port] = address.split(':');
   return connect({ host: host ?? '', port: Number(port), noDelay: true });
 }
 
-function* messages(bytes: Buffer): Generator<unknown[]> {
+function* decodeFrames(bytes: Buffer): Generator<unknown[]> {
   for (let at = 0; at + 4 <= bytes.length; ) {
     const end = at + 4 + bytes.readUInt32BE(at);
     if (end > bytes.length) return;

@@ -6,11 +6,11 @@ import { fileURLToPath } from 'node:url';
 import { heapFlags, nodeEnvironment } from '../../tui/cluster/node-process.js';
 import { until } from './until.js';
 
-const MAIN = fileURLToPath(new URL('../../node/main.js', import.meta.url));
+const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 const TAIL_LINES = 40;
 
 /** What a node is started with. */
-export interface NodePlan {
+export interface RealNodeSettings {
   readonly id: string;
   readonly listen: string;
   /** Its own folder. */
@@ -27,18 +27,18 @@ export interface NodePlan {
 }
 
 /** The end of a process. */
-export interface Ended {
+export interface NodeExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stderr: string;
 }
 
 /** A line of a node's log: what happened, with its facts. */
-export interface LogLine {
+export interface NodeLogLine {
   /** ISO 8601. */
   readonly time: string;
   readonly msg: string;
-  readonly [fact: string]: unknown;
+  readonly [field: string]: unknown;
 }
 
 /** Nodes that run: they must not outlive this process, whatever ends it. */
@@ -49,13 +49,13 @@ process.on('exit', () => {
 
 /** A node that can be started, stopped and mistreated. */
 export class RealNode {
-  readonly plan: NodePlan;
+  readonly plan: RealNodeSettings;
   #child: ChildProcess | null = null;
-  #ended: Promise<Ended> = Promise.resolve({ code: null, signal: null, stderr: '' });
+  #ended: Promise<NodeExit> = Promise.resolve({ code: null, signal: null, stderr: '' });
   #stderr = '';
-  #paused = false;
+  #isPaused = false;
 
-  constructor(plan: NodePlan) {
+  constructor(plan: RealNodeSettings) {
     this.plan = plan;
   }
 
@@ -68,30 +68,30 @@ export class RealNode {
   }
 
   /** Runs and is not paused. */
-  get active(): boolean {
-    return this.#child !== null && !this.#paused;
+  get isActive(): boolean {
+    return this.#child !== null && !this.#isPaused;
   }
 
   /** The end of the process that was started last. */
-  get ended(): Promise<Ended> {
+  get ended(): Promise<NodeExit> {
     return this.#ended;
   }
 
   /** Starts it; resolves when it listens. @throws Error with what it said when it ends instead */
-  async start(plan: Partial<NodePlan> = {}): Promise<void> {
+  async start(plan: Partial<RealNodeSettings> = {}): Promise<void> {
     if (this.#child !== null) throw new Error(`${this.id} is already running`);
-    const { id, listen, data, cluster, peers, flags, runtime, main = MAIN } = { ...this.plan, ...plan };
-    const words = ['--id', id, '--listen', listen, '--data', data, '--cluster', cluster, ...flags];
-    words.push(peers.includes('=') ? '--peers' : '--join', peers);
+    const { id, listen, data, cluster, peers, flags, runtime, main = NODE_PROGRAM } = { ...this.plan, ...plan };
+    const args = ['--id', id, '--listen', listen, '--data', data, '--cluster', cluster, ...flags];
+    args.push(peers.includes('=') ? '--peers' : '--join', peers);
     // The end of the fourth descriptor tells the node that this process is gone.
-    const child = spawn(process.execPath, [...heapFlags(null), ...runtime, main, ...words, '--keeper-fd', '3'], {
+    const child = spawn(process.execPath, [...heapFlags(null), ...runtime, main, ...args, '--keeper-fd', '3'], {
       env: nodeEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
     });
     running.add(child);
     this.#child = child;
     this.#stderr = '';
-    this.#paused = false;
+    this.#isPaused = false;
     child.stderr?.on('data', (chunk) => {
       this.#stderr += chunk;
     });
@@ -102,41 +102,41 @@ export class RealNode {
         resolve({ code, signal, stderr: this.#stderr });
       });
     });
-    const word = child.stdio[3];
+    const supervisorPipe = child.stdio[3];
     const ready = new Promise<void>((resolve) => {
-      word?.on('data', (line) => String(line).includes('"ready"') && resolve());
+      supervisorPipe?.on('data', (line) => String(line).includes('"ready"') && resolve());
     });
-    word?.on('error', () => {});
+    supervisorPipe?.on('error', () => {});
     const outcome = await Promise.race([ready, this.#ended]);
     if (outcome !== undefined) throw new Error(`${id} exited with code ${outcome.code}: ${outcome.stderr}`);
   }
 
   /** Starts it, to see how it ends by itself. @throws Error when it does not */
-  async fail(plan: Partial<NodePlan> = {}): Promise<Ended> {
+  async startExpectingExit(plan: Partial<RealNodeSettings> = {}): Promise<NodeExit> {
     await this.start(plan).catch(() => {});
     await until(`${this.id} exits on its own`, () => this.#child === null);
     return this.#ended;
   }
 
   /** As kill -9. Resolves when it is gone. */
-  kill(): Promise<Ended> {
+  kill(): Promise<NodeExit> {
     this.#child?.kill('SIGKILL');
     return this.#ended;
   }
 
   /** Asks it to stop. Resolves when it is gone. */
-  stop(): Promise<Ended> {
+  stop(): Promise<NodeExit> {
     this.#child?.kill('SIGTERM');
     return this.#ended;
   }
 
   pause(): void {
-    this.#paused = true;
+    this.#isPaused = true;
     this.#child?.kill('SIGSTOP');
   }
 
   resume(): void {
-    this.#paused = false;
+    this.#isPaused = false;
     this.#child?.kill('SIGCONT');
   }
 
@@ -147,7 +147,7 @@ export class RealNode {
   }
 
   /** Its log over all its lives, as far as it is written. */
-  log(): LogLine[] {
+  log(): NodeLogLine[] {
     let text = '';
     try {
       text = readFileSync(join(this.plan.data, 'node.log'), 'utf8');
@@ -155,15 +155,15 @@ export class RealNode {
       // It never came so far, or its folder is gone.
     }
     const lines = text.split('\n').filter((line) => line.endsWith('}'));
-    return lines.map((line) => JSON.parse(line) as LogLine);
+    return lines.map((line) => JSON.parse(line) as NodeLogLine);
   }
 
   /** What it said last, for a test that failed. */
   tail(): string {
     const lines = this.log()
       .slice(-TAIL_LINES)
-      .map(({ time, msg, level: _, node: __, ...facts }) => `  ${time.slice(11)} ${msg} ${JSON.stringify(facts)}`);
-    const state = this.#child === null ? 'down' : this.#paused ? 'paused' : `pid ${this.pid}`;
+      .map(({ time, msg, level: _, node: __, ...fields }) => `  ${time.slice(11)} ${msg} ${JSON.stringify(fields)}`);
+    const state = this.#child === null ? 'down' : this.#isPaused ? 'paused' : `pid ${this.pid}`;
     return [`--- ${this.id} (${state}) ${this.#stderr}`.trimEnd(), ...lines].join('\n');
   }
 }

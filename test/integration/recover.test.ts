@@ -12,16 +12,20 @@ import type { Cluster } from '../../protocol/client/index.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { alterRow } from '../stored-rows.js';
 import { type TestCluster, useClusters } from './cluster.js';
-import { refusal } from './local-cluster.js';
-import { queuesByShard, withRestored } from './restored-node.js';
-import { bash } from './shell.js';
+import { expectRejection } from './local-cluster.js';
+import { queuesByShard, withRestoredNode } from './restored-node.js';
+import { runBash } from './shell.js';
 import { until } from './until.js';
 
-const bodies = async (client: Cluster, queue: string) =>
+const peekBodies = async (client: Cluster, queue: string) =>
   (await client.queue(queue).peek({ n: 100 })).map(({ body }) => body);
 
 /** Waits until these nodes have applied all that the leaders have. */
-async function replicated(cluster: TestCluster, groups: readonly string[], ...ids: readonly string[]): Promise<void> {
+async function waitForReplication(
+  cluster: TestCluster,
+  groups: readonly string[],
+  ...ids: readonly string[]
+): Promise<void> {
   for (const group of groups) {
     const { applied } = await cluster.replica(group, await cluster.leader(group));
     for (const id of ids)
@@ -30,25 +34,25 @@ async function replicated(cluster: TestCluster, groups: readonly string[], ...id
 }
 
 /** Calls `change` with each file in the directory that contains `text`, and with the offset of each occurrence. */
-function damage(directory: string, text: string, change: (bytes: Buffer, at: number) => void): void {
-  let found = 0;
+function corruptFiles(directory: string, text: string, change: (bytes: Buffer, at: number) => void): void {
+  let occurrences = 0;
   for (const name of readdirSync(directory)) {
     const bytes = readFileSync(join(directory, name));
-    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + 1), found++) change(bytes, at);
+    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + 1), occurrences++) change(bytes, at);
     writeFileSync(join(directory, name), bytes);
   }
-  expect(found, `${text} in ${directory}`).to.be.above(0);
+  expect(occurrences, `${text} in ${directory}`).to.be.above(0);
 }
 
-const flip = (bytes: Buffer, at: number) => void bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
+const flipBit = (bytes: Buffer, at: number) => void bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
 
 describe('recovery from a lost majority @long', function () {
   this.timeout(120_000);
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('restores the data of one surviving node, leaves its directory unchanged, and rejects tokens issued later', async () => {
-    const cluster = await make({ shards: 2 });
-    const { folder } = cluster;
+    const cluster = await createCluster({ shards: 2 });
+    const { directory } = cluster;
     await cluster.start();
     const client = await cluster.client();
     const large = Buffer.alloc(1_500_000, 'large file');
@@ -56,31 +60,34 @@ describe('recovery from a lost majority @long', function () {
     await client.cache().set('key', 'value', { durability: 'quorum' });
     await client.files.put('large', large);
     await until('n3 has the file', async () => (await client.files.stat('large'))?.on.includes('n3') === true);
-    await replicated(cluster, client.groups, 'n3');
-    const running = await bash(folder, 'concord-node recover --output r.backup n3');
-    expect([running.code, running.err]).to.deep.equal([2, running.err.match(/.*in use by a running node.*\n/)?.[0]]);
+    await waitForReplication(cluster, client.groups, 'n3');
+    const whileRunning = await runBash(directory, 'concord-node recover --output r.backup n3');
+    expect([whileRunning.code, whileRunning.err]).to.deep.equal([
+      2,
+      whileRunning.err.match(/.*in use by a running node.*\n/)?.[0],
+    ]);
     await cluster.kill('n3');
     const later = await client.lock('leader').acquire();
     await cluster.kill();
 
     const checksum = 'find n3 -printf "%p %T@\\n" -type f -exec sha256sum {} \\; | sort';
-    const before = await bash(folder, `chmod -R a-w n3; ${checksum}`);
-    const { code, out, err } = await bash(folder, 'concord-node recover --output - n3 | cat > r.backup');
+    const before = await runBash(directory, `chmod -R a-w n3; ${checksum}`);
+    const { code, out, err } = await runBash(directory, 'concord-node recover --output - n3 | cat > r.backup');
     expect([code, out], err).to.deep.equal([0, '']);
     expect(err).to.match(/from n3 .*: c s0 s1\n.*may be missing.*may appear.*setup --from/s);
-    expect((await bash(folder, `${checksum}; chmod -R u+w n3`)).out).to.equal(before.out);
-    await withRestored(folder, 'r.backup', async (after) => {
-      expect(await bodies(after, 'jobs')).to.deep.equal(['kept']);
+    expect((await runBash(directory, `${checksum}; chmod -R u+w n3`)).out).to.equal(before.out);
+    await withRestoredNode(directory, 'r.backup', async (after) => {
+      expect(await peekBodies(after, 'jobs')).to.deep.equal(['kept']);
       expect(await after.cache().get('key')).to.equal('value');
       expect((await buffer(after.files.get('large'))).equals(large)).to.equal(true);
-      await refusal(after.queue('jobs').enqueue('stale', { fence: later.fence }), 'FENCED');
+      await expectRejection(after.queue('jobs').enqueue('stale', { fence: later.fence }), 'FENCED');
       expect((await after.lock('leader').acquire()).token).to.be.above(later.token);
     });
   });
 
   it('uses the most recent intact replica, and takes file chunks from any surviving node', async () => {
-    const cluster = await make();
-    const { folder } = cluster;
+    const cluster = await createCluster();
+    const { directory } = cluster;
     await cluster.start();
     const client = await cluster.client();
     for (const name of ['first', 'second']) await client.files.put(name, Buffer.from(`the ${name} file`));
@@ -89,38 +96,38 @@ describe('recovery from a lost majority @long', function () {
       return files.every((file) => file?.on.length === 3);
     });
     await client.queue().enqueue('on all nodes');
-    await replicated(cluster, client.groups, 'n1', 'n2', 'n3');
+    await waitForReplication(cluster, client.groups, 'n1', 'n2', 'n3');
     await cluster.kill('n3');
     await client.queue().enqueue('in the checkpoint');
     await client.admin('backup', { group: 's0' }, { node: await cluster.leader('s0') });
-    const best = await cluster.leader('s0');
+    const mostRecent = await cluster.leader('s0');
     await client.queue().enqueue('in the log');
     await client.queue().enqueue('torn '.repeat(1000));
     await cluster.kill();
-    damage(join(folder, best, 'files'), 'the first file', flip);
-    damage(join(folder, 'n3', 'files'), 'the second file', flip);
+    corruptFiles(join(directory, mostRecent, 'files'), 'the first file', flipBit);
+    corruptFiles(join(directory, 'n3', 'files'), 'the second file', flipBit);
 
     /** Recovers from n3 and from a changed copy of the best directory. */
     const recover = async (change: (copy: string) => unknown) => {
-      await bash(folder, `rm -rf copy; cp -a ${best} copy`);
-      await change(join(folder, 'copy'));
-      const result = await bash(folder, 'concord-node recover --output r.backup n3 copy');
+      await runBash(directory, `rm -rf copy; cp -a ${mostRecent} copy`);
+      await change(join(directory, 'copy'));
+      const result = await runBash(directory, 'concord-node recover --output r.backup n3 copy');
       expect(result.code, result.err).to.equal(0);
       const { messages, missing_chunks } = JSON.parse(
-        (await bash(folder, 'concord backup --verify r.backup --json')).out,
+        (await runBash(directory, 'concord backup --verify r.backup --json')).out,
       ).result as { messages: number; missing_chunks: number };
       expect(missing_chunks).to.equal(0);
       return { messages, source: /from (\w+) .* s0\n/.exec(result.out)?.[1], warnings: result.err };
     };
-    expect(await recover(() => {})).to.deep.equal({ messages: 4, source: best, warnings: '' });
+    expect(await recover(() => {})).to.deep.equal({ messages: 4, source: mostRecent, warnings: '' });
 
     const tear = (bytes: Buffer, at: number) => bytes.fill(0, at + 2 * SECTOR_BYTES - (at % SECTOR_BYTES));
-    const torn = await recover((copy) => damage(join(copy, 'log'), 'torn '.repeat(1000), tear));
-    expect(torn).to.deep.equal({ messages: 3, source: best, warnings: '' });
+    const torn = await recover((copy) => corruptFiles(join(copy, 'log'), 'torn '.repeat(1000), tear));
+    expect(torn).to.deep.equal({ messages: 3, source: mostRecent, warnings: '' });
 
-    const damages: Record<string, (copy: string) => unknown> = {
-      'the log is corrupt': (copy) => damage(join(copy, 'log'), 'in the log', flip),
-      's0 is corrupt': (copy) => damage(join(copy, 'base'), 'in the checkpoint', flip),
+    const corruptions: Record<string, (copy: string) => unknown> = {
+      'the log is corrupt': (copy) => corruptFiles(join(copy, 'log'), 'in the log', flipBit),
+      's0 is corrupt': (copy) => corruptFiles(join(copy, 'base'), 'in the checkpoint', flipBit),
       'the replica of s0 is corrupt': (copy) =>
         alterRow(createRealEnvironment().stores, copy, { group: 's0', table: 'queues.ids' }, () => Buffer.of(0xc1)),
       's0 is under repair': async (copy) => {
@@ -132,19 +139,22 @@ describe('recovery from a lost majority @long', function () {
         );
       },
     };
-    for (const [warning, change] of Object.entries(damages)) {
+    for (const [warning, change] of Object.entries(corruptions)) {
       const { warnings, ...result } = await recover(change);
       expect(result, warning).to.deep.equal({ messages: 1, source: 'n3' });
       expect(warnings).to.include(warning);
     }
-    const alone = await bash(folder, 'rm -r copy/log; concord-node recover --output x --allow-missing-shards copy');
-    expect([alone.code, existsSync(join(folder, 'x'))]).to.deep.equal([1, false]);
-    expect(alone.err).to.include('no directory has an intact replica of Raft group c');
+    const withoutLog = await runBash(
+      directory,
+      'rm -r copy/log; concord-node recover --output x --allow-missing-shards copy',
+    );
+    expect([withoutLog.code, existsSync(join(directory, 'x'))]).to.deep.equal([1, false]);
+    expect(withoutLog.err).to.include('no directory has an intact replica of Raft group c');
   });
 
   it('requires a flag if shards have moved away from the surviving node, and restores them empty', async () => {
-    const cluster = await make({ shards: 6 });
-    const { folder } = cluster;
+    const cluster = await createCluster({ shards: 6 });
+    const { directory } = cluster;
     await cluster.start();
     const client = await cluster.client();
     const queues = queuesByShard(client);
@@ -154,35 +164,42 @@ describe('recovery from a lost majority @long', function () {
     let survivor = '';
     await until('shards have moved', async () => {
       const map = (await client.read('shard.map', [])).value as ResultOf<'shard.map'>;
-      const without = (id: string) => map.filter(([, replicas]) => !replicas.includes(id)).map(([group]) => group);
-      survivor = ['n1', 'n2', 'n3'].find((id) => without(id).length > 0) ?? '';
-      lost = without(survivor);
-      return survivor !== '' && map.every(([, , , , settled]) => settled) && without('n4').length < 6;
+      const groupsWithout = (id: string) =>
+        map.filter(([, replicas]) => !replicas.includes(id)).map(([group]) => group);
+      survivor = ['n1', 'n2', 'n3'].find((id) => groupsWithout(id).length > 0) ?? '';
+      lost = groupsWithout(survivor);
+      return survivor !== '' && map.every(([, , , , settled]) => settled) && groupsWithout('n4').length < 6;
     });
-    await replicated(cluster, ['c'], survivor);
+    await waitForReplication(cluster, ['c'], survivor);
     const { fence } = await client.lock('leader').acquire();
     await cluster.kill();
 
-    const refused = await bash(folder, `concord-node recover --output r.backup ${survivor}`);
-    expect([refused.code, existsSync(join(folder, 'r.backup'))]).to.deep.equal([1, false]);
-    for (const shard of [...lost, '--allow-missing-shards']) expect(refused.err).to.include(shard);
-    const allowed = await bash(folder, `concord-node recover --output r.backup --allow-missing-shards ${survivor}`);
+    const rejected = await runBash(directory, `concord-node recover --output r.backup ${survivor}`);
+    expect([rejected.code, existsSync(join(directory, 'r.backup'))]).to.deep.equal([1, false]);
+    for (const shard of [...lost, '--allow-missing-shards']) expect(rejected.err).to.include(shard);
+    const allowed = await runBash(
+      directory,
+      `concord-node recover --output r.backup --allow-missing-shards ${survivor}`,
+    );
     const missing = /will be empty: (.*)/.exec(allowed.out)?.[1]?.split(' ') ?? [];
     expect(missing).to.include.members(lost);
-    await withRestored(folder, 'r.backup', async (after) => {
+    await withRestoredNode(directory, 'r.backup', async (after) => {
       for (const [shard, queue] of queues) {
-        expect(await bodies(after, queue), shard).to.deep.equal(missing.includes(shard) ? [] : ['before the move']);
-        await refusal(after.queue(queue).enqueue('stale', { fence }), 'FENCED');
+        expect(await peekBodies(after, queue), shard).to.deep.equal(missing.includes(shard) ? [] : ['before the move']);
+        await expectRejection(after.queue(queue).enqueue('stale', { fence }), 'FENCED');
         await after.queue(queue).enqueue('new');
         expect((await after.queue(queue).peek({ n: 2 })).at(-1)?.id).to.be.above(2 ** 40);
       }
     });
-    const all = await bash(folder, 'concord-node recover --output all.backup n? && concord backup --verify all.backup');
+    const all = await runBash(
+      directory,
+      'concord-node recover --output all.backup n? && concord backup --verify all.backup',
+    );
     expect(all.out, all.err).to.match(/messages 6 .*missing_shards -/);
   });
 
   it('omits an entry that an operator has skipped', async () => {
-    const cluster = await make({ flags: ['--faults'] });
+    const cluster = await createCluster({ flags: ['--faults'] });
     await cluster.start();
     const client = await cluster.client();
     const concord = `concord --connect ${cluster.addresses.join()}`;
@@ -195,59 +212,62 @@ describe('recovery from a lost majority @long', function () {
       return (await cluster.replica('s0', 'n1')).stopped?.index;
     };
     await client.queue().enqueue('first');
-    await bash(cluster.folder, `${concord} throw queue.enqueue`);
+    await runBash(cluster.directory, `${concord} throw queue.enqueue`);
     const index = await stopAt('skipped');
     await until(
       'the entry is skipped',
-      async () => (await bash(cluster.folder, `${concord} skip s0 ${index} --yes`)).code === 0,
+      async () => (await runBash(cluster.directory, `${concord} skip s0 ${index} --yes`)).code === 0,
     );
     await cluster.kill();
-    const { code, err } = await bash(cluster.folder, 'concord-node recover --output r.backup n1');
+    const { code, err } = await runBash(cluster.directory, 'concord-node recover --output r.backup n1');
     expect(code, err).to.equal(0);
-    await withRestored(cluster.folder, 'r.backup', async (after) => {
-      expect(await bodies(after, 'default')).to.deep.equal(['first']);
+    await withRestoredNode(cluster.directory, 'r.backup', async (after) => {
+      expect(await peekBodies(after, 'default')).to.deep.equal(['first']);
     });
   });
 
   it('replays a log that is larger than its memory limit, also without the state store', async () => {
-    const cluster = await make({ nodes: 1 });
+    const cluster = await createCluster({ nodes: 1 });
     await cluster.start();
     const queue = (await cluster.client()).queue<Buffer>();
     for (let n = 0; n < 100; n++) await queue.enqueue(Buffer.alloc(500_000, n));
     for (let n = 0; n < 40; n++) await queue.dequeue();
     await cluster.kill();
-    const { code, err } = await bash(cluster.folder, 'rm -r n1/base; concord-node recover --output r.backup n1');
+    const { code, err } = await runBash(cluster.directory, 'rm -r n1/base; concord-node recover --output r.backup n1');
     expect(code, err).to.equal(0);
-    await withRestored(cluster.folder, 'r.backup', async (after) => {
+    await withRestoredNode(cluster.directory, 'r.backup', async (after) => {
       // The last dequeue may be unconfirmed, and is then delivered again.
-      const left: number[] = [];
-      while (left.length < 60) {
+      const remaining: number[] = [];
+      while (remaining.length < 60) {
         const body = (await after.queue<Buffer>().dequeue())?.body ?? Buffer.of(0);
-        if (body[0] !== 39) left.push(body.length === 500_000 ? (body.at(-1) as number) : -1);
+        if (body[0] !== 39) remaining.push(body.length === 500_000 ? (body.at(-1) as number) : -1);
       }
-      expect(left).to.deep.equal(Array.from({ length: 60 }, (_, i) => 40 + i));
+      expect(remaining).to.deep.equal(Array.from({ length: 60 }, (_, i) => 40 + i));
     });
   });
 
   it('rejects directories of different clusters, and an output path that would overwrite data', async () => {
-    const clusters = [await make({ nodes: 1 }), await make({ nodes: 1 })] as const;
+    const clusters = [await createCluster({ nodes: 1 }), await createCluster({ nodes: 1 })] as const;
     for (const cluster of clusters) {
       await cluster.start();
       await (await cluster.client()).queue().enqueue(1);
       await cluster.kill();
     }
-    const refusals = {
-      [`r.backup n1 ${clusters[1].folder}/n1`]: 'different clusters',
+    const rejections = {
+      [`r.backup n1 ${clusters[1].directory}/n1`]: 'different clusters',
       'r.backup .': 'has no identity.json',
       'r.backup n9': 'is not a directory',
       'n1/r.backup n1': 'does not write to the data directory',
       'notes n1': 'exists and is not a backup',
     };
-    for (const [words, reason] of Object.entries(refusals)) {
-      const { code, err } = await bash(clusters[0].folder, `echo text > notes; concord-node recover --output ${words}`);
-      expect(code, words).to.equal(2);
+    for (const [args, reason] of Object.entries(rejections)) {
+      const { code, err } = await runBash(
+        clusters[0].directory,
+        `echo text > notes; concord-node recover --output ${args}`,
+      );
+      expect(code, args).to.equal(2);
       expect(err).to.include(reason);
     }
-    expect(readdirSync(clusters[0].folder)).to.deep.equal(['n1', 'notes']);
+    expect(readdirSync(clusters[0].directory)).to.deep.equal(['n1', 'notes']);
   });
 });

@@ -17,8 +17,8 @@ import type { Network } from '../../protocol/env.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
-import { refusal } from './local-cluster.js';
-import { bash } from './shell.js';
+import { expectRejection } from './local-cluster.js';
+import { runBash } from './shell.js';
 
 /** Of the local clusters whose data folders are kept: three nodes, of which two are a majority. */
 const MEMBERS = new Map([
@@ -26,11 +26,11 @@ const MEMBERS = new Map([
   ['n2', '127.0.0.1:7102'],
   ['n3', '127.0.0.1:7103'],
 ]);
-const STARTED = ['n1', 'n2'];
+const STARTED_MEMBERS = ['n1', 'n2'];
 const [LEFT, CTRL_D] = ['\u001b[D', '\u0004'];
 
 describe('the data directories of commit b0681a1', () => {
-  const released = opened('b0681a1');
+  const released = useArchivedCluster('b0681a1');
 
   it('preserves every queue with its messages in order', async () => {
     const { cluster } = released;
@@ -52,8 +52,8 @@ describe('the data directories of commit b0681a1', () => {
   });
 
   it('still rejects a stale fencing token', async () => {
-    const late = released.cluster.queue().enqueue('late', { fence: 'build:5' });
-    await refusal(late, 'FENCED');
+    const staleWrite = released.cluster.queue().enqueue('late', { fence: 'build:5' });
+    await expectRejection(staleWrite, 'FENCED');
   });
 
   it('returns all metrics in one response, because the CLI of that version does not paginate', async () => {
@@ -63,7 +63,7 @@ describe('the data directories of commit b0681a1', () => {
 });
 
 describe('the data directories of commit bb9b011', () => {
-  const released = opened('bb9b011');
+  const released = useArchivedCluster('bb9b011');
 
   it('preserves queues with their delivery counts, delayed jobs and dead letters', async () => {
     const { cluster } = released;
@@ -71,10 +71,10 @@ describe('the data directories of commit bb9b011', () => {
     expect((await cluster.queue().dequeue())?.body).to.include({ i: 8990 });
     const jobs = await cluster.queue('jobs').consume({ n: 10 });
     expect(jobs.map(({ deliveries }) => deliveries).sort()).to.deep.equal([1, 1, 1, 1, 1, 2]);
-    const lookAt = async (queue: string, state: 'dead' | '') =>
+    const peekRows = async (queue: string, state: 'dead' | '') =>
       (await cluster.read('queue.look', [state, 9, 0, 10], { queue })).value as unknown[];
-    expect(await lookAt('later', '')).to.have.lengthOf(1);
-    const [ship] = await lookAt('ships', 'dead');
+    expect(await peekRows('later', '')).to.have.lengthOf(1);
+    const [ship] = await peekRows('ships', 'dead');
     expect(ship).to.include('no harbour');
   });
 
@@ -106,21 +106,24 @@ describe('the data directories of commit bb9b011', () => {
 });
 
 describe('the data directories of release 0.2.0', () => {
-  testContentsOfRelease020(opened('1c86feaa'));
+  testContentsOfRelease020(useArchivedCluster('1c86feaa'));
 });
 
 describe('the backup of release 0.2.0', () => {
-  testContentsOfRelease020(restored('1c86feaa'));
+  testContentsOfRelease020(useRestoredCluster('1c86feaa'));
 });
 
 describe('a backup that is recovered from a data directory of release 0.2.0 @long', () => {
-  testContentsOfRelease020(recovered('1c86feaa'));
+  testContentsOfRelease020(useRecoveredCluster('1c86feaa'));
 });
 
 describe('the recording of release 0.2.0', () => {
   it('replays with its nodes and command output, and rewinds', async () => {
     const main = join(projectRoot(), 'dist/tui/main.js');
-    const terminal = new PseudoTerminal(main, ['replay', fixture('1c86feaa.recording')], { columns: 120, rows: 40 });
+    const terminal = new PseudoTerminal(main, ['replay', fixturePath('1c86feaa.recording')], {
+      columns: 120,
+      rows: 40,
+    });
     try {
       for (const part of ['n1 ●', 'n2 ●', 'n3 ★', 'read city @n2', 'Tromsø', 'size orders']) await terminal.shows(part);
       terminal.keys(LEFT.repeat(30));
@@ -196,43 +199,43 @@ function testContentsOfRelease020(released: { readonly cluster: Cluster }): void
   });
 }
 
-function fixture(name: string): string {
+function fixturePath(name: string): string {
   return join(projectRoot(), 'test/released', name);
 }
 
 /** The cluster that stored the archive of that release, opened before the tests around this call; two of its nodes. */
-function opened(release: string): { readonly cluster: Cluster } {
-  return clusterFixture(MEMBERS, STARTED, async (folder) => {
+function useArchivedCluster(release: string): { readonly cluster: Cluster } {
+  return clusterFixture(MEMBERS, STARTED_MEMBERS, async (directory) => {
     execFileSync('tar', [
       'xzf',
-      fixture(`${release}-data.tar.gz`),
+      fixturePath(`${release}-data.tar.gz`),
       '-C',
-      folder,
-      ...STARTED.map((id) => `local/${id}`),
+      directory,
+      ...STARTED_MEMBERS.map((id) => `local/${id}`),
     ]);
   });
 }
 
 /** A one-node cluster, restored from the backup of that release before the tests around this call. */
-function restored(release: string): { readonly cluster: Cluster } {
+function useRestoredCluster(release: string): { readonly cluster: Cluster } {
   const [id, address] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, address]]), [id], async (folder, world) => {
-    const data = join(folder, 'local', id);
+  return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
+    const data = join(directory, 'local', id);
     mkdirSync(data, { recursive: true });
-    await restoreBackup(world, { id, cluster: 'local', address, data, from: fixture(`${release}.backup`) });
+    await restoreBackup(env, { id, cluster: 'local', address, data, from: fixturePath(`${release}.backup`) });
   });
 }
 
 /** A one-node cluster, recovered from one data directory of that release before the tests around this call. */
-function recovered(release: string): { readonly cluster: Cluster } {
+function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
   const [id, address] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, address]]), [id], async (folder, world) => {
-    execFileSync('tar', ['xzf', fixture(`${release}-data.tar.gz`), '-C', folder, 'local/n2']);
-    const { code, err } = await bash(folder, 'concord-node recover --output recovered local/n2');
+  return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
+    execFileSync('tar', ['xzf', fixturePath(`${release}-data.tar.gz`), '-C', directory, 'local/n2']);
+    const { code, err } = await runBash(directory, 'concord-node recover --output recovered local/n2');
     expect(code, err).to.equal(0);
-    const data = join(folder, 'local', id);
+    const data = join(directory, 'local', id);
     mkdirSync(data);
-    await restoreBackup(world, { id, cluster: 'local', address, data, from: join(folder, 'recovered') });
+    await restoreBackup(env, { id, cluster: 'local', address, data, from: join(directory, 'recovered') });
   });
 }
 
@@ -240,20 +243,20 @@ function recovered(release: string): { readonly cluster: Cluster } {
 function clusterFixture(
   members: ReadonlyMap<string, string>,
   started: readonly string[],
-  fill: (folder: string, world: Environment) => Promise<void>,
+  fill: (directory: string, env: Environment) => Promise<void>,
 ): { readonly cluster: Cluster } {
-  let folder: string;
+  let directory: string;
   let nodes: NodeRunner[] = [];
   let cluster: Cluster;
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-released-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-released-'));
     const free = await findFreeAddresses(members.size);
     const addresses = new Map([...members.values()].map((address, i) => [address, free[i] ?? '']));
-    const outside = createRealEnvironment();
-    const env = { ...outside, network: elsewhere(outside.network, addresses) };
-    await fill(folder, env);
-    nodes = started.map((id) => nodeOf(env, members, id, join(folder, 'local', id)));
+    const realEnvironment = createRealEnvironment();
+    const env = { ...realEnvironment, network: remapAddresses(realEnvironment.network, addresses) };
+    await fill(directory, env);
+    nodes = started.map((id) => createNode(env, members, id, join(directory, 'local', id)));
     for (const node of nodes) node.start();
     cluster = await connect({ nodes: [...members.values()], env, timeout_ms: 20_000 });
   });
@@ -261,7 +264,7 @@ function clusterFixture(
   after(async () => {
     await cluster?.close();
     await Promise.all(nodes.map((node) => new Promise<void>((resolve) => node.stop(resolve))));
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   return {
@@ -272,7 +275,7 @@ function clusterFixture(
 }
 
 /** A node over its folder, as `concord-node` would run it. */
-function nodeOf(world: Environment, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
+function createNode(env: Environment, members: ReadonlyMap<string, string>, id: string, data: string): NodeRunner {
   const fatal = (error: Error) => {
     throw error;
   };
@@ -291,14 +294,14 @@ function nodeOf(world: Environment, members: ReadonlyMap<string, string>, id: st
     version: 'test',
     pid: process.pid,
   };
-  return new NodeRunner(world, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
+  return new NodeRunner(env, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
 }
 
 /** The network with other addresses than those that its users name. */
-function elsewhere(network: Network, addresses: ReadonlyMap<string, string>): Network {
-  const at = (address: string) => addresses.get(address) ?? address;
+function remapAddresses(network: Network, addresses: ReadonlyMap<string, string>): Network {
+  const translate = (address: string) => addresses.get(address) ?? address;
   return {
-    connect: (address, handlers) => network.connect(at(address), handlers),
-    listen: (address, accept, done) => network.listen(at(address), accept, done),
+    connect: (address, handlers) => network.connect(translate(address), handlers),
+    listen: (address, accept, done) => network.listen(translate(address), accept, done),
   };
 }

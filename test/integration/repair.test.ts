@@ -9,10 +9,10 @@ import { RealNode } from './real-node.js';
 import { until } from './until.js';
 
 /** Checkpoints after every 128 KiB, and no more than half a MiB of log. */
-const SMALL = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];
+const SMALL_BUDGET_FLAGS = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];
 const BODY = 'x'.repeat(10_000);
 /** More than the log keeps. */
-const BODIES = 200;
+const MESSAGE_COUNT = 200;
 
 interface LogRow {
   readonly index: number;
@@ -21,22 +21,22 @@ interface LogRow {
 }
 
 /** More than the log keeps. */
-async function fill(client: Cluster): Promise<void> {
+async function fillQueue(client: Cluster): Promise<void> {
   const queue = client.queue();
-  for (let i = 0; i < BODIES; i += 20)
+  for (let i = 0; i < MESSAGE_COUNT; i += 20)
     await Promise.all(Array.from({ length: 20 }, (_, nth) => queue.enqueue(`${i + nth} ${BODY}`)));
 }
 
 describe('repair of a real node with corrupt data', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
   let cluster: TestCluster;
   let client: Cluster;
 
   beforeEach(async () => {
-    cluster = await make({ flags: SMALL });
+    cluster = await createCluster({ flags: SMALL_BUDGET_FLAGS });
     await cluster.start();
     client = await cluster.client();
-    await fill(client);
+    await fillQueue(client);
   });
 
   async function state(id: string): Promise<NodeState> {
@@ -44,38 +44,38 @@ describe('repair of a real node with corrupt data', () => {
   }
 
   /** What the node says it has put aside, since its folder was made. */
-  const aside = (id: string) =>
+  const listQuarantined = (id: string) =>
     readdirSync(cluster.node(id).plan.data)
       .filter((name) => name.includes('.damaged-'))
       .sort();
 
-  async function written(id: string): Promise<void> {
+  async function waitForCheckpoint(id: string): Promise<void> {
     await until(`${id} has written a checkpoint`, async () => ((await state(id)).groups['s0']?.checkpoint ?? 0) > 0);
   }
 
   /** It refills, and is one like all others: with it, the cluster does without any of the others. */
-  async function recovers(id: string): Promise<void> {
+  async function expectRecovery(id: string): Promise<void> {
     await until(`${id} is repaired`, async () => {
       const { repair, groups } = await state(id);
       return repair === null && Object.values(groups).every(({ repairing }) => !repairing);
     });
     const other = cluster.node(await cluster.leader('s0')).id;
     await cluster.kill(other === id ? 'n1' : other);
-    expect(await client.queue().enqueue('the last')).to.equal(BODIES + 1);
-    expect(await client.queue().size()).to.equal(BODIES + 1);
+    expect(await client.queue().enqueue('the last')).to.equal(MESSAGE_COUNT + 1);
+    expect(await client.queue().size()).to.equal(MESSAGE_COUNT + 1);
     const first = await client.queue().dequeue();
     expect(first?.body).to.match(/^\d+ x/);
   }
 
   /** The node is down. It is started, and told that n2 is not there: it cannot begin before n2 is. */
-  async function waitsAndSaysSo(id: string, ...damaged: readonly Damage[]): Promise<void> {
+  async function expectWaitingForRepair(id: string, ...corruptions: readonly Damage[]): Promise<void> {
     await cluster.kill('n2');
     await cluster.node(id).start();
     // A node that finds the damage after its start closes its connections and restarts within the process.
-    const unheard = async () => (await state(id).catch(() => undefined))?.repair?.unheard.join();
-    await until(`${id} waits for n2`, async () => (await unheard()) === 'n2');
+    const awaitedPeers = async () => (await state(id).catch(() => undefined))?.repair?.unheard.join();
+    await until(`${id} waits for n2`, async () => (await awaitedPeers()) === 'n2');
     const { repair, groups } = await state(id);
-    expect(repair?.damaged).to.deep.equal(damaged);
+    expect(repair?.damaged).to.deep.equal(corruptions);
     for (const group of Object.values(groups))
       expect(group).to.deep.include({ repairing: true, role: 'follower', leader: '' });
     await cluster.start('n2');
@@ -83,42 +83,49 @@ describe('repair of a real node with corrupt data', () => {
 
   it('recovers from a bit flip in the middle of its log @long', async () => {
     await cluster.kill('n3');
-    const [first] = segments(cluster.node('n3'));
-    flip(first ?? '', 0.5);
-    await waitsAndSaysSo('n3', { part: 'log', aside: 'log.damaged-1' });
-    await recovers('n3');
+    const [first] = listSegments(cluster.node('n3'));
+    flipBitAt(first ?? '', 0.5);
+    await expectWaitingForRepair('n3', { part: 'log', aside: 'log.damaged-1' });
+    await expectRecovery('n3');
   });
 
   it('recovers from a deleted log, twice in a row @long', async () => {
     for (let times = 0; times < 2; times++) {
       await cluster.kill('n3');
       rmSync(join(cluster.node('n3').plan.data, 'log'), { recursive: true });
-      await waitsAndSaysSo('n3', { part: 'log', aside: '' });
+      await expectWaitingForRepair('n3', { part: 'log', aside: '' });
       await until('n3 is repaired', async () => (await state('n3')).repair === null);
     }
-    await recovers('n3');
+    await expectRecovery('n3');
   });
 
   it('recovers from a corrupt row in its state store automatically, within the same process', async () => {
     const node = cluster.node('n3');
-    await written('n3');
-    await until('n3 has deleted its first log segment', () => !/\/0+1\.log$/.test(segments(node)[0] ?? ''));
+    await waitForCheckpoint('n3');
+    await until('n3 has deleted its first log segment', () => !/\/0+1\.log$/.test(listSegments(node)[0] ?? ''));
     await cluster.kill('n3');
     // Inside a body, so that the row is whole but not what was written.
-    expect(rot(join(node.plan.data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'))).to.be.above(0);
+    expect(corruptPages(join(node.plan.data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'))).to.be.above(0);
     // Only the checkpoint, which is gone, stood in for the beginning of the log: that is of no use without it.
-    await waitsAndSaysSo('n3', { part: 'base', aside: 'base.damaged-1' }, { part: 'log', aside: 'log.damaged-1' });
-    const said = node.log().map(({ msg }) => msg);
-    expect(said.slice(said.lastIndexOf('starting'))).to.include.members(['damaged', 'restarting to repair data']);
-    await recovers('n3');
+    await expectWaitingForRepair(
+      'n3',
+      { part: 'base', aside: 'base.damaged-1' },
+      { part: 'log', aside: 'log.damaged-1' },
+    );
+    const logEvents = node.log().map(({ msg }) => msg);
+    expect(logEvents.slice(logEvents.lastIndexOf('starting'))).to.include.members([
+      'damaged',
+      'restarting to repair data',
+    ]);
+    await expectRecovery('n3');
   });
 
   it('recovers from many bit flips in its state store within a few restarts @long', async () => {
-    await written('n3');
+    await waitForCheckpoint('n3');
     await cluster.kill('n3');
     const node = cluster.node('n3');
     const path = join(node.plan.data, 'base', 'data.mdb');
-    for (let at = 0.02; at < 1; at += 0.02) flip(path, at);
+    for (let at = 0.02; at < 1; at += 0.02) flipBitAt(path, at);
     let starts = 0;
     // A node takes part before it has read its rows, so it may come to the damage after its start.
     await until('n3 has quarantined its state store', async () => {
@@ -126,28 +133,28 @@ describe('repair of a real node with corrupt data', () => {
         expect(++starts, 'starts').to.be.at.most(10);
         await node.start().catch(() => {});
       }
-      return aside('n3').includes('base.damaged-1');
+      return listQuarantined('n3').includes('base.damaged-1');
     });
-    await recovers('n3');
+    await expectRecovery('n3');
   });
 
   it('recovers from the deletion of both its log and its state store @long', async () => {
-    await written('n3');
+    await waitForCheckpoint('n3');
     await cluster.kill('n3');
     const { data } = cluster.node('n3').plan;
     for (const part of ['log', 'base']) rmSync(join(data, part), { recursive: true });
     await cluster.node('n3').start();
     const { groups } = await state('n3');
     expect(Object.keys(groups)).to.have.members(['c', 's0']);
-    await recovers('n3');
+    await expectRecovery('n3');
   });
 });
 
 describe('a single node with corrupt data', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('exits promptly, reports the corrupt file, and quarantines nothing', async () => {
-    const cluster = await make({ nodes: 1, flags: SMALL });
+    const cluster = await createCluster({ nodes: 1, flags: SMALL_BUDGET_FLAGS });
     await cluster.start();
     const client = await cluster.client();
     const enqueued = Array.from({ length: 50 }, () => client.queue().enqueue(BODY));
@@ -157,70 +164,70 @@ describe('a single node with corrupt data', () => {
     const node = cluster.node('n1');
     await node.kill();
     const { data } = node.plan;
-    rot(join(data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'));
-    const { code, stderr } = await node.fail();
+    corruptPages(join(data, 'base', 'data.mdb'), Buffer.from('xxxxxxxx'));
+    const { code, stderr } = await node.startExpectingExit();
     expect(code).to.equal(1);
     expect(stderr)
       .to.contain(join(data, 'base', 'data.mdb'))
       .and.contain('fails its checksum');
     expect(readdirSync(data)).to.include.members(['base', 'log']).and.not.include('base.damaged-1');
-    const lives = node.log().filter(({ msg }) => msg === 'restarting to repair data');
-    expect(lives).to.have.length.of.at.most(3);
+    const restarts = node.log().filter(({ msg }) => msg === 'restarting to repair data');
+    expect(restarts).to.have.length.of.at.most(3);
   });
 });
 
 /** The segments of a node that hold something, oldest first. */
-function segments({ plan }: RealNode): string[] {
-  const folder = join(plan.data, 'log');
-  return readdirSync(folder)
+function listSegments({ plan }: RealNode): string[] {
+  const directory = join(plan.data, 'log');
+  return readdirSync(directory)
     .filter((name) => name.endsWith('.log'))
     .sort()
-    .map((name) => join(folder, name));
+    .map((name) => join(directory, name));
 }
 
 /** Turns over a bit at a share of a file. */
-function flip(path: string, share: number): void {
-  change(path, Math.floor(statSync(path).size * share), (byte) => byte ^ 4);
+function flipBitAt(path: string, fraction: number): void {
+  modifyByte(path, Math.floor(statSync(path).size * fraction), (byte) => byte ^ 4);
 }
 
 /** Turns over a bit in every place where these bytes stand first in a page; tells how many. */
-function rot(path: string, wanted: Buffer): number {
+function corruptPages(path: string, pattern: Buffer): number {
   const page = 4096;
   const fd = openSync(path, 'r+');
   const bytes = Buffer.alloc(page);
-  let found = 0;
+  let changedPages = 0;
   for (let offset = 0; readSync(fd, bytes, 0, page, offset) > 0; offset += page) {
-    const at = bytes.indexOf(wanted);
+    const at = bytes.indexOf(pattern);
     if (at < 0) continue;
-    found++;
+    changedPages++;
     writeSync(fd, Buffer.from([(bytes[at + 3] ?? 0) ^ 1]), 0, 1, offset + at + 3);
   }
   closeSync(fd);
-  return found;
+  return changedPages;
 }
 
-function change(path: string, offset: number, to: (byte: number) => number): void {
+function modifyByte(path: string, offset: number, transform: (byte: number) => number): void {
   const fd = openSync(path, 'r+');
   const byte = Buffer.alloc(1);
   readSync(fd, byte, 0, 1, offset);
-  writeSync(fd, Buffer.from([to(byte[0] ?? 0)]), 0, 1, offset);
+  writeSync(fd, Buffer.from([transform(byte[0] ?? 0)]), 0, 1, offset);
   closeSync(fd);
 }
 
 describe('a member whose missing log entries were compacted', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('receives a snapshot, which both it and the leader report', async () => {
     // Nobody else leads meanwhile, however busy the machine is: who has lost the lead tells nothing of what it sent.
-    const cluster = await make({ flags: SMALL, election_ms: 60_000 });
+    const cluster = await createCluster({ flags: SMALL_BUDGET_FLAGS, election_ms: 60_000 });
     await cluster.start();
     const client = await cluster.client();
     const leaders = [await cluster.leader('c'), await cluster.leader('s0')];
     const [, sender = ''] = leaders;
-    const away = [...cluster.nodes.keys()].find((id) => !leaders.includes(id)) ?? '';
+    const laggingNode = [...cluster.nodes.keys()].find((id) => !leaders.includes(id)) ?? '';
     const state = (id: string) => cluster.replica('s0', id);
-    await cluster.kill(away);
-    await fill(client);
+    await cluster.kill(laggingNode);
+    await fillQueue(client);
     await until('the leader has compacted its log', async () => (await state(sender)).first > 1);
     const rows = (await client.admin('log', { group: 's0', count: 5, from: 1 }, { node: sender })).value as LogRow[];
     // It may stand alone: a checkpoint of the newest entry leaves none behind it.
@@ -228,43 +235,43 @@ describe('a member whose missing log entries were compacted', () => {
     expect(rows[0]?.command).to.match(
       new RegExp(`^entries up to ${rows[0]?.index} were compacted; the checkpoint at \\d+ replaces them$`),
     );
-    await cluster.start(away);
-    await until(`${away} has a snapshot`, async () => (await state(away)).installed != null);
-    const { installed, installing } = await state(away);
+    await cluster.start(laggingNode);
+    await until(`${laggingNode} has a snapshot`, async () => (await state(laggingNode)).installed != null);
+    const { installed, installing } = await state(laggingNode);
     expect(installing).to.equal(false);
-    expect(installed?.bytes).to.be.above((BODIES * BODY.length) / 2);
+    expect(installed?.bytes).to.be.above((MESSAGE_COUNT * BODY.length) / 2);
     const sent = () =>
       cluster
         .node(sender)
         .log()
         .find(({ msg, group }) => msg === 'snapshot sent' && group === 's0');
     await until('the leader has logged the snapshot', () => sent() !== undefined);
-    expect(sent()).to.include({ to: away, bytes: installed?.bytes, index: installed?.index });
+    expect(sent()).to.include({ target: laggingNode, bytes: installed?.bytes, index: installed?.index });
   });
 });
 
 describe('a member whose data directory was copied while it ran', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   /** Its folder as it is at one moment, as a snapshot of its machine has it. */
-  function copyOf(node: RealNode, to: string): void {
+  function copyDataDirectory(node: RealNode, target: string): void {
     node.pause();
     // The lock of a running node is a socket.
-    cpSync(node.plan.data, to, { recursive: true, filter: (path) => !path.endsWith('.lock') });
+    cpSync(node.plan.data, target, { recursive: true, filter: (path) => !path.endsWith('.lock') });
     node.resume();
   }
 
   it('resyncs after the copy is restored, because the leader knows what it had acknowledged since', async () => {
     // Nobody else leads meanwhile, however busy the machine is: who has lost the lead knows nothing of that.
-    const cluster = await make({ election_ms: 60_000 });
+    const cluster = await createCluster({ election_ms: 60_000 });
     await cluster.start();
     const client = await cluster.client();
     const leader = await cluster.leader('s0');
     const node = cluster.node([...cluster.nodes.keys()].find((id) => id !== leader) ?? '');
     await client.queue().enqueue(1);
     const { data } = node.plan;
-    const copy = join(cluster.folder, 'copy');
-    copyOf(node, copy);
+    const copy = join(cluster.directory, 'copy');
+    copyDataDirectory(node, copy);
     await client.queue().enqueue(2);
     const { commit: newest } = await cluster.replica('s0', leader);
     const acknowledged = async () => (await cluster.replica('s0', leader)).match[node.id] ?? 0;
@@ -283,22 +290,22 @@ describe('a member whose data directory was copied while it ran', () => {
   });
 
   it('detects that another process is running on the copy', async () => {
-    const cluster = await make();
+    const cluster = await createCluster();
     await cluster.start();
     const client = await cluster.client();
     await client.queue().enqueue(1);
     const node = cluster.node('n1');
-    const data = join(cluster.folder, 'copy');
-    copyOf(node, data);
+    const data = join(cluster.directory, 'copy');
+    copyDataDirectory(node, data);
     const [listen = ''] = await findFreeAddresses(1);
     const twin = new RealNode({ ...node.plan, data, listen });
     cluster.nodes.set('its twin', twin);
     await twin.start();
-    const told = () => node.log().find(({ msg, part }) => msg === 'damaged' && part === 'folder');
+    const findCorruptionLine = () => node.log().find(({ msg, part }) => msg === 'damaged' && part === 'folder');
     await until(
       'the node has detected its twin',
-      async () => (await client.queue().enqueue(2)) > 0 && told() !== undefined,
+      async () => (await client.queue().enqueue(2)) > 0 && findCorruptionLine() !== undefined,
     );
-    expect(told()?.['error']).to.contain('another process is running on a copy of it');
+    expect(findCorruptionLine()?.['error']).to.contain('another process is running on a copy of it');
   });
 });

@@ -5,9 +5,9 @@ import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { RealNode } from './real-node.js';
 
 /** Restores `<folder>/<backup>`, calls `use` with a client, and kills the node. */
-export async function withRestored(folder: string, backup: string, use: (client: Cluster) => Promise<void>) {
+export async function withRestoredNode(directory: string, backup: string, use: (client: Cluster) => Promise<void>) {
   const [listen = ''] = await findFreeAddresses(1);
-  const [data, flags] = [join(folder, `${backup}.data`), ['--from', join(folder, backup)]];
+  const [data, flags] = [join(directory, `${backup}.data`), ['--from', join(directory, backup)]];
   const node = new RealNode({ id: 'm1', listen, data, cluster: 'test', peers: `m1=${listen}`, flags, runtime: [] });
   await node.start();
   try {

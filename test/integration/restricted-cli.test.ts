@@ -3,25 +3,25 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { CertifiedCluster } from './certified-cluster.js';
-import { refusal } from './local-cluster.js';
+import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('a cluster with restricted users @long', () => {
-  let certified: CertifiedCluster;
-  let team: string;
-  let admin: string;
+  let tlsCluster: CertifiedCluster;
+  let teamSecret: string;
+  let adminSecret: string;
 
   /** Runs commands in one terminal, and returns its JSON output. */
   function run(
     secret: string,
     ...lines: string[]
   ): Promise<{ ok: boolean; result: never; error?: { code: string } }[]> {
-    const nodes = certified.cluster.addresses.join(',');
+    const nodes = tlsCluster.cluster.addresses.join(',');
     return new Promise((resolve) => {
       const options = { env: { ...process.env, CONCORD_SECRET: secret } };
-      const child = execFile(process.execPath, [MAIN, '--connect', nodes], options, (_, output) =>
+      const child = execFile(process.execPath, [CLI_PROGRAM, '--connect', nodes], options, (_, output) =>
         resolve(
           output
             .trim()
@@ -33,21 +33,21 @@ describe('a cluster with restricted users @long', () => {
     });
   }
 
-  const audited = () =>
-    [...certified.cluster.nodes.values()].flatMap((node) => node.log().filter(({ msg }) => msg === 'audit'));
+  const auditLines = () =>
+    [...tlsCluster.cluster.nodes.values()].flatMap((node) => node.log().filter(({ msg }) => msg === 'audit'));
 
   before(async () => {
-    certified = await CertifiedCluster.make({ election_ms: null });
-    const { operator } = certified;
-    team = await certified.user('team', 'write key=own* queue=own* file=own* lock=own* sem=own* key=caf\u00e9');
-    admin = await certified.user('admin', 'operate');
+    tlsCluster = await CertifiedCluster.make({ election_ms: null });
+    const { operator } = tlsCluster;
+    teamSecret = await tlsCluster.user('team', 'write key=own* queue=own* file=own* lock=own* sem=own* key=caf\u00e9');
+    adminSecret = await tlsCluster.user('admin', 'operate');
     await operator.cache().set('foreign', 1);
     await operator.queue('foreign').enqueue(1);
     await operator.files.put('foreign', Buffer.from('1'));
     await operator.files.put('own', Buffer.from('1'));
     await operator.lock('foreign').acquire();
   });
-  after(() => certified[Symbol.asyncDispose]());
+  after(() => tlsCluster[Symbol.asyncDispose]());
 
   it('runs every command on permitted resources, and lists no other resource', async () => {
     const listings = [
@@ -69,7 +69,7 @@ describe('a cluster with restricted users @long', () => {
       ...['size own', 'peek own', 'dead own', 'queue own', 'consume own', 'redrive own', 'schedules own'],
       ...['stat own', 'cat own', 'versions own', 'mv own own2', 'trace read own', 'del own', 'queue own delete --yes'],
     ];
-    const replies = await run(team, ...commands);
+    const replies = await run(teamSecret, ...commands);
     expect(
       commands.filter((_, i) => replies[i]?.ok !== true),
       JSON.stringify(replies.filter(({ ok }) => !ok)),
@@ -80,11 +80,11 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('reports status as forbidden instead of unreachable', async () => {
-    expect((await run(team, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
+    expect((await run(teamSecret, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
   });
 
   it('lists permitted keys through a near cache', async () => {
-    const near = (await certified.cluster.client({ secret: team })).nearCache();
+    const near = (await tlsCluster.cluster.client({ secret: teamSecret })).nearCache();
     await near.set('own-near', 1);
     const keys: string[] = [];
     for await (const key of near.keys()) keys.push(key);
@@ -92,38 +92,39 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('shows the user and address of a session that has just been opened', async () => {
-    const [, sessions] = await run(admin, 'acquire k', 'sessions');
+    const [, sessions] = await run(adminSecret, 'acquire k', 'sessions');
     const rows: { user: string; address: string }[] = sessions?.result ?? [];
     expect(rows.find(({ user }) => user === 'admin')?.address).to.match(/^127\.0\.0\.1:\d+$/);
   });
 
   it('prevents audit log injection through a target name with line breaks', async () => {
     const lock = 'x"}\n{"msg":"audit","action":"forged"}\u2028';
-    await certified.operator.command('lock.revoke', [lock, 0]).catch(() => {});
-    await until('the line', () => audited().some(({ target }) => target === lock.replace('\u2028', ' ')));
-    expect(audited().map(({ action }) => action)).not.to.include('forged');
+    await tlsCluster.operator.command('lock.revoke', [lock, 0]).catch(() => {});
+    await until('the line', () => auditLines().some(({ target }) => target === lock.replace('\u2028', ' ')));
+    expect(auditLines().map(({ action }) => action)).not.to.include('forged');
   });
 
   it('lets a user with the backup permission take and record a backup, and nothing else', async () => {
-    const [granted] = await run(admin, 'user nightly backup');
+    const [granted] = await run(adminSecret, 'user nightly backup');
     const { may, secret } = (granted?.result ?? {}) as { may: string; secret: string };
     expect(may).to.equal('backup');
     const others = ['read foreign', 'ls', 'users', 'transfer c n2', 'cache capacity 1'];
-    const [backup, ...refused] = await run(secret, `backup ${certified.cluster.folder}/all.backup`, ...others);
+    const [backup, ...otherReplies] = await run(secret, `backup ${tlsCluster.cluster.directory}/all.backup`, ...others);
     expect(backup).to.include({ ok: true });
-    expect(refused.filter(({ ok, result }) => ok && JSON.stringify(result) !== '[]')).to.deep.equal([]);
+    expect(otherReplies.filter(({ ok, result }) => ok && JSON.stringify(result) !== '[]')).to.deep.equal([]);
     const isRecorded = ({ user, action, outcome }: Record<string, unknown>) =>
       user === 'nightly' && action === 'backup.done' && outcome === 'ok';
-    await until('the backup is recorded', () => audited().some(isRecorded));
+    await until('the backup is recorded', () => auditLines().some(isRecorded));
   });
 
   it('logs operator actions, forbidden actions and failed logins once each', async () => {
-    await run(admin, 'revoke foreign --yes', 'user team remove --yes');
-    await run(await certified.user('guest', 'read all'), 'purge foreign --yes');
-    await refusal(certified.cluster.client({ secret: team }), 'LOGIN_FAILED');
-    const count = (...wanted: string[]) =>
-      audited().filter((line) => ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === wanted[i]))
-        .length;
+    await run(adminSecret, 'revoke foreign --yes', 'user team remove --yes');
+    await run(await tlsCluster.user('guest', 'read all'), 'purge foreign --yes');
+    await expectRejection(tlsCluster.cluster.client({ secret: teamSecret }), 'LOGIN_FAILED');
+    const count = (...values: string[]) =>
+      auditLines().filter((line) =>
+        ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === values[i]),
+      ).length;
     await until(
       'all nodes have written their audit lines',
       () => count('team', 'login', '', 'LOGIN_FAILED') > 0 && count('guest', 'queue.clear', 'foreign', 'FORBIDDEN') > 0,
@@ -131,6 +132,6 @@ describe('a cluster with restricted users @long', () => {
     expect(count('admin', 'lock.revoke', 'foreign', 'ok')).to.equal(1);
     expect(count('admin', 'user.remove', 'team', 'ok')).to.equal(1);
     expect(count('guest', 'queue.clear', 'foreign', 'FORBIDDEN')).to.equal(1);
-    for (const { address } of audited()) expect(address).to.match(/^127\.0\.0\.1:\d+$/);
+    for (const { address } of auditLines()) expect(address).to.match(/^127\.0\.0\.1:\d+$/);
   });
 });

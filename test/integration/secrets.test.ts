@@ -8,51 +8,54 @@ import { inspect } from 'node:util';
 import { expect } from 'chai';
 import { readProcFile } from '../../tui/proc-text.js';
 import { CertifiedCluster } from './certified-cluster.js';
-import { refusal } from './local-cluster.js';
+import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('secrets with a real node @long', () => {
-  let certified: CertifiedCluster;
+  let tlsCluster: CertifiedCluster;
   let secret = '';
-  const path = (name: string) => join(certified.cluster.folder, name);
+  const path = (name: string) => join(tlsCluster.cluster.directory, name);
 
   before(async () => {
-    certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
-    secret = await certified.user('ann', 'operate');
+    tlsCluster = await CertifiedCluster.make({ nodes: 1, election_ms: null });
+    secret = await tlsCluster.user('ann', 'operate');
   });
-  after(() => certified[Symbol.asyncDispose]());
+  after(() => tlsCluster[Symbol.asyncDispose]());
 
-  function start(words: readonly string[], variable = secret, input = '') {
-    const { folder, addresses } = certified.cluster;
-    const env = { ...process.env, HOME: folder, CONCORD_SECRET: variable };
-    const child = spawn(process.execPath, [MAIN, '--connect', addresses.join(), ...words], { env, cwd: folder });
+  function start(args: readonly string[], secretVariable = secret, input = '') {
+    const { directory, addresses } = tlsCluster.cluster;
+    const env = { ...process.env, HOME: directory, CONCORD_SECRET: secretVariable };
+    const child = spawn(process.execPath, [CLI_PROGRAM, '--connect', addresses.join(), ...args], {
+      env,
+      cwd: directory,
+    });
     const run = { child, out: '', err: '', ended: once(child, 'close').then(([code]) => code as number | null) };
     child.stdout.on('data', (text) => (run.out += text));
     child.stderr.on('data', (text) => (run.err += text));
     child.stdin.on('error', () => {}).end(input);
     return run;
   }
-  async function run(...given: Parameters<typeof start>) {
-    const started = start(...given);
+  async function run(...params: Parameters<typeof start>) {
+    const started = start(...params);
     return { code: await started.ended, out: started.out.trim(), err: started.err.trim() };
   }
 
   it('reports why an async secret function fails on reconnect, and recovers', async () => {
     let source = async (): Promise<Uint8Array> => Buffer.from(secret, 'utf16le');
-    const working = source;
-    const client = await certified.cluster.client({ secret: () => source(), ca: Buffer.from(certified.ca) });
+    const validSource = source;
+    const client = await tlsCluster.cluster.client({ secret: () => source(), ca: Buffer.from(tlsCluster.ca) });
     await client.queue('jobs').produce(1);
     expect(inspect(client, { depth: null, showHidden: true, getters: true })).to.not.contain(secret.slice(12));
     source = () => Promise.reject(new Error('the vault is sealed'));
     const warned = once(process, 'warning');
-    await certified.cluster.kill('n1');
-    await certified.cluster.start('n1');
+    await tlsCluster.cluster.kill('n1');
+    await tlsCluster.cluster.start('n1');
     expect(String(await warned)).to.contain('the vault is sealed');
-    const error = await refusal(client.queue('jobs').produce(2, { timeout_ms: 300 }), 'UNREACHABLE');
+    const error = await expectRejection(client.queue('jobs').produce(2, { timeout_ms: 300 }), 'UNREACHABLE');
     expect(error.message).to.contain('the vault is sealed');
-    source = working;
+    source = validSource;
     await client.queue('jobs').produce(3, { timeout_ms: 30_000 });
   });
 
@@ -60,11 +63,11 @@ describe('secrets with a real node @long', () => {
     writeFileSync(path('batch.yaml'), 'version: 1\nsteps:\n  - size\n');
     const modes = ['', 'size', 'exec size', 'with-lock k -- true', 'run batch.yaml', 'drill batch.yaml', 'bench queue'];
     for (const mode of [...modes, 'doctor', 'backup file', 'invite', 'certs renew']) {
-      const words = mode.split(' ').filter((word) => word !== '');
-      const text = await run(words, `"${secret}"`);
+      const args = mode.split(' ').filter((arg) => arg !== '');
+      const text = await run(args, `"${secret}"`);
       expect([text.code, text.out], mode).to.deep.equal([2, '']);
       expect(text.err, mode).to.match(/^error BAD_CONFIG: CONCORD_SECRET [^\n]*in quotes[^\n]*$/);
-      const json = await run(['--json', ...words], `"${secret}"`);
+      const json = await run(['--json', ...args], `"${secret}"`);
       expect(JSON.parse(json.out + json.err), mode).to.nested.include({ ok: false, 'error.code': 'BAD_CONFIG' });
     }
   });
@@ -74,8 +77,8 @@ describe('secrets with a real node @long', () => {
   });
 
   it('does not print a secret that is passed in the wrong argument', async () => {
-    for (const words of [[secret], [`--secret=${secret}`], ['--connect', `h:1/${secret}`], ['--json', 'user', secret]])
-      expect(JSON.stringify(await run(words))).to.not.contain(secret.slice(12, 24));
+    for (const args of [[secret], [`--secret=${secret}`], ['--connect', `h:1/${secret}`], ['--json', 'user', secret]])
+      expect(JSON.stringify(await run(args))).to.not.contain(secret.slice(12, 24));
   });
 
   it('keeps secrets out of the report of a batch', async () => {
@@ -103,7 +106,7 @@ describe('secrets with a real node @long', () => {
       const holder = start(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
       await until('the program runs', () => holder.out.endsWith('\n'));
       holder.child.kill(signal);
-      const lock = await certified.operator.lock(signal).acquire();
+      const lock = await tlsCluster.operator.lock(signal).acquire();
       const stat = readProcFile(`${Number(holder.out)}/stat`);
       holder.child.kill('SIGCONT');
       await Promise.all([holder.ended, lock.release()]);

@@ -2,8 +2,8 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const NODE = fileURLToPath(new URL('../../node/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 const PRELUDE = 'set -o pipefail; concord() { "$N" "$T" "$@"; }; concord-node() { "$N" "$M" "$@"; };';
 
 export interface ShellResult {
@@ -12,8 +12,8 @@ export interface ShellResult {
   readonly err: string;
 }
 
-export function bash(cwd: string, line: string, variables: NodeJS.ProcessEnv = {}): Promise<ShellResult> {
-  const env = { ...process.env, N: process.execPath, T: TERMINAL, M: NODE, ...variables };
+export function runBash(cwd: string, line: string, variables: NodeJS.ProcessEnv = {}): Promise<ShellResult> {
+  const env = { ...process.env, N: process.execPath, T: CLI_PROGRAM, M: NODE_PROGRAM, ...variables };
   return new Promise((resolve) => {
     const child = execFile('bash', ['-c', `${PRELUDE} ${line}`], { cwd, env }, (error, out, err) =>
       resolve({ code: error === null ? 0 : Number(error.code ?? -1), out, err }),

@@ -7,21 +7,21 @@ import { createLmdbStores } from '../../node/storage/lmdb-store.js';
 import { realFileSystem } from '../../node/world/real-files.js';
 import { alterLastByte, alterRow } from '../stored-rows.js';
 import { type TestCluster, useClusters } from './cluster.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 import { until } from './until.js';
 
 const CLI = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 async function concord(cluster: TestCluster, ...args: readonly string[]): Promise<string> {
-  const program = new Program(CLI, '--connect', cluster.addresses.join(), ...args);
-  return `${await program.ended} ${program.said}${program.complaints}`.trim();
+  const program = new ChildProgram(CLI, '--connect', cluster.addresses.join(), ...args);
+  return `${await program.ended} ${program.stdout}${program.stderr}`.trim();
 }
 
 describe('a real cluster with a software fault', () => {
-  const make = useClusters();
+  const createCluster = useClusters();
 
   it('keeps serving the other Raft groups after an exception during apply, and recovers with `skip`', async () => {
-    const cluster = await make({ shards: 2, election_ms: null, flags: ['--faults'] });
+    const cluster = await createCluster({ shards: 2, election_ms: null, flags: ['--faults'] });
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 50_000 });
     const [jobs, other] = [client.queue('a'), client.queue('d')];
@@ -30,9 +30,10 @@ describe('a real cluster with a software fault', () => {
     await jobs.enqueue('before');
     await concord(cluster, 'throw', 'queue.produce');
     const outcome = jobs.produce('poison').catch((error) => error);
-    const stops = () => Promise.all(['n1', 'n2', 'n3'].map(async (id) => (await cluster.replica(group, id)).stopped));
-    await until('all replicas are stopped', async () => (await stops()).every(Boolean));
-    const index = (await stops())[0]?.index;
+    const stoppedStates = () =>
+      Promise.all(['n1', 'n2', 'n3'].map(async (id) => (await cluster.replica(group, id)).stopped));
+    await until('all replicas are stopped', async () => (await stoppedStates()).every(Boolean));
+    const index = (await stoppedStates())[0]?.index;
 
     await other.enqueue('served');
     expect(await concord(cluster, 'health')).to.contain(
@@ -51,7 +52,7 @@ describe('a real cluster with a software fault', () => {
   });
 
   it('detects an altered row in a periodic replica comparison, and rebuilds that replica', async () => {
-    const cluster = await make({ election_ms: null, flags: ['--compare-ms', '1000'] });
+    const cluster = await createCluster({ election_ms: null, flags: ['--compare-ms', '1000'] });
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 50_000 });
     await client.queue().enqueue(20);

@@ -6,62 +6,65 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import type { LogLine } from './real-node.js';
+import type { NodeLogLine } from './real-node.js';
 import { until } from './until.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const WINDOW_MS = 500;
 /** Commands under way at once. */
 const WORKERS = 64;
 
 /** Acknowledged commands a second, window by window. */
-export interface Throughput {
+export interface ThroughputSamples {
   /** While the terminal ran: before it was stopped, and after. */
   readonly running: readonly number[];
   readonly stopped: readonly number[];
 }
 
 /** Starts the real terminal with a temporary cluster, loads the cluster, stops the terminal for `stopped_ms`, lets it go on for a while. */
-export async function measureStoppedTerminal(stopped_ms: number): Promise<Throughput> {
-  const folder = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
-  const terminal = pty.spawn(process.execPath, [MAIN, '--temp'], {
+export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputSamples> {
+  const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
+  const terminal = pty.spawn(process.execPath, [CLI_PROGRAM, '--temp'], {
     cols: 120,
     rows: 40,
     // With CI set, even to nothing, the screen would not be drawn.
-    env: { ...process.env, TMPDIR: folder, TERM: 'xterm-256color', CI: 'false' },
+    env: { ...process.env, TMPDIR: directory, TERM: 'xterm-256color', CI: 'false' },
   });
-  let drawn = 0;
+  let renderedBytes = 0;
   let exited = false;
   terminal.onData((data) => {
-    drawn += data.length;
+    renderedBytes += data.length;
   });
   terminal.onExit(() => {
     exited = true;
   });
   try {
-    await until('three nodes listen', () => facts(folder, 'listening').length === 3);
-    const client = await connect({ nodes: facts(folder, 'listening').map(({ address }) => String(address)) });
-    const load = new Load(client);
-    const windows = (duration_ms: number) => throughput(load, duration_ms);
-    await until('the load is running', () => load.done > 1000);
+    await until('three nodes listen', () => findLogLines(directory, 'listening').length === 3);
+    const client = await connect({ nodes: findLogLines(directory, 'listening').map(({ address }) => String(address)) });
+    const load = new QueueLoad(client);
+    const measure = (duration_ms: number) => measureThroughput(load, duration_ms);
+    await until('the load is running', () => load.completed > 1000);
 
-    const before = await windows(stopped_ms / 2);
-    const drawnBefore = drawn;
-    if (drawnBefore === 0) throw new Error('the TUI has rendered nothing, so stopping it would prove nothing');
+    const before = await measure(stopped_ms / 2);
+    const renderedBefore = renderedBytes;
+    if (renderedBefore === 0) throw new Error('the TUI has rendered nothing, so stopping it would prove nothing');
     process.kill(terminal.pid, 'SIGSTOP');
-    const stopped = await windows(stopped_ms);
+    const stopped = await measure(stopped_ms);
     process.kill(terminal.pid, 'SIGCONT');
-    const after = await windows(stopped_ms / 2);
-    await until('the TUI renders again', () => drawn > drawnBefore);
+    const after = await measure(stopped_ms / 2);
+    await until('the TUI renders again', () => renderedBytes > renderedBefore);
     await load.stop();
     await client.close();
     return { running: [...before, ...after], stopped };
   } finally {
-    const pids = facts(folder, 'starting').map(({ pid }) => Number(pid));
+    const pids = findLogLines(directory, 'starting').map(({ pid }) => Number(pid));
     // Its keeper stops the nodes when their last terminal is gone, and removes their folder.
     terminal.kill('SIGKILL');
-    await until('all processes have exited', () => exited && !pids.some(runs) && readdirSync(folder).length === 0);
-    rmSync(folder, { recursive: true });
+    await until(
+      'all processes have exited',
+      () => exited && !pids.some(isAlive) && readdirSync(directory).length === 0,
+    );
+    rmSync(directory, { recursive: true });
   }
 }
 
@@ -70,9 +73,9 @@ export function median(values: readonly number[]): number {
 }
 
 /** Puts messages in and takes them out again, as fast as it goes: a queue that only grows has a limit. */
-class Load {
+class QueueLoad {
   /** Commands that were answered. */
-  done = 0;
+  completed = 0;
   #stopped = false;
   readonly #workers: readonly Promise<void>[];
 
@@ -89,35 +92,35 @@ class Load {
   async #work(client: Cluster): Promise<void> {
     const queue = client.queue();
     while (!this.#stopped) {
-      await queue.enqueue(this.done);
+      await queue.enqueue(this.completed);
       await queue.dequeue();
-      this.done += 2;
+      this.completed += 2;
     }
   }
 }
 
-async function throughput(load: Load, duration_ms: number): Promise<number[]> {
-  const found: number[] = [];
-  while (found.length * WINDOW_MS < duration_ms) {
-    const before = load.done;
+async function measureThroughput(load: QueueLoad, duration_ms: number): Promise<number[]> {
+  const samples: number[] = [];
+  while (samples.length * WINDOW_MS < duration_ms) {
+    const before = load.completed;
     const start = performance.now();
     await sleep(WINDOW_MS);
-    found.push(((load.done - before) * 1000) / (performance.now() - start));
+    samples.push(((load.completed - before) * 1000) / (performance.now() - start));
   }
-  return found;
+  return samples;
 }
 
 /** The lines of that kind in the logs of all nodes in the folder of the temporary cluster. */
-function facts(folder: string, msg: string): LogLine[] {
-  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+function findLogLines(directory: string, msg: string): NodeLogLine[] {
+  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('node.log'))
-    .flatMap((path) => readFileSync(join(folder, path), 'utf8').split('\n'))
+    .flatMap((path) => readFileSync(join(directory, path), 'utf8').split('\n'))
     .filter((line) => line.endsWith('}'))
-    .map((line) => JSON.parse(line) as LogLine)
+    .map((line) => JSON.parse(line) as NodeLogLine)
     .filter((line) => line.msg === msg);
 }
 
-function runs(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;

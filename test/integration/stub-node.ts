@@ -7,10 +7,10 @@ import { createServer, Socket } from 'node:net';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 
-const text = { type: 'string', default: '' } as const;
+const stringOption = { type: 'string', default: '' } as const;
 const { values } = parseArgs({
   options: {
-    ...{ id: text, listen: text, data: text, cluster: text, 'keeper-fd': text },
+    ...{ id: stringOption, listen: stringOption, data: stringOption, cluster: stringOption, 'keeper-fd': stringOption },
     peers: { type: 'string' },
     join: { type: 'string' },
     ...{ faults: { type: 'boolean' }, 'faults-hold-writes': { type: 'boolean' } },
@@ -21,33 +21,33 @@ const { values } = parseArgs({
 
 const data = values.data;
 const fd = Number(values['keeper-fd']);
-const conduct = existsSync(join(data, 'stub')) ? readFileSync(join(data, 'stub'), 'utf8') : '';
+const behaviour = existsSync(join(data, 'stub')) ? readFileSync(join(data, 'stub'), 'utf8') : '';
 
-const keeper = new Socket({ fd });
-const tell = (message: object) => writeSync(fd, `${JSON.stringify(message)}\n`);
-keeper.on('error', () => process.exit(0));
-keeper.on('close', () => process.exit(0));
-keeper.resume();
+const supervisor = new Socket({ fd });
+const notifySupervisor = (message: object) => writeSync(fd, `${JSON.stringify(message)}\n`);
+supervisor.on('error', () => process.exit(0));
+supervisor.on('close', () => process.exit(0));
+supervisor.resume();
 
 process.on('SIGTERM', () => {
-  if (conduct !== 'stubborn') process.exit(0);
+  if (behaviour !== 'stubborn') process.exit(0);
 });
 
-if (conduct === 'refuses') {
-  tell({ error: { code: 'NO_SPACE', message: 'the disk is full' } });
+if (behaviour === 'refuses') {
+  notifySupervisor({ error: { code: 'NO_SPACE', message: 'the disk is full' } });
   process.exit(1);
 }
-if (conduct === 'stranger' || conduct === 'removed') {
-  const code = conduct === 'stranger' ? 'NAME_TAKEN' : 'REMOVED';
-  tell({ error: { code, message: 'the cluster does not want it' } });
+if (behaviour === 'stranger' || behaviour === 'removed') {
+  const code = behaviour === 'stranger' ? 'NAME_TAKEN' : 'REMOVED';
+  notifySupervisor({ error: { code, message: 'the cluster does not want it' } });
   process.exit(1);
 }
-if (conduct === 'throws') throw new RangeError('a broken stub');
+if (behaviour === 'throws') throw new RangeError('a broken stub');
 
 const { UV_THREADPOOL_SIZE: threads } = process.env;
 writeFileSync(join(data, 'arguments.json'), JSON.stringify({ ...values, threads }));
 const server = createServer((socket) => socket.on('error', () => {}).resume());
 const [host, port] = values.listen.split(':');
 server.listen({ host, port: Number(port) }, () => {
-  if (conduct !== 'silent') tell({ ready: values.listen, pid: process.pid });
+  if (behaviour !== 'silent') notifySupervisor({ ready: values.listen, pid: process.pid });
 });

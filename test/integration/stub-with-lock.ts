@@ -6,12 +6,12 @@ import { ignoreSignals, onDirectSignals } from '../../tui/with-lock/signals.js';
 ignoreSignals();
 process.stdout.write(`with-lock ${process.pid}\n`);
 const lock = { name: 'k', token: 1, fence: 'k:1', signal: new AbortController().signal };
-const around = {
+const context = {
   environment: process.env,
   killAfter_ms: 5000,
   safeFor_ms: () => Number(process.env['SAFE_FOR_MS'] ?? Number.POSITIVE_INFINITY),
   outlivesTerminal: shouldOutliveTerminal(),
   onSignal: onDirectSignals,
 };
-const { code } = await runGuarded(lock, process.argv.slice(2), around);
+const { code } = await runGuarded(lock, process.argv.slice(2), context);
 process.exit(code);

@@ -7,20 +7,20 @@ import { expect } from 'chai';
 import type { JobNews } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
-import { Program } from './program.js';
+import { ChildProgram } from './program.js';
 import { until } from './until.js';
 
-const TESTING = fileURLToPath(new URL('../../tui/testing.js', import.meta.url));
+const TESTING_MODULE = fileURLToPath(new URL('../../tui/testing.js', import.meta.url));
 
-function listens(address: string): Promise<boolean> {
+function isListening(address: string): Promise<boolean> {
   const [host = '', port = ''] = address.split(':');
   return new Promise((resolve) => {
     const socket = dial(Number(port), host);
-    const end = (isThere: boolean) => () => {
+    const settleWith = (isOpen: boolean) => () => {
       socket.destroy();
-      resolve(isThere);
+      resolve(isOpen);
     };
-    socket.once('connect', end(true)).once('error', end(false));
+    socket.once('connect', settleWith(true)).once('error', settleWith(false));
   });
 }
 
@@ -54,17 +54,18 @@ describe('startTestCluster', function () {
     for (const key of Object.keys(value as object)) expect(page).to.match(new RegExp(`^\\| [^|]*\`${key}\``, 'm'));
   });
 
-  it("delivers the events of 1,000 jobs exactly once while the shard's leader is killed twice", () => hearsOf(1000));
+  it("delivers the events of 1,000 jobs exactly once while the shard's leader is killed twice", () =>
+    expectEventsOnce(1000));
 
   it("delivers the events of 10,000 jobs exactly once while the shard's leader is killed twice @long", () =>
-    hearsOf(10_000));
+    expectEventsOnce(10_000));
 
-  async function hearsOf(count: number) {
+  async function expectEventsOnce(count: number) {
     const client = await cluster.connect({ timeout_ms: 30_000 });
     const jobs = client.queue<number>(`heard-${count}`);
     await jobs.settings({ keep_ms: 600_000 });
-    const heard: JobNews[] = [];
-    await jobs.listen((news) => heard.push(news));
+    const events: JobNews[] = [];
+    await jobs.listen((event) => events.push(event));
     const stop = new AbortController();
     const working = jobs.work((job) => job, { concurrency: 500, signal: stop.signal, signals: false });
     const produced: number[] = [];
@@ -78,13 +79,13 @@ describe('startTestCluster', function () {
     }
     await until(
       'all job events have arrived',
-      () => heard.length >= produced.length,
-      () => `${heard.length}`,
+      () => events.length >= produced.length,
+      () => `${events.length}`,
       60_000,
     );
     stop.abort();
     await working;
-    const done = heard.map((news) => (news.kind === 'completed' ? news.id : news.kind));
+    const done = events.map((event) => (event.kind === 'completed' ? event.id : event.kind));
     expect([...done].sort((a, b) => Number(a) - Number(b))).to.deep.equal(produced);
   }
 
@@ -93,25 +94,25 @@ describe('startTestCluster', function () {
     const pulse = client.queue<string>('pulse');
     await pulse.schedule('each second', 'beat', { cron: '* * * * * *', timezone: 'Asia/Tokyo' });
     for (let i = 0; i < 2; i++) expect((await pulse.dequeue({ wait_ms: 20_000 }))?.body).to.equal('beat');
-    const wrong = await pulse.schedule('never', 'beat', { cron: '0 0 30 2 *' }).catch((error) => error);
-    expect(wrong).to.include({ code: 'INVALID', definite: true });
+    const error = await pulse.schedule('never', 'beat', { cron: '0 0 30 2 *' }).catch((error) => error);
+    expect(error).to.include({ code: 'INVALID', definite: true });
     expect((await pulse.schedules()).map(({ name }) => name)).to.deep.equal(['each second']);
     await pulse.unschedule('each second');
   });
 
   it('stops its nodes if the process that started them is killed', async () => {
-    const program = new Program(
+    const program = new ChildProgram(
       '--input-type=module',
       '--eval',
-      `import { startTestCluster } from ${JSON.stringify(TESTING)};
+      `import { startTestCluster } from ${JSON.stringify(TESTING_MODULE)};
        const { addresses } = await startTestCluster({ nodes: 1 });
        console.log(addresses[0]);
        setInterval(() => {}, 1000);`,
     );
-    await program.says('127.0.0.1:');
+    await program.waitForOutput('127.0.0.1:');
     const [address = ''] = program.lines;
-    expect(await listens(address)).to.equal(true);
+    expect(await isListening(address)).to.equal(true);
     program.process.kill('SIGKILL');
-    await until('the node has stopped listening', async () => !(await listens(address)));
+    await until('the node has stopped listening', async () => !(await isListening(address)));
   });
 });

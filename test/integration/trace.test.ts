@@ -1,15 +1,15 @@
 /** Traces of real nodes: they add up to what the client has waited, and name whoever held the command up. */
 import { expect } from 'chai';
 import type { CallOptions, Cluster, NodeState } from '../../protocol/client/index.js';
-import { useOneCluster } from './cluster.js';
+import { useSharedCluster } from './cluster.js';
 
 /** How long what is slow takes, ms: far more than anything else does here, also on a busy machine. */
 const SLOW_MS = 400;
 
-type Run = (client: Cluster, options: CallOptions) => Promise<unknown>;
+type TracedCall = (client: Cluster, options: CallOptions) => Promise<unknown>;
 
 /** Commands that need the disks of a majority. */
-const WRITING: Record<string, Run> = {
+const DISK_BOUND_CALLS: Record<string, TracedCall> = {
   enqueue: (client, options) => client.queue().enqueue(5, options),
   dequeue: (client, options) => client.queue().dequeue(options),
   produce: (client, options) => client.queue('jobs').produce(5, options),
@@ -20,7 +20,7 @@ const WRITING: Record<string, Run> = {
 };
 
 /** Commands that need only a word of the others. */
-const ASKING: Record<string, Run> = {
+const NETWORK_BOUND_CALLS: Record<string, TracedCall> = {
   size: (client, options) => client.queue().size(options),
   peek: (client, options) => client.queue('jobs').peek(options),
   'find a lock': (client, options) => client.read('lock.find', ['deploy'], options),
@@ -31,13 +31,13 @@ const ASKING: Record<string, Run> = {
 describe('request traces on real nodes', function () {
   this.timeout(60_000);
   // A majority of two is both of them, whoever leads.
-  const given = useOneCluster({ nodes: 2, flags: ['--faults'], election_ms: null });
+  const shared = useSharedCluster({ nodes: 2, flags: ['--faults'], election_ms: null });
 
-  async function traced(run: Run, by = given().client): Promise<string> {
-    const trace = by.trace();
-    const began = performance.now();
-    await run(by, { trace, timeout_ms: 20_000 });
-    const waited = performance.now() - began;
+  async function runTraced(run: TracedCall, caller = shared().client): Promise<string> {
+    const trace = caller.trace();
+    const startedAt = performance.now();
+    await run(caller, { trace, timeout_ms: 20_000 });
+    const waited = performance.now() - startedAt;
     const { text, spans } = await trace.report();
     const sum = spans.reduce((all, { us, waited: isOwn }) => all + (isOwn ? us / 1000 : 0), 0);
     // Half a millisecond: what lies between two looks at the clock.
@@ -47,60 +47,63 @@ describe('request traces on real nodes', function () {
 
   /** Runs `act` while the disk of a node is slow, or what it sends. */
   async function whileSlow(node: string, disk: boolean, act: () => Promise<void>): Promise<void> {
-    const order = (word: string, argument: object) =>
-      given().client.admin(word, { peers: null, ...argument }, { node });
-    await order('slow', { ms: SLOW_MS, disk });
+    const sendFault = (command: string, argument: object) =>
+      shared().client.admin(command, { peers: null, ...argument }, { node });
+    await sendFault('slow', { ms: SLOW_MS, disk });
     try {
       await act();
     } finally {
-      await order('heal', {});
+      await sendFault('heal', {});
     }
   }
 
   it('identifies the slow disk that the majority waits for', async () => {
     await whileSlow('n2', true, async () => {
-      for (const [name, run] of Object.entries(WRITING))
-        expect(await traced(run), name).to.match(/waiting for the disk of n2$/);
+      for (const [name, run] of Object.entries(DISK_BOUND_CALLS))
+        expect(await runTraced(run), name).to.match(/waiting for the disk of n2$/);
     });
   });
 
   it('identifies a slow link', async () => {
     await whileSlow('n1', false, async () => {
-      for (const [name, run] of Object.entries(ASKING))
-        expect(await traced(run), name).to.match(/waiting for the link between n1 and n2$/);
+      for (const [name, run] of Object.entries(NETWORK_BOUND_CALLS))
+        expect(await runTraced(run), name).to.match(/waiting for the link between n1 and n2$/);
     });
   });
 
   it('identifies the holder of a contended lock', async () => {
-    const ada = await given().cluster.client({ clientId: 'ada' });
+    const ada = await shared().cluster.client({ clientId: 'ada' });
     const lock = await ada.lock('build').acquire();
     setTimeout(() => void lock.release(), 3 * SLOW_MS);
-    expect(await traced((by, options) => by.lock('build').acquire(options))).to.match(/for ada \(release build\)$/);
+    expect(await runTraced((caller, options) => caller.lock('build').acquire(options))).to.match(
+      /for ada \(release build\)$/,
+    );
     await ada.lock('ship').acquire();
-    const inVain: Run = (by, options) =>
-      by
+    const timedOutAcquire: TracedCall = (caller, options) =>
+      caller
         .lock('ship')
         .acquire({ ...options, wait_ms: 3 * SLOW_MS })
         .catch(() => {});
-    expect(await traced(inVain)).to.match(/for ada$/);
+    expect(await runTraced(timedOutAcquire)).to.match(/for ada$/);
   });
 
   it("adds up to the measured latency for a client's first request under load", async () => {
-    const { cluster, client } = given();
-    let isOver = false;
+    const { cluster, client } = shared();
+    let isDone = false;
     const load = Promise.all(
       Array.from({ length: 50 }, async () => {
-        while (!isOver) await client.queue('load').enqueue(1);
+        while (!isDone) await client.queue('load').enqueue(1);
       }),
     );
-    for (const run of [WRITING['produce'], ASKING['size']] as Run[]) await traced(run, await cluster.client());
-    isOver = true;
+    for (const run of [DISK_BOUND_CALLS['produce'], NETWORK_BOUND_CALLS['size']] as TracedCall[])
+      await runTraced(run, await cluster.client());
+    isDone = true;
     await load;
   });
 
   it("lists slow requests and their cause in the nodes' status", async () => {
     const states = await Promise.all(
-      ['n1', 'n2'].map(async (node) => (await given().client.admin('status', {}, { node })).value as NodeState),
+      ['n1', 'n2'].map(async (node) => (await shared().client.admin('status', {}, { node })).value as NodeState),
     );
     const slow = states.flatMap(({ slowest = [] }) => slowest).filter(({ ms }) => ms > SLOW_MS);
     expect(slow.some(({ waits: [wait] }) => wait?.what === 'disk' && wait.where === 'n2')).to.equal(true);

@@ -6,7 +6,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { until } from './until.js';
 
 /** Between two looks at what may be sent, ms: thousands of messages a second, and processors left for the nodes that start meanwhile. */
-const PACE_MS = 10;
+const SEND_INTERVAL_MS = 10;
 /** Dequeues under way at once while the queue is emptied. */
 const DRAIN_WINDOW = 256;
 
@@ -18,7 +18,7 @@ export interface TrafficOptions {
 }
 
 /** Enqueues 1, 2, 3, ... from when it is made until `stop`. */
-export class Traffic {
+export class EnqueueTraffic {
   /** Id of the message, by acknowledged number. */
   readonly acknowledged = new Map<number, number>();
   /** What was answered instead, by number: a definite error or not. */
@@ -27,7 +27,7 @@ export class Traffic {
   readonly #window: number;
   readonly #timeout_ms: number;
   #sent = 0;
-  #stopped = false;
+  #isStopped = false;
 
   constructor(client: Cluster, { window = 64, timeout_ms = 30_000 }: TrafficOptions = {}) {
     this.#client = client;
@@ -41,19 +41,19 @@ export class Traffic {
   }
 
   /** Resolves when so many more have been acknowledged: the cluster works. */
-  async flows(count: number): Promise<void> {
-    const goal = this.acknowledged.size + count;
-    const enough = () => this.acknowledged.size >= goal;
-    await until(`${count} more acknowledgements`, enough, () => `(${this.#stand()})`);
+  async waitForAcks(count: number): Promise<void> {
+    const target = this.acknowledged.size + count;
+    const isReached = () => this.acknowledged.size >= target;
+    await until(`${count} more acknowledgements`, isReached, () => `(${this.#describeProgress()})`);
   }
 
   /** Sends no more; resolves when all that was sent has been answered. */
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.#isStopped = true;
     await until(
       'all enqueues have completed',
-      () => this.#open === 0,
-      () => `(${this.#stand()})`,
+      () => this.#pendingCount === 0,
+      () => `(${this.#describeProgress()})`,
     );
   }
 
@@ -67,43 +67,43 @@ export class Traffic {
     for (const { id, body } of messages) {
       const number = body as number;
       if (number <= last) expect.fail(`${number} came after ${last}`);
-      for (let missing = last + 1; missing < number; missing++) this.#mayBeMissing(missing);
+      for (let missing = last + 1; missing < number; missing++) this.#assertNotAcknowledged(missing);
       const expected = this.acknowledged.get(number);
       if (expected !== undefined && expected !== id)
         expect.fail(`${number} has message ID ${id}, but its enqueue returned ${expected}`);
       if (this.failed.get(number)?.definite === true) expect.fail(`${number} was rejected but is in the queue`);
       last = number;
     }
-    for (let missing = last + 1; missing <= this.#sent; missing++) this.#mayBeMissing(missing);
+    for (let missing = last + 1; missing <= this.#sent; missing++) this.#assertNotAcknowledged(missing);
     expect(await consumer.queue().size()).to.equal(0);
     return messages.length;
   }
 
-  get #open(): number {
+  get #pendingCount(): number {
     return this.#sent - this.acknowledged.size - this.failed.size;
   }
 
-  #mayBeMissing(number: number): void {
+  #assertNotAcknowledged(number: number): void {
     if (this.acknowledged.has(number)) expect.fail(`${number} was acknowledged and is lost`);
   }
 
-  #stand(): string {
+  #describeProgress(): string {
     const [number, error] = [...this.failed].at(-1) ?? [0, null];
     const failure =
       error === null ? '' : `, ${this.failed.size} failed, the last ${number}: ${error.code} ${error.message}`;
     return `${this.#sent} sent, ${this.acknowledged.size} acknowledged${failure}`;
   }
 
-  #refused(number: number, error: ConcordError): void {
+  #recordFailure(number: number, error: ConcordError): void {
     this.failed.set(number, error);
     // The test is over, most likely in vain.
-    if (error.code === 'CLOSED') this.#stopped = true;
+    if (error.code === 'CLOSED') this.#isStopped = true;
   }
 
   async #run(): Promise<void> {
-    while (!this.#stopped) {
-      while (this.#open < this.#window) void this.#send(++this.#sent);
-      await sleep(PACE_MS);
+    while (!this.#isStopped) {
+      while (this.#pendingCount < this.#window) void this.#send(++this.#sent);
+      await sleep(SEND_INTERVAL_MS);
     }
   }
 
@@ -111,7 +111,7 @@ export class Traffic {
     try {
       this.acknowledged.set(number, await this.#client.queue().enqueue(number, { timeout_ms: this.#timeout_ms }));
     } catch (error) {
-      this.#refused(number, error instanceof ConcordError ? error : new ConcordError('INTERNAL', `${error}`));
+      this.#recordFailure(number, error instanceof ConcordError ? error : new ConcordError('INTERNAL', `${error}`));
     }
   }
 }
@@ -120,13 +120,13 @@ export class Traffic {
 async function drain(client: Cluster): Promise<{ id: number; body: unknown }[]> {
   const queue = client.queue();
   const messages: { id: number; body: unknown }[] = [];
-  const underWay: Promise<{ id: number; body: unknown } | undefined>[] = [];
-  let empty = false;
+  const inFlight: Promise<{ id: number; body: unknown } | undefined>[] = [];
+  let isEmpty = false;
   do {
-    while (!empty && underWay.length < DRAIN_WINDOW) underWay.push(queue.dequeue({ timeout_ms: 30_000 }));
-    const message = await underWay.shift();
-    if (message === undefined) empty = true;
+    while (!isEmpty && inFlight.length < DRAIN_WINDOW) inFlight.push(queue.dequeue({ timeout_ms: 30_000 }));
+    const message = await inFlight.shift();
+    if (message === undefined) isEmpty = true;
     else messages.push(message);
-  } while (underWay.length > 0);
+  } while (inFlight.length > 0);
   return messages;
 }

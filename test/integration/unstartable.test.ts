@@ -23,26 +23,26 @@ const FIXTURES = join(projectRoot(), 'test/unstartable');
 const CLUSTER = 'fixture';
 
 describe('data on which release 0.2.0 could not start', () => {
-  let folder: string;
+  let directory: string;
   let nodes: NodeRunner[];
   let client: Cluster | undefined;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-unstartable-'));
+    directory = mkdtempSync(join(tmpdir(), 'concord-unstartable-'));
     nodes = [];
   });
 
   afterEach(async () => {
     await stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   function unpack(name: string): void {
-    execFileSync('tar', ['xzf', join(FIXTURES, `${name}.tar.gz`), '-C', folder]);
+    execFileSync('tar', ['xzf', join(FIXTURES, `${name}.tar.gz`), '-C', directory]);
   }
 
   function identityOf(id: string): { readonly addresses: Record<string, string>; readonly starts: string[] } {
-    return JSON.parse(readFileSync(join(folder, id, 'identity.json'), 'utf8'));
+    return JSON.parse(readFileSync(join(directory, id, 'identity.json'), 'utf8'));
   }
 
   /** Starts the nodes in this process. The addresses that they have stored are mapped to free ports. */
@@ -51,7 +51,7 @@ describe('data on which release 0.2.0 could not start', () => {
     const stored = [...members.values()];
     const mapped = (address: string) => free[stored.indexOf(address)] as string;
     const real = createRealEnvironment();
-    const world: Environment = {
+    const env: Environment = {
       ...real,
       network: {
         connect: (address, handlers) => real.network.connect(mapped(address), handlers),
@@ -66,15 +66,15 @@ describe('data on which release 0.2.0 could not start', () => {
     };
     nodes = [...members].map(([id, listen]) => {
       const options = {
-        ...{ id, listen, members, cluster: CLUSTER, data: join(folder, id), version: 'test', pid: process.pid },
+        ...{ id, listen, members, cluster: CLUSTER, data: join(directory, id), version: 'test', pid: process.pid },
         ...{ shards: 2, copies: 3, replace_ms: 300_000, segment_bytes: 1 << 20 },
         raft: { ...DEFAULT_RAFT_SETTINGS, election_ms: 200, heartbeat_ms: 30 },
         budgets: { memory_budget: 256 << 20, log_budget: 512 << 20 },
       };
-      return new NodeRunner(world, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
+      return new NodeRunner(env, options, { event: () => {}, onListening: () => {}, onListenError: fatal, fatal });
     });
     for (const node of nodes) node.start();
-    client = await connect({ nodes: stored, env: world, timeout_ms: 30_000 });
+    client = await connect({ nodes: stored, env, timeout_ms: 30_000 });
     return client;
   }
 
@@ -93,7 +93,7 @@ describe('data on which release 0.2.0 could not start', () => {
   }
 
   /** Each shard switches to the new apply rules with its next command, and rejects `queue.peek` until it has. */
-  async function awaitSwitch(cluster: Cluster, name: string): Promise<void> {
+  async function waitForRulesSwitch(cluster: Cluster, name: string): Promise<void> {
     for (;;)
       try {
         await cluster.read('queue.peek', ['', 9, 0, 1], { queue: name });
@@ -111,7 +111,7 @@ describe('data on which release 0.2.0 could not start', () => {
     expect(job?.body).to.equal(1);
     const users = (await cluster.read('user.list', ['', 10])).value as unknown[][];
     expect(users.map(([name]) => name)).to.eql(['forever']);
-    for (const key of ['huge', 'deleted']) await awaitSwitch(cluster, key);
+    for (const key of ['huge', 'deleted']) await waitForRulesSwitch(cluster, key);
     expect(await cluster.cache().get('huge')).to.equal(2);
     for (const key of ['huge', 'deleted']) {
       await cluster.cache().set(key, 3);
@@ -119,7 +119,7 @@ describe('data on which release 0.2.0 could not start', () => {
     }
   }
 
-  const BOTH = ['precious', 'after the checkpoint'];
+  const BOTH_MESSAGES = ['precious', 'after the checkpoint'];
 
   it('opens a log with a queue.listen command that crashed every node', async () => {
     unpack('listen');
@@ -137,9 +137,10 @@ describe('data on which release 0.2.0 could not start', () => {
     it(`opens ${state}`, async () => {
       unpack(fixture);
       const cluster = await start();
-      await expectOrdinaryData(cluster, BOTH);
+      await expectOrdinaryData(cluster, BOTH_MESSAGES);
       await expectUnreadableRows(cluster);
-      for (const id of ['n1', 'n2', 'n3']) expect(readdirSync(join(folder, id)).join(), id).not.to.include('damaged');
+      for (const id of ['n1', 'n2', 'n3'])
+        expect(readdirSync(join(directory, id)).join(), id).not.to.include('damaged');
     });
 
   it('restores a backup with undecodable rows', async () => {
@@ -148,7 +149,7 @@ describe('data on which release 0.2.0 could not start', () => {
       id: 'n1',
       cluster: CLUSTER,
       address,
-      data: join(folder, 'n1'),
+      data: join(directory, 'n1'),
       from,
     });
     const cluster = await start(new Map([['n1', address]]));
@@ -157,21 +158,21 @@ describe('data on which release 0.2.0 could not start', () => {
   });
 
   describe('reinstating a quarantined node', () => {
-    const path = (name: string) => join(folder, 'n1', name);
-    const names = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
+    const path = (name: string) => join(directory, 'n1', name);
+    const listStorageDirectories = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
 
-    async function reinstated(): Promise<boolean> {
-      const [world, data] = [createRealEnvironment(), path('')];
-      const own = await fromCallback<LoadedIdentity | null>((done) =>
-        loadIdentity(world, { id: 'n1', cluster: CLUSTER, data }, done),
+    async function tryReinstate(): Promise<boolean> {
+      const [env, data] = [createRealEnvironment(), path('')];
+      const identity = await fromCallback<LoadedIdentity | null>((done) =>
+        loadIdentity(env, { id: 'n1', cluster: CLUSTER, data }, done),
       );
-      return fromCallback<boolean>((done) => undoQuarantine(world, data, own as LoadedIdentity, done));
+      return fromCallback<boolean>((done) => undoQuarantine(env, data, identity as LoadedIdentity, done));
     }
 
-    async function expectRefused(): Promise<void> {
-      const before = names();
-      expect(await reinstated()).to.equal(false);
-      expect(names()).to.eql(before);
+    async function expectRejected(): Promise<void> {
+      const before = listStorageDirectories();
+      expect(await tryReinstate()).to.equal(false);
+      expect(listStorageDirectories()).to.eql(before);
     }
 
     function overwrite(file: string, from: number): void {
@@ -183,28 +184,28 @@ describe('data on which release 0.2.0 could not start', () => {
 
     it('is rejected if the quarantined state store is corrupt', async () => {
       overwrite(path('base.damaged-1/data.mdb'), 8192);
-      await expectRefused();
+      await expectRejected();
     });
 
     it('is rejected if the quarantined log is corrupt', async () => {
       overwrite(path(`log.damaged-1/${readdirSync(path('log.damaged-1'))[0]}`), 0);
-      await expectRefused();
+      await expectRejected();
     });
 
     it('is rejected if the log does not belong to the state store', async () => {
       rmSync(path('log.damaged-1'), { recursive: true });
-      await expectRefused();
+      await expectRejected();
     });
 
     it('is rejected if the node has stored log entries since the quarantine', async () => {
       rmSync(path('log'), { recursive: true });
-      execFileSync('tar', ['xzf', join(FIXTURES, 'rows.tar.gz'), '-C', folder, './n1/log']);
-      await expectRefused();
+      execFileSync('tar', ['xzf', join(FIXTURES, 'rows.tar.gz'), '-C', directory, './n1/log']);
+      await expectRejected();
     });
 
     it('is rejected if a second log was quarantined', async () => {
       execFileSync('cp', ['-R', path('log'), path('log.damaged-2')]);
-      await expectRefused();
+      await expectRejected();
     });
 
     it('resumes after a crash between any two of its renames', async () => {
@@ -219,8 +220,8 @@ describe('data on which release 0.2.0 could not start', () => {
         rmSync(path(''), { recursive: true });
         unpack('log-quarantined');
         for (const [from, to] of steps.slice(0, done)) renameSync(path(from), path(to));
-        expect(await reinstated()).to.equal(true);
-        expect(names()).to.eql(['base', `base${unused}`, 'log', `log${unused}`]);
+        expect(await tryReinstate()).to.equal(true);
+        expect(listStorageDirectories()).to.eql(['base', `base${unused}`, 'log', `log${unused}`]);
       }
     });
   });

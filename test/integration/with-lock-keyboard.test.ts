@@ -12,7 +12,7 @@ import { until } from './until.js';
 const WITH_LOCK = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
 
 /** Tells of each SIGINT, and ends with the line that it reads. */
-const READER = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
+const READER_SCRIPT = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
 
 function childrenOf(pid: number): string[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
@@ -25,13 +25,13 @@ function isStopped(pids: readonly string[]): boolean {
 
 describe('with-lock in an interactive shell', () => {
   let shell: pty.IPty;
-  let shown = '';
+  let output = '';
 
   beforeEach(() => {
-    shown = '';
+    output = '';
     shell = pty.spawn('sh', ['-i'], { env: { ...process.env, PS1: '$ ', ENV: '' } });
     shell.onData((text) => {
-      shown += text;
+      output += text;
     });
   });
   afterEach(() => {
@@ -42,84 +42,84 @@ describe('with-lock in an interactive shell', () => {
     }
   });
 
-  const count = (text: string) => shown.split(text).length - 1;
-  const sees = (text: string, times = 1) =>
+  const count = (text: string) => output.split(text).length - 1;
+  const waitForOutput = (text: string, times = 1) =>
     until(
       `${times} × ${text}`,
       () => count(text) === times,
-      () => shown,
+      () => output,
     );
-  const stopped = () => {
-    const isBack = () => shown.includes('Stopped') && shown.endsWith('$ ');
-    return until('the shell prompt is back', isBack, () => shown);
+  const waitForPrompt = () => {
+    const isAtPrompt = () => output.includes('Stopped') && output.endsWith('$ ');
+    return until('the shell prompt is back', isAtPrompt, () => output);
   };
-  const run = async () => {
-    shell.write(`'${process.execPath}' '${WITH_LOCK}' sh -c '${READER}'\r`);
+  const startProgram = async () => {
+    shell.write(`'${process.execPath}' '${WITH_LOCK}' sh -c '${READER_SCRIPT}'\r`);
     // The shell echoes the command.
-    await sees('\nready');
-    return Number(/with-lock (\d+)/.exec(shown)?.[1]);
+    await waitForOutput('\nready');
+    return Number(/with-lock (\d+)/.exec(output)?.[1]);
   };
 
   it('delivers one SIGINT per Ctrl-C, and forwards a SIGINT that is sent only to with-lock', async () => {
-    const pid = await run();
+    const pid = await startProgram();
     shell.write('\u0003');
-    await sees('caught INT\r');
+    await waitForOutput('caught INT\r');
     await sleep(2 * SIGNAL_DEBOUNCE_MS);
     process.kill(pid, 'SIGINT');
-    await sees('caught INT\r', 2);
+    await waitForOutput('caught INT\r', 2);
     process.kill(pid, 'SIGINT');
-    await sees('caught INT\r', 3);
+    await waitForOutput('caught INT\r', 3);
     shell.write('done\r');
-    await sees('\nread: done');
+    await waitForOutput('\nread: done');
     expect(count('caught INT\r')).to.equal(3);
   });
 
   it('delivers one SIGINT per Ctrl-C even if npm also forwards the signal to with-lock', async () => {
-    const pid = await run();
+    const pid = await startProgram();
     shell.write('\u0003');
     process.kill(pid, 'SIGINT');
-    await sees('caught INT\r');
+    await waitForOutput('caught INT\r');
     await sleep(2 * SIGNAL_DEBOUNCE_MS);
     shell.write('done\r');
-    await sees('\nread: done');
+    await waitForOutput('\nread: done');
     expect(count('caught INT\r')).to.equal(1);
   });
 
   it('keeps the program running after a hangup if with-lock was started with nohup', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-nohup-'));
-    const isThere = (name: string) => existsSync(join(folder, name));
+    const directory = mkdtempSync(join(tmpdir(), 'concord-nohup-'));
+    const exists = (name: string) => existsSync(join(directory, name));
     const script = 'touch begun; while [ ! -e closed ]; do sleep 0.02; done; sleep 0.3; touch finished';
-    shell.write(`cd '${folder}' && nohup '${process.execPath}' '${WITH_LOCK}' sh -c '${script}'\r`);
+    shell.write(`cd '${directory}' && nohup '${process.execPath}' '${WITH_LOCK}' sh -c '${script}'\r`);
     await until(
       'the program runs',
-      () => isThere('begun'),
-      () => shown,
+      () => exists('begun'),
+      () => output,
     );
     shell.kill('SIGHUP');
-    writeFileSync(join(folder, 'closed'), '');
-    await until('the program has finished', () => isThere('finished'));
-    rmSync(folder, { recursive: true });
+    writeFileSync(join(directory, 'closed'), '');
+    await until('the program has finished', () => exists('finished'));
+    rmSync(directory, { recursive: true });
   });
 
   it('stops the program on Ctrl-Z, resumes it with fg, and lets it read from the keyboard', async () => {
-    await run();
+    await startProgram();
     shell.write('\u001a');
-    await stopped();
+    await waitForPrompt();
     shell.write('echo "in the ""shell"\r');
-    await sees('\nin the shell');
+    await waitForOutput('\nin the shell');
     shell.write('fg\r');
     shell.write('line\r');
-    await sees('\nread: line');
+    await waitForOutput('\nread: line');
   });
 
   it('stops and resumes the program if only with-lock receives SIGTSTP', async () => {
-    const pid = await run();
+    const pid = await startProgram();
     process.kill(pid, 'SIGTSTP');
-    await stopped();
+    await waitForPrompt();
     // It stops a moment after with-lock, and would read what is typed until then.
     await until('the program is stopped', () => isStopped(childrenOf(pid)));
     shell.write('fg\r');
     shell.write('line\r');
-    await sees('\nread: line');
+    await waitForOutput('\nread: line');
   });
 });

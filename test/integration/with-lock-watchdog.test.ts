@@ -8,7 +8,7 @@ import { until } from './until.js';
 
 const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
 /** Ignores SIGTERM, and has descendants without the mark, without a parent, and in another session. Prints all pids. */
-const STUBBORN = [
+const STUBBORN_SCRIPT = [
   `env -i /bin/sh -c 'trap "" TERM; exec /bin/sleep 100' & a=$!`,
   'b=$(setsid sleep 100 >/dev/null 2>&1 & echo $!)',
   'echo "pids $$ $a $b."',
@@ -20,8 +20,8 @@ const STUBBORN = [
   let pids: number[] = [];
   let output = '';
   const isRunning = (pid: number) => /\) [^ZX]/.test(readProcFile(`${pid}/stat`));
-  const allEnded = () => until('the program has ended', () => !pids.some(isRunning));
-  const watchdogs = () =>
+  const waitUntilAllExited = () => until('the program has ended', () => !pids.some(isRunning));
+  const findWatchdogs = () =>
     readProcFile(`${child.pid}/task/${child.pid}/children`)
       .split(' ')
       .filter((pid) => readProcFile(`${pid}/comm`) === 'lock-watchdog\n')
@@ -43,10 +43,10 @@ const STUBBORN = [
   });
 
   it('kills the program and its descendants if with-lock gets SIGKILL, and leaves no stream open', async () => {
-    await start(STUBBORN, 300);
+    await start(STUBBORN_SCRIPT, 300);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
-    await allEnded();
+    await waitUntilAllExited();
     await closed;
   });
 
@@ -60,30 +60,30 @@ const STUBBORN = [
 
   it('kills a program that kills with-lock as its first action @long', async () => {
     await start('kill -KILL $PPID; echo "pids $$."; exec sleep 100', 300);
-    await allEnded();
+    await waitUntilAllExited();
   });
 
   it('kills descendants in another session if the process group is killed @long', async () => {
-    await start(STUBBORN, 300);
+    await start(STUBBORN_SCRIPT, 300);
     process.kill(-Number(child.pid), 'SIGKILL');
-    await allEnded();
+    await waitUntilAllExited();
   });
 
   it('is restarted if it is killed @long', async () => {
-    await start(STUBBORN, 60_000);
-    await until('the watchdog runs', () => watchdogs().length === 1);
-    const [first = Number.NaN] = watchdogs();
+    await start(STUBBORN_SCRIPT, 60_000);
+    await until('the watchdog runs', () => findWatchdogs().length === 1);
+    const [first = Number.NaN] = findWatchdogs();
     process.kill(first, 'SIGKILL');
-    await until('another watchdog runs', () => watchdogs().some((pid) => pid !== first));
+    await until('another watchdog runs', () => findWatchdogs().some((pid) => pid !== first));
     expect(pids.every(isRunning)).to.equal(true);
     child.kill('SIGKILL');
-    await allEnded();
+    await waitUntilAllExited();
   });
 
   it('kills the program if with-lock is stopped until its lock may expire @long', async () => {
-    await start(STUBBORN, 1500);
+    await start(STUBBORN_SCRIPT, 1500);
     child.kill('SIGSTOP');
-    await allEnded();
+    await waitUntilAllExited();
     child.kill('SIGCONT');
     expect(await once(child, 'exit')).to.deep.equal([143, null]);
   });

@@ -9,9 +9,9 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { until } from './until.js';
 
-const MAIN = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-interface Ended {
+interface WithLockResult {
   readonly code: number | null;
   readonly out: string;
   readonly err: string;
@@ -34,8 +34,8 @@ describe('concord with-lock', () => {
   });
 
   /** Starts `concord with-lock`. */
-  function start(...words: string[]): { child: ChildProcess; ended: Promise<Ended> } {
-    const args = [MAIN, 'with-lock', '--connect', nodes.addresses.join(), ...words];
+  function startWithLock(...cliArgs: string[]): { child: ChildProcess; ended: Promise<WithLockResult> } {
+    const args = [CLI_PROGRAM, 'with-lock', '--connect', nodes.addresses.join(), ...cliArgs];
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     let out = '';
     let err = '';
@@ -45,19 +45,19 @@ describe('concord with-lock', () => {
     child.stderr.on('data', (chunk) => {
       err += chunk;
     });
-    const ended = new Promise<Ended>((resolve) => child.on('close', (code) => resolve({ code, out, err })));
+    const ended = new Promise<WithLockResult>((resolve) => child.on('close', (code) => resolve({ code, out, err })));
     return { child, ended };
   }
 
-  const run = (...words: string[]) => start(...words).ended;
+  const run = (...cliArgs: string[]) => startWithLock(...cliArgs).ended;
   const file = (name: string) => join(home, name);
-  const isThere = (name: string) => existsSync(file(name));
+  const exists = (name: string) => existsSync(file(name));
   /** A script that says in a file that it runs, and goes on until it is told to end, or for half a minute. */
-  const staying = (name: string, more = '') =>
-    `${more} echo up > '${file(name)}'; i=0; while [ $i -lt 1500 ]; do sleep 0.02; i=$((i+1)); done`;
-  const holdersOf = async (lock: string) => {
-    const found = (await cluster.read('lock.find', [lock])).value as readonly unknown[] | null;
-    return found === null ? 0 : (found[4] as number);
+  const longRunningScript = (name: string, prefix = '') =>
+    `${prefix} echo up > '${file(name)}'; i=0; while [ $i -lt 1500 ]; do sleep 0.02; i=$((i+1)); done`;
+  const countHolders = async (lock: string) => {
+    const lockRow = (await cluster.read('lock.find', [lock])).value as readonly unknown[] | null;
+    return lockRow === null ? 0 : (lockRow[4] as number);
   };
 
   it('runs the program with the fencing token in its environment, and passes on its output and exit code', async () => {
@@ -78,93 +78,93 @@ describe('concord with-lock', () => {
   });
 
   it('holds the lock while the program runs, so that a second invocation waits or fails without starting its program', async () => {
-    const first = start('one', '--', 'sh', '-c', staying('first'));
-    await until('the first runs', () => isThere('first'));
-    const refused = await run('one', '--wait', '0', '--', 'touch', file('never'));
-    expect(refused).to.include({ code: 1, out: '' });
-    expect(refused.err).to.match(/^error WOULD_BLOCK: /);
+    const first = startWithLock('one', '--', 'sh', '-c', longRunningScript('first'));
+    await until('the first runs', () => exists('first'));
+    const rejected = await run('one', '--wait', '0', '--', 'touch', file('never'));
+    expect(rejected).to.include({ code: 1, out: '' });
+    expect(rejected.err).to.match(/^error WOULD_BLOCK: /);
     expect((await run('one', '--wait', '100ms', '--json', '--', 'touch', file('never'))).err).to.contain(
       '"code":"LOCK_TIMEOUT"',
     );
-    expect(isThere('never')).to.equal(false);
-    const second = start('one', '--', 'touch', file('second'));
+    expect(exists('never')).to.equal(false);
+    const second = startWithLock('one', '--', 'touch', file('second'));
     first.child.kill('SIGTERM');
     expect((await first.ended).code).to.equal(143);
     expect((await second.ended).code).to.equal(0);
-    expect(isThere('second')).to.equal(true);
+    expect(exists('second')).to.equal(true);
   });
 
   it('forwards SIGINT, and releases the lock only after the program has exited', async () => {
-    const script = staying('traps', `trap "echo int > '${file('int')}'; sleep 0.2; exit 9" INT;`);
-    const { child, ended } = start('two', '--', 'sh', '-c', script);
-    await until('it runs', () => isThere('traps'));
-    expect(await holdersOf('two')).to.equal(1);
+    const script = longRunningScript('traps', `trap "echo int > '${file('int')}'; sleep 0.2; exit 9" INT;`);
+    const { child, ended } = startWithLock('two', '--', 'sh', '-c', script);
+    await until('it runs', () => exists('traps'));
+    expect(await countHolders('two')).to.equal(1);
     child.kill('SIGINT');
-    await until('the program has received the signal', () => isThere('int'));
-    expect(await holdersOf('two')).to.equal(1);
+    await until('the program has received the signal', () => exists('int'));
+    expect(await countHolders('two')).to.equal(1);
     expect(await ended).to.deep.equal({ code: 9, out: '', err: '' });
-    expect(await holdersOf('two')).to.equal(0);
+    expect(await countHolders('two')).to.equal(0);
   });
 
   it('terminates the program with LOCK_LOST if the lock is revoked, after which its token is rejected', async () => {
     const note = `echo $CONCORD_FENCE > '${file('fence')}';`;
     const trap = `trap "touch '${file('term')}'; exit 0" TERM;`;
-    const { ended } = start('three', '--', 'sh', '-c', staying('revoked', note + trap));
-    await until('it runs', () => isThere('revoked'));
+    const { ended } = startWithLock('three', '--', 'sh', '-c', longRunningScript('revoked', note + trap));
+    await until('it runs', () => exists('revoked'));
     await cluster.command('lock.revoke', ['three', 0]);
     const { code, err } = await ended;
     expect(code).to.equal(1);
     // All that the program started is ended with it: a shell may tell so first.
     expect(err).to.match(/^(?:Terminated\n)?error LOCK_LOST: .+\n$/);
-    expect(isThere('term')).to.equal(true);
+    expect(exists('term')).to.equal(true);
     const fence = readFileSync(file('fence'), 'utf8').trim();
     const lock = await cluster.lock('three').acquire();
     await cluster.queue().size({ fence: lock.fence });
-    const refused = await cluster
+    const rejected = await cluster
       .queue()
       .size({ fence })
       .catch((error: unknown) => error);
-    expect(refused).to.have.property('code', 'FENCED');
+    expect(rejected).to.have.property('code', 'FENCED');
     await lock.release();
   });
 
   it('warns of a pending revocation, and kills a program that ignores SIGTERM', async () => {
-    const script = staying('stubborn', 'trap "" TERM;');
-    const { ended } = start('four', '--kill-after', '200ms', '--', 'sh', '-c', script);
-    await until('it runs', () => isThere('stubborn'));
+    const script = longRunningScript('stubborn', 'trap "" TERM;');
+    const { ended } = startWithLock('four', '--kill-after', '200ms', '--', 'sh', '-c', script);
+    await until('it runs', () => exists('stubborn'));
     await cluster.command('lock.revoke', ['four', 300]);
     const { code, err } = await ended;
     expect(code).to.equal(1);
     expect(err).to.match(/the lock four is being revoked: release it within 1s.*\nerror LOCK_LOST: /);
-    expect(await holdersOf('four')).to.equal(0);
+    expect(await countHolders('four')).to.equal(0);
   });
 
   it('terminates the program when the --hold limit expires', async () => {
-    const { code, err } = await run('five', '--hold', '300ms', '--', 'sh', '-c', staying('held'));
+    const { code, err } = await run('five', '--hold', '300ms', '--', 'sh', '-c', longRunningScript('held'));
     expect(code).to.equal(1);
     expect(err).to.match(/^error LOCK_LOST: /);
   });
 
   it('stops waiting for the lock on SIGINT without starting the program', async () => {
     const lock = await cluster.lock('six').acquire();
-    const { child, ended } = start('six', '--', 'touch', file('never'));
-    const waiting = async () => ((await cluster.read('lock.find', ['six'])).value as readonly unknown[])[5] === 1;
-    await until('it waits', waiting);
+    const { child, ended } = startWithLock('six', '--', 'touch', file('never'));
+    const isWaiting = async () => ((await cluster.read('lock.find', ['six'])).value as readonly unknown[])[5] === 1;
+    await until('it waits', isWaiting);
     child.kill('SIGINT');
     expect((await ended).code).to.equal(130);
     await lock.release();
-    await until('the lock is free', async () => (await holdersOf('six')) === 0);
-    expect(isThere('never')).to.equal(false);
+    await until('the lock is free', async () => (await countHolders('six')) === 0);
+    expect(exists('never')).to.equal(false);
   });
 
   it('exits with code 3 without a cluster and 2 on misuse, and does not start the program', async () => {
     // Nothing can listen there.
-    const nowhere = await run('--connect', '127.0.0.1:0', '--timeout', '300ms', 'k', '--', 'touch', file('never'));
-    expect(nowhere).to.include({ code: 3, out: '' });
-    expect(nowhere.err).to.contain('UNREACHABLE');
+    const unreachable = await run('--connect', '127.0.0.1:0', '--timeout', '300ms', 'k', '--', 'touch', file('never'));
+    expect(unreachable).to.include({ code: 3, out: '' });
+    expect(unreachable.err).to.contain('UNREACHABLE');
     expect((await run('k')).code).to.equal(2);
     expect((await run('k', '--mode', 'y', '--', 'true')).code).to.equal(2);
     expect((await run('k', '--readonly', '--', 'touch', file('never'))).code).to.equal(1);
-    expect(isThere('never')).to.equal(false);
+    expect(exists('never')).to.equal(false);
   });
 });

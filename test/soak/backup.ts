@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
-import { Program } from '../integration/program.js';
+import { ChildProgram } from '../integration/program.js';
 import { RealNode } from '../integration/real-node.js';
 import { counted, inFlight, MIB, mib, seconds } from './figures.js';
 import type { Finding } from './finding.js';
@@ -49,10 +49,10 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
 
   const load = new Load(client);
   await sleep(QUIET_MS);
-  const file = join(cluster.folder, 'all.backup');
+  const file = join(cluster.directory, 'all.backup');
   const begun = performance.now();
-  const backup = new Program(TERMINAL, '--connect', cluster.addresses.join(), 'backup', file);
-  if ((await backup.ended) !== 0) throw new Error(backup.complaints);
+  const backup = new ChildProgram(TERMINAL, '--connect', cluster.addresses.join(), 'backup', file);
+  if ((await backup.ended) !== 0) throw new Error(backup.stderr);
   const backed = performance.now();
   const copy = `${file}.copy`;
   // By a program of its own: clients go on meanwhile.
@@ -66,7 +66,7 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
 
   const [listen = ''] = await findFreeAddresses(1);
   const { plan } = cluster.node('n1');
-  const own = { id: 'm1', listen, data: join(cluster.folder, 'm1'), peers: `m1=${listen}` };
+  const own = { id: 'm1', listen, data: join(cluster.directory, 'm1'), peers: `m1=${listen}` };
   const restored = new RealNode({ ...plan, ...own, flags: [...plan.flags, '--from', file] });
   const started = performance.now();
   await restored.start();

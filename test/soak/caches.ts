@@ -72,7 +72,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
     const work = users.map((user, i) => round.work(user, `user-${i}`, i === 0));
     await sleep(CALM_MS);
     const [key = ''] = keys;
-    const gone = [...cluster.nodes].filter(([, { active }]) => !active).map(([id]) => id);
+    const gone = [...cluster.nodes].filter(([, { isActive }]) => !isActive).map(([id]) => id);
     if (gone.length > 0) throw new Error(`${gone.join(' ')} exited unexpectedly\n${cluster.tail()}`);
     const { group } = routeOperation('line.find', key, SHARDS);
     const node = fault.role === 'leader' ? await cluster.leader(group) : await nodeOf(control, key, fault.role);

@@ -103,7 +103,7 @@ export async function runJobs(
   await cluster.leader('c');
   await using workers = new Workers(
     { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: [], seed: seed * 1000 },
-    cluster.folder,
+    cluster.directory,
     CLIENTS_EACH,
     (what) => failures.push(what),
     'job-worker.js',

@@ -55,7 +55,7 @@ export async function runLocks(
   const control = await cluster.client({ clientId: 'control' });
   await using workers = new Workers(
     { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: LOCKS, seed: seed * 1000 },
-    cluster.folder,
+    cluster.directory,
     CLIENTS_EACH,
     failed,
   );

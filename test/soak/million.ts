@@ -91,7 +91,7 @@ export async function runMillion(plan: MillionPlan, tell: (line: string) => void
   await times.stop();
   await load.stop();
   await stream.puts(UNDER_WAY_MAX, DEPTH);
-  const [during, without] = delaysOf(loops(leader, full.folder), times);
+  const [during, without] = delaysOf(loops(leader, full.directory), times);
   tell(`${counted(plan.commands_per_s)} commands/s: ${latencies}; ${times.spans.length} checkpoints on ${leader}`);
   tell(`event loop delay during checkpoints ${describe(during)}, otherwise ${describe(without)}`);
 

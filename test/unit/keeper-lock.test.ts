@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { acquireSupervisorLock, findUsableHolder, hasDeadSupervisor, supervisorArgs } from '../../tui/cluster/lock.js';
-import { refusal } from '../integration/local-cluster.js';
+import { expectRejection } from '../integration/local-cluster.js';
 
 const MODULE = new URL('../../tui/cluster/lock.js', import.meta.url).href;
 
@@ -52,7 +52,7 @@ describe('supervisor lock on a data directory', () => {
     expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
     const renamed = join(home, 'renamed');
     renameSync(folder, renamed);
-    const { message } = await refusal(findUsableHolder(renamed), 'START_FAILED');
+    const { message } = await expectRejection(findUsableHolder(renamed), 'START_FAILED');
     expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${folder}`);
     expect(await hasDeadSupervisor(renamed)).to.equal(false);
     await kill();
@@ -77,7 +77,7 @@ describe('supervisor lock on a data directory', () => {
       this.skip();
     }
     await start(...CONTAINER);
-    const { message } = await refusal(findUsableHolder(folder), 'START_FAILED');
+    const { message } = await expectRejection(findUsableHolder(folder), 'START_FAILED');
     expect(message).to.contain(`${folder} is in use`).and.contain('another container').and.contain('--data');
     expect(await acquireSupervisorLock(folder, '/other')).to.equal(false);
     await kill();

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect } from 'chai';
 import { describePortOwner, findPortOwner, type PortOwner } from '../../tui/cluster/port-owner.js';
-import { framed } from '../integration/raw-client.js';
+import { frameMessage } from '../integration/raw-client.js';
 import { welcome } from './greetings.js';
 
 const MODULE = new URL('../../tui/cluster/port-owner.js', import.meta.url).href;
@@ -29,7 +29,7 @@ describe('identifying the owner of a port', () => {
 
   it('reports the cluster name and the process ID of a listening node', async () => {
     const server = createServer((socket) => {
-      socket.on('data', () => socket.write(framed(welcome({ cluster: 'shop#1' }))));
+      socket.on('data', () => socket.write(frameMessage(welcome({ cluster: 'shop#1' }))));
       socket.on('error', () => {});
     }).listen(0, '127.0.0.1');
     await once(server, 'listening');

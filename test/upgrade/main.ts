@@ -87,7 +87,7 @@ async function upgrade(release: string): Promise<void> {
 
   // By now the cluster has stored what only this release can read.
   await cluster.stop('n3');
-  const { stderr } = await cluster.node('n3').fail({ main });
+  const { stderr } = await cluster.node('n3').startExpectingExit({ main });
   tell(`  ${stderr.trim()}`);
   need(NEWER_FORMAT.test(stderr), 'the earlier release no longer starts, and its error explains why');
   await start('n3', true);
