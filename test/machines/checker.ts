@@ -4,12 +4,12 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import type { Audit, CheckerRequest } from './checking-client.js';
+import type { AuditResult, CheckerRequest } from './checking-client.js';
 
 /** Enough queues to use most shards, so that a failure of any node affects some of them. */
-const QUEUES = 64;
-const PAUSE_MS = 500;
-const CALL = { timeout_ms: 5000 } as const;
+const QUEUE_COUNT = 64;
+const PROBE_INTERVAL_MS = 500;
+const CALL_OPTIONS = { timeout_ms: 5000 } as const;
 
 /** Repeats one durable call with a rising number until the audit. */
 class Probe {
@@ -28,7 +28,7 @@ class Probe {
       while (!(await succeeds(() => call(this.acknowledged + 1)))) await sleep(50);
       this.acknowledged++;
       this.longestStall_ms = Math.max(this.longestStall_ms, performance.now() - start);
-      await sleep(PAUSE_MS);
+      await sleep(PROBE_INTERVAL_MS);
     }
   }
 }
@@ -45,8 +45,8 @@ const succeeds = (call: () => Promise<unknown>) =>
     () => false,
   );
 
-async function takeLock(): Promise<void> {
-  const lock = await cluster.lock('check').acquire({ wait_ms: 4000, ...CALL });
+async function acquireAndRelease(): Promise<void> {
+  const lock = await cluster.lock('check').acquire({ wait_ms: 4000, ...CALL_OPTIONS });
   if (lock.token <= highestToken) reusedTokens++;
   highestToken = Math.max(highestToken, lock.token);
   await lock.release();
@@ -54,12 +54,12 @@ async function takeLock(): Promise<void> {
 
 function startProbes() {
   const produce = (queue: number) => (number: number) =>
-    cluster.queue(`check${queue}`).produce(number, { dedup: `${number}`, ...CALL });
+    cluster.queue(`check${queue}`).produce(number, { dedup: `${number}`, ...CALL_OPTIONS });
   return {
-    queues: Array.from({ length: QUEUES }, (_, queue) => new Probe(produce(queue))),
-    key: new Probe((number) => cluster.cache().set('check', number, { durability: 'quorum', ...CALL })),
-    file: new Probe((number) => cluster.files.put('check', Buffer.from(`${number}`), CALL)),
-    lock: new Probe(takeLock),
+    queues: Array.from({ length: QUEUE_COUNT }, (_, queue) => new Probe(produce(queue))),
+    key: new Probe((number) => cluster.cache().set('check', number, { durability: 'quorum', ...CALL_OPTIONS })),
+    file: new Probe((number) => cluster.files.put('check', Buffer.from(`${number}`), CALL_OPTIONS)),
+    lock: new Probe(acquireAndRelease),
   };
 }
 
@@ -75,7 +75,7 @@ async function awaitService(): Promise<number> {
   return performance.now() - start;
 }
 
-async function bodiesOf(queue: string): Promise<number[]> {
+async function consumeAllBodies(queue: string): Promise<number[]> {
   const bodies: number[] = [];
   for (;;) {
     const messages = await cluster.queue<number>(queue).consume({ n: 1000, visibility_ms: 600_000 });
@@ -84,13 +84,13 @@ async function bodiesOf(queue: string): Promise<number[]> {
   }
 }
 
-async function audit(): Promise<Audit> {
+async function audit(): Promise<AuditResult> {
   if (probes === undefined) throw new Error('the checker has not connected');
   isAuditing = true;
   await Promise.all(allProbes().map((probe) => probe.finished));
   let [acknowledged, lost, duplicated] = [0, 0, 0];
   for (const [queue, probe] of probes.queues.entries()) {
-    const bodies = await bodiesOf(`check${queue}`);
+    const bodies = await consumeAllBodies(`check${queue}`);
     const distinct = new Set(bodies).size;
     acknowledged += probe.acknowledged;
     lost += probe.acknowledged - distinct;
@@ -103,7 +103,7 @@ async function audit(): Promise<Audit> {
   return { acknowledged, lost, duplicated, reusedTokens, isCurrent, longestStall_ms };
 }
 
-async function serve(request: CheckerRequest): Promise<unknown> {
+async function handleRequest(request: CheckerRequest): Promise<unknown> {
   if (request.kind === 'audit') return audit();
   if (request.kind === 'connect') {
     const previous = probes === undefined ? undefined : cluster;
@@ -114,4 +114,4 @@ async function serve(request: CheckerRequest): Promise<unknown> {
   return awaitService();
 }
 
-process.on('message', async (request: CheckerRequest) => process.send?.(await serve(request)));
+process.on('message', async (request: CheckerRequest) => process.send?.(await handleRequest(request)));

@@ -1,10 +1,10 @@
 /** Controls the checking client (checker.ts), which runs on a machine of its own. */
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
-import { DIST, type Machine } from './machine.js';
+import { DIST_DIRECTORY, type SimulatedMachine } from './machine.js';
 
-const CHECKER = join(DIST, 'test/machines/checker.js');
-const REPLY_MS_MAX = 90_000;
+const CHECKER_SCRIPT = join(DIST_DIRECTORY, 'test/machines/checker.js');
+const REPLY_TIMEOUT_MS = 90_000;
 
 export type CheckerRequest =
   | { readonly kind: 'connect'; readonly nodes: readonly string[]; readonly secret: string }
@@ -12,7 +12,7 @@ export type CheckerRequest =
   | { readonly kind: 'audit' };
 
 /** What the cluster holds at the end, compared with what it acknowledged. */
-export interface Audit {
+export interface AuditResult {
   readonly acknowledged: number;
   readonly lost: number;
   readonly duplicated: number;
@@ -25,33 +25,33 @@ export interface Audit {
 }
 
 export class CheckingClient {
-  readonly machine: Machine;
+  readonly machine: SimulatedMachine;
   readonly #process: ChildProcess;
 
-  constructor(machine: Machine) {
+  constructor(machine: SimulatedMachine) {
     this.machine = machine;
-    this.#process = machine.start([CHECKER], null);
+    this.#process = machine.start([CHECKER_SCRIPT], null);
     this.#process.stderr?.pipe(process.stderr, { end: false });
   }
 
   /** Starts the load, or moves it to another cluster. Resolves when every kind of call has succeeded. */
   connect(nodes: readonly string[], secret: string): Promise<number> {
-    return this.#ask({ kind: 'connect', nodes, secret });
+    return this.#sendRequest({ kind: 'connect', nodes, secret });
   }
 
   /** Resolves with the milliseconds until every queue, the key, the file and the lock have accepted a call. */
   awaitService(): Promise<number> {
-    return this.#ask({ kind: 'await-service' });
+    return this.#sendRequest({ kind: 'await-service' });
   }
 
   /** Ends the load and reads everything back. */
-  audit(): Promise<Audit> {
-    return this.#ask({ kind: 'audit' });
+  audit(): Promise<AuditResult> {
+    return this.#sendRequest({ kind: 'audit' });
   }
 
-  #ask<Reply>(request: CheckerRequest): Promise<Reply> {
+  #sendRequest<Reply>(request: CheckerRequest): Promise<Reply> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`the checker's ${request.kind} timed out`)), REPLY_MS_MAX);
+      const timer = setTimeout(() => reject(new Error(`the checker's ${request.kind} timed out`)), REPLY_TIMEOUT_MS);
       this.#process.once('message', (reply) => {
         clearTimeout(timer);
         resolve(reply as Reply);

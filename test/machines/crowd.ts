@@ -9,7 +9,7 @@ import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 
 const [count = '0', ...addresses] = process.argv.slice(2);
 const secrets = (process.env['SECRETS'] ?? '').split(' ');
-const PAUSE_MS = 1000;
+const RETRY_DELAY_MS = 1000;
 
 // What vouches for the nodes is found out once.
 const env: Env = { ...realEnv(), network: new SecretNetwork(secrets[0] ?? '') };
@@ -18,16 +18,16 @@ await (await connect({ nodes: addresses, env, timeout_ms: 30_000 })).close();
 let attempts = 0;
 
 /** Resolves with whether a node has welcomed it. The connection stays. */
-function attempt(number: number): Promise<boolean> {
+function tryConnect(clientIndex: number): Promise<boolean> {
   attempts++;
   const hello = {
     kind: 'hello',
     protocol: PROTOCOL_VERSION,
-    ...{ cluster: '', role: 'client', id: `crowd-${number}`, incarnation: '', bootstrapped: false, address: '' },
-    ...{ features: [], auth: Buffer.from(secrets[number % secrets.length] ?? ''), recorded: '', as_of: 0, to: '' },
+    ...{ cluster: '', role: 'client', id: `crowd-${clientIndex}`, incarnation: '', bootstrapped: false, address: '' },
+    ...{ features: [], auth: Buffer.from(secrets[clientIndex % secrets.length] ?? ''), recorded: '', as_of: 0, to: '' },
   } as const;
   return new Promise((resolve) => {
-    dial(env, addresses[number % addresses.length] ?? '', hello, {
+    dial(env, addresses[clientIndex % addresses.length] ?? '', hello, {
       onReady: () => resolve(true),
       onMessage() {},
       onClose: () => resolve(false),
@@ -35,14 +35,14 @@ function attempt(number: number): Promise<boolean> {
   });
 }
 
-const started = performance.now();
-const times = await Promise.all(
-  Array.from({ length: Number(count) }, async (_, number) => {
-    while (!(await attempt(number))) await sleep(PAUSE_MS * (0.5 + Math.random()));
-    return performance.now() - started;
+const startedAt = performance.now();
+const connectTimes = await Promise.all(
+  Array.from({ length: Number(count) }, async (_, clientIndex) => {
+    while (!(await tryConnect(clientIndex))) await sleep(RETRY_DELAY_MS * (0.5 + Math.random()));
+    return performance.now() - startedAt;
   }),
 );
 process.stdout.write(
-  `${JSON.stringify({ served: times.length, attempts, last_ms: Math.round(Math.max(...times)) })}\n`,
+  `${JSON.stringify({ served: connectTimes.length, attempts, last_ms: Math.round(Math.max(...connectTimes)) })}\n`,
 );
 process.exit(0);

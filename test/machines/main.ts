@@ -3,25 +3,28 @@
  * Needs root: `npm run machines [-- scenario...]`.
  */
 import { DISASTERS } from './disasters.js';
-import { playRoutine } from './routine.js';
-import { print, Site } from './site.js';
+import { runRoutineOperations } from './routine.js';
+import { print, TestSite } from './site.js';
 
 /** A scenario can return a line for the final report. */
-const SCENARIOS: Readonly<Record<string, (site: Site) => Promise<unknown>>> = { routine: playRoutine, ...DISASTERS };
+const SCENARIOS: Readonly<Record<string, (site: TestSite) => Promise<unknown>>> = {
+  routine: runRoutineOperations,
+  ...DISASTERS,
+};
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS);
 const report: string[] = [];
-let site: Site | undefined;
+let site: TestSite | undefined;
 for (const signal of ['SIGTERM', 'SIGINT'] as const)
   process.once(signal, () => void (site?.remove() ?? Promise.resolve()).then(() => process.exit(1)));
 
 for (const name of names) {
-  const play = SCENARIOS[name];
-  if (play === undefined) throw new Error(`unknown scenario ${name}: use ${Object.keys(SCENARIOS).join(', ')}`);
+  const runScenario = SCENARIOS[name];
+  if (runScenario === undefined) throw new Error(`unknown scenario ${name}: use ${Object.keys(SCENARIOS).join(', ')}`);
   print(`\n== ${name}`);
-  site = new Site();
+  site = new TestSite();
   try {
-    report.push(`${name.padEnd(14)}${(await play(site)) ?? 'passed'}`);
+    report.push(`${name.padEnd(14)}${(await runScenario(site)) ?? 'passed'}`);
   } finally {
     await site.remove();
   }

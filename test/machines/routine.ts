@@ -4,92 +4,105 @@
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DIST } from './machine.js';
-import { invitationIn, NODE, need, print, type Site, TERMINAL } from './site.js';
+import { DIST_DIRECTORY } from './machine.js';
+import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, print, type TestSite, verify } from './site.js';
 
-const WORKER = join(DIST, 'test/machines/worker.js');
-const CROWD = join(DIST, 'test/machines/crowd.js');
-const JOBS = 300;
-const CLIENTS = 1000;
+const WORKER_SCRIPT = join(DIST_DIRECTORY, 'test/machines/worker.js');
+const CROWD_SCRIPT = join(DIST_DIRECTORY, 'test/machines/crowd.js');
+const JOB_COUNT = 300;
+const CLIENT_COUNT = 1000;
 
-async function groupsOf(concord: (...words: string[]) => Promise<string>) {
+async function fetchGroups(concord: (...args: string[]) => Promise<string>) {
   const { result } = JSON.parse(await concord('groups', '--json')) as { result: { group: string; term: number }[] };
   return result;
 }
 
-export async function playRoutine(site: Site): Promise<void> {
-  const machine = () => site.addMachine();
-  const [m1, m2, m3, m4, m5] = [machine(), machine(), machine(), machine(), machine()];
-  const first = await m1.until([NODE, 'setup'], /open the TUI/);
-  print(first.trimEnd());
-  const invitation = invitationIn(first);
-  for (const one of [m2, m3]) print((await one.until([NODE, 'setup'], /is a member.*/, `${invitation}\n`)).trimEnd());
-  const concord = (...words: string[]) => m1.run([TERMINAL, '--connect', 'concord', ...words]);
-  print((await m4.until([NODE, 'setup'], /is a member/, `${invitationIn(await concord('invite'))}\n`)).trimEnd());
-  need(/up 4 of 4/.test(await concord('status')), 'four nodes are up');
-  need(/up 4 of 4/.test(await m3.run([TERMINAL, 'status'])), 'root needs no secret on a machine that runs a node');
+export async function runRoutineOperations(site: TestSite): Promise<void> {
+  const addMachine = () => site.addMachine();
+  const [m1, m2, m3, m4, m5] = [addMachine(), addMachine(), addMachine(), addMachine(), addMachine()];
+  const setupOutput = await m1.startAndAwaitOutput([NODE_SCRIPT, 'setup'], /open the TUI/);
+  print(setupOutput.trimEnd());
+  const invitation = parseInvitation(setupOutput);
+  for (const machine of [m2, m3])
+    print((await machine.startAndAwaitOutput([NODE_SCRIPT, 'setup'], /is a member.*/, `${invitation}\n`)).trimEnd());
+  const concord = (...args: string[]) => m1.run([CLI_SCRIPT, '--connect', 'concord', ...args]);
+  print(
+    (
+      await m4.startAndAwaitOutput(
+        [NODE_SCRIPT, 'setup'],
+        /is a member/,
+        `${parseInvitation(await concord('invite'))}\n`,
+      )
+    ).trimEnd(),
+  );
+  verify(/up 4 of 4/.test(await concord('status')), 'four nodes are up');
+  verify(/up 4 of 4/.test(await m3.run([CLI_SCRIPT, 'status'])), 'root needs no secret on a machine that runs a node');
 
   // As after an hour.
-  const late = invitationIn(await concord('invite'));
-  await concord('user', /join-\d+/.exec(late)?.[0] ?? '', 'remove', '--yes');
-  const refusal = await m5.run([NODE, 'setup'], `${late}\n`).catch((error: Error) => error.message);
-  need(
-    /a new one with `sudo concord invite`/.test(refusal),
+  const expiredInvitation = parseInvitation(await concord('invite'));
+  await concord('user', /join-\d+/.exec(expiredInvitation)?.[0] ?? '', 'remove', '--yes');
+  const setupError = await m5
+    .run([NODE_SCRIPT, 'setup'], `${expiredInvitation}\n`)
+    .catch((error: Error) => error.message);
+  verify(
+    /a new one with `sudo concord invite`/.test(setupError),
     'the error for an expired invitation explains how to get a new one',
   );
 
   const secret = /once: (\S+)/.exec(await concord('user', 'worker', 'write', 'queue=jobs*'))?.[1] ?? '';
-  const work = m5.run([WORKER, `${m1.address}:7101`, `${JOBS}`], null, { CONCORD_SECRET: secret });
-  const trouble = (async () => {
-    for (const one of [m2, m3, m1]) {
+  const workerOutput = m5.run([WORKER_SCRIPT, `${m1.address}:7101`, `${JOB_COUNT}`], null, { CONCORD_SECRET: secret });
+  const linkFaults = (async () => {
+    for (const machine of [m2, m3, m1]) {
       await sleep(1000);
-      one.plug(false);
+      machine.setLinkUp(false);
       await sleep(3000);
-      one.plug(true);
+      machine.setLinkUp(true);
       await sleep(1000);
-      one.slow(500);
+      machine.limitBandwidth(500);
       await sleep(2000);
-      one.fast();
+      machine.removeBandwidthLimit();
     }
   })();
-  const { refused, seen } = JSON.parse(await work) as { refused: string; seen: number[] };
-  need(
+  const { refused, seen } = JSON.parse(await workerOutput) as { refused: string; seen: number[] };
+  verify(
     refused.includes('worker lacks the permission `write queue=mail`'),
     `the worker is denied access to the queue mail: ${refused}`,
   );
-  need(
-    new Set(seen).size === JOBS && seen.length === JOBS,
-    `each of ${JOBS} jobs was processed exactly once during link failures`,
+  verify(
+    new Set(seen).size === JOB_COUNT && seen.length === JOB_COUNT,
+    `each of ${JOB_COUNT} jobs was processed exactly once during link failures`,
   );
-  await trouble;
+  await linkFaults;
   await sleep(3000);
-  need((await concord('health')).trim() === 'healthy', 'the cluster is healthy again');
-  print(await m2.run([TERMINAL, 'users']));
+  verify((await concord('health')).trim() === 'healthy', 'the cluster is healthy again');
+  print(await m2.run([CLI_SCRIPT, 'users']));
 
-  need(
+  verify(
     /new certificate is trusted by n1, n2, n3 and n4/.test(await concord('certs', 'renew')),
     'all nodes trust a new certificate',
   );
   for (const user of ['root-n2', 'root-n3', 'root-n4', 'worker']) await concord('user', user, 'secret');
-  const renewed = await m3.run([TERMINAL, 'certs', 'renew', '--yes']);
-  need(
-    /the old one is no longer trusted/.test(renewed),
+  const renewOutput = await m3.run([CLI_SCRIPT, 'certs', 'renew', '--yes']);
+  verify(
+    /the old one is no longer trusted/.test(renewOutput),
     'root revokes the old certificate from a node that is rotating its own certificate',
   );
-  need(/up 4 of 4/.test(await concord('status')), 'the operator has a secret for the new certificate');
+  verify(/up 4 of 4/.test(await concord('status')), 'the operator has a secret for the new certificate');
 
   // Links that rested on the old certificate are made anew, and some groups elect another leader.
   await sleep(5000);
-  const terms = async () => JSON.stringify((await groupsOf(concord)).map(({ group, term }) => [group, term]));
-  const before = await terms();
+  const fetchTerms = async () => JSON.stringify((await fetchGroups(concord)).map(({ group, term }) => [group, term]));
+  const termsBefore = await fetchTerms();
   const secrets: string[] = [];
   for (const user of ['ann', 'ben', 'cem', 'dora'])
     secrets.push(/once: (\S+)/.exec(await concord('user', user, 'write', 'queue=crowd'))?.[1] ?? '');
   const nodes = [m1, m2, m3].map(({ address }) => `${address}:7101`);
-  const came = JSON.parse(await m5.run([CROWD, `${CLIENTS}`, ...nodes], null, { SECRETS: secrets.join(' ') }));
-  need(
-    came.served === CLIENTS,
-    `${CLIENTS} clients connected simultaneously and were accepted: ${JSON.stringify(came)}`,
+  const crowdResult = JSON.parse(
+    await m5.run([CROWD_SCRIPT, `${CLIENT_COUNT}`, ...nodes], null, { SECRETS: secrets.join(' ') }),
   );
-  need((await terms()) === before, 'no election happened while the clients connected');
+  verify(
+    crowdResult.served === CLIENT_COUNT,
+    `${CLIENT_COUNT} clients connected simultaneously and were accepted: ${JSON.stringify(crowdResult)}`,
+  );
+  verify((await fetchTerms()) === termsBefore, 'no election happened while the clients connected');
 }

@@ -3,57 +3,61 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { DIST, Machine, makeSwitch } from './machine.js';
+import { createSwitch, DIST_DIRECTORY, SimulatedMachine } from './machine.js';
 
-export const NODE = join(DIST, 'node/main.js');
-export const TERMINAL = join(DIST, 'tui/main.js');
-const SETTLE_MS_MAX = 120_000;
+export const NODE_SCRIPT = join(DIST_DIRECTORY, 'node/main.js');
+export const CLI_SCRIPT = join(DIST_DIRECTORY, 'tui/main.js');
+const OUTPUT_TIMEOUT_MS = 120_000;
 
 export const print = (text: string) => void process.stdout.write(`${text}\n`);
 
-export function need(holds: boolean, what: string): void {
-  if (!holds) throw new Error(`check failed: ${what}`);
-  print(`✓ ${what}`);
+export function verify(condition: boolean, description: string): void {
+  if (!condition) throw new Error(`check failed: ${description}`);
+  print(`✓ ${description}`);
 }
 
 /** The invitation in the output of `setup` or `invite`. */
-export function invitationIn(text: string): string {
-  const found = /echo (\S+) \| sudo concord-node setup/.exec(text)?.[1];
-  if (found === undefined) throw new Error(`no invitation in ${text}`);
-  return found;
+export function parseInvitation(text: string): string {
+  const invitation = /echo (\S+) \| sudo concord-node setup/.exec(text)?.[1];
+  if (invitation === undefined) throw new Error(`no invitation in ${text}`);
+  return invitation;
 }
 
 /** `sudo concord ...` on a machine that has a node. */
-export function concordOn(machine: Machine, ...words: string[]): Promise<string> {
-  return machine.run([TERMINAL, ...words]);
+export function runConcord(machine: SimulatedMachine, ...args: string[]): Promise<string> {
+  return machine.run([CLI_SCRIPT, ...args]);
 }
 
 /** Sets `machine` up as a new member of the cluster that `member` belongs to. */
-export async function addNode(machine: Machine, member: Machine, flags: readonly string[] = []): Promise<void> {
-  const invitation = invitationIn(await concordOn(member, 'invite'));
-  await machine.until([NODE, 'setup', ...flags], /is a member/, `${invitation}\n`);
+export async function addNode(
+  machine: SimulatedMachine,
+  member: SimulatedMachine,
+  flags: readonly string[] = [],
+): Promise<void> {
+  const invitation = parseInvitation(await runConcord(member, 'invite'));
+  await machine.startAndAwaitOutput([NODE_SCRIPT, 'setup', ...flags], /is a member/, `${invitation}\n`);
 }
 
 /** Repeats a command until it succeeds and its output matches. */
-export async function awaitOutput(machine: Machine, words: readonly string[], expected: RegExp): Promise<void> {
-  const deadline = performance.now() + SETTLE_MS_MAX;
+export async function awaitOutput(machine: SimulatedMachine, args: readonly string[], expected: RegExp): Promise<void> {
+  const deadline = performance.now() + OUTPUT_TIMEOUT_MS;
   for (;;) {
-    const output = await concordOn(machine, ...words).catch((error: Error) => error);
-    const found = typeof output === 'string' ? expected.exec(output) : null;
-    if (found !== null) return print(`✓ ${words.join(' ')}: ${found[0].trim()}`);
-    if (performance.now() > deadline) throw new Error(`${words.join(' ')} never printed ${expected}: ${output}`);
+    const output = await runConcord(machine, ...args).catch((error: Error) => error);
+    const match = typeof output === 'string' ? expected.exec(output) : null;
+    if (match !== null) return print(`✓ ${args.join(' ')}: ${match[0].trim()}`);
+    if (performance.now() > deadline) throw new Error(`${args.join(' ')} never printed ${expected}: ${output}`);
     await sleep(1000);
   }
 }
 
-export class Site {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'concord-machines-'));
-  readonly #removeSwitch = makeSwitch();
-  readonly #machines: Machine[] = [];
+export class TestSite {
+  readonly #directory = mkdtempSync(join(tmpdir(), 'concord-machines-'));
+  readonly #removeSwitch = createSwitch();
+  readonly #machines: SimulatedMachine[] = [];
   #removal: Promise<void> | undefined;
 
-  addMachine(): Machine {
-    const machine = new Machine(this.#machines.length + 1, this.#folder);
+  addMachine(): SimulatedMachine {
+    const machine = new SimulatedMachine(this.#machines.length + 1, this.#directory);
     this.#machines.push(machine);
     return machine;
   }
@@ -66,6 +70,6 @@ export class Site {
   async #removeAll(): Promise<void> {
     for (const machine of this.#machines) await machine.remove();
     this.#removeSwitch();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 }
