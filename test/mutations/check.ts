@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { type Edit, edited, type Mutation, occurrences } from './mutation.js';
+import { applyEdit, countOccurrences, type Mutation, type SourceEdit } from './mutation.js';
 
 /** A mutation can leave code unused or unreachable. */
 export const RELAXED_COMPILER_OPTIONS = [
@@ -27,7 +27,7 @@ export function checkMutations(root: string, mutations: readonly Mutation[]): st
   for (const { name, edits, test } of mutations) {
     if (test !== undefined) {
       const path = join(root, test.file);
-      const count = existsSync(path) ? occurrences(readFileSync(path, 'utf8'), `'${test.title}'`) : 0;
+      const count = existsSync(path) ? countOccurrences(readFileSync(path, 'utf8'), `'${test.title}'`) : 0;
       if (count !== 1) problems.push(`${name}: ${test.file} has ${count} tests titled '${test.title}', expected 1`);
     }
     try {
@@ -40,10 +40,10 @@ export function checkMutations(root: string, mutations: readonly Mutation[]): st
 }
 
 /** Returns the new text of each edited file, by its path from `root`. */
-function applyEdits(root: string, edits: readonly Edit[]): Map<string, string> {
+function applyEdits(root: string, edits: readonly SourceEdit[]): Map<string, string> {
   const texts = new Map<string, string>();
   for (const edit of edits)
-    texts.set(edit.file, edited(texts.get(edit.file) ?? readFileSync(join(root, edit.file), 'utf8'), edit));
+    texts.set(edit.file, applyEdit(texts.get(edit.file) ?? readFileSync(join(root, edit.file), 'utf8'), edit));
   return texts;
 }
 

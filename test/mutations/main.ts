@@ -5,17 +5,17 @@
 import { createHash } from 'node:crypto';
 import { cpus } from 'node:os';
 import { Command, InvalidArgumentError } from 'commander';
-import { type Copy, makeCopy } from './copy.js';
+import { buildMutant, type MutantBuild } from './copy.js';
 import { MUTATIONS } from './mistakes.js';
-import type { DirectedTest, Edit, Mutation } from './mutation.js';
-import { type Played, play, playTest } from './play.js';
+import type { DirectedTest, Mutation, SourceEdit } from './mutation.js';
+import { type DetectionResult, runDirectedTest, runSeeds } from './play.js';
 import { projectRoot } from './source.js';
-import { headOf, lineOf, type Row, verdictOn } from './table.js';
+import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './table.js';
 
 /** Seeds of the unmutated program: a harness that breaks by itself must not pass for one that catches. */
-const SOUND_SEEDS = 8;
+const BASELINE_SEEDS = 8;
 
-interface Options {
+interface MutationOptions {
   readonly only?: readonly string[];
   readonly sample?: number;
   readonly sampleSeed: number;
@@ -27,89 +27,95 @@ interface Options {
 
 const root = projectRoot();
 
-function optionsIn(argv: readonly string[]): Options {
+function parseOptions(argv: readonly string[]): MutationOptions {
   return new Command('mutations')
     .description('inject each known bug into a copy of the source and run the simulator; exit 1 unless all are caught')
     .option('--only <name...>', 'run only these mutations')
-    .option('--sample <n>', 'run a random sample of n mutations', count)
-    .option('--sample-seed <n>', 'choose the sample with this seed', count, 1)
-    .option('--seeds-max <n>', 'maximum number of seeds to run for each mutation', count, 400)
-    .option('--jobs <n>', 'number of mutations to run in parallel', count, cpus().length)
+    .option('--sample <n>', 'run a random sample of n mutations', parsePositiveInteger)
+    .option('--sample-seed <n>', 'choose the sample with this seed', parsePositiveInteger, 1)
+    .option('--seeds-max <n>', 'maximum number of seeds to run for each mutation', parsePositiveInteger, 400)
+    .option('--jobs <n>', 'number of mutations to run in parallel', parsePositiveInteger, cpus().length)
     .option('--json', 'print only the results, as one JSON array', false)
     .option('--keep', 'keep the mutated copies in .build/mutations', false)
     .parse(argv)
-    .opts<Options>();
+    .opts<MutationOptions>();
 }
 
-function count(text: string): number {
+function parsePositiveInteger(text: string): number {
   const value = Number(text);
   if (Number.isSafeInteger(value) && value > 0) return value;
   throw new InvalidArgumentError('expected an integer of 1 or more');
 }
 
-function chosen(only: readonly string[] | undefined): readonly Mutation[] {
+function selectByName(only: readonly string[] | undefined): readonly Mutation[] {
   const unknown = only?.find((name) => !MUTATIONS.some((mutation) => mutation.name === name));
   if (unknown !== undefined) throw new Error(`unknown mutation ${unknown}`);
   return only === undefined ? MUTATIONS : MUTATIONS.filter(({ name }) => only.includes(name));
 }
 
 /** Orders by a hash of seed and name, so that adding a mutation replaces at most one member of a sample. */
-function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: Options): readonly Mutation[] {
+function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: MutationOptions): readonly Mutation[] {
   if (sample === undefined) return mutations;
   const rank = ({ name }: Mutation) => createHash('sha256').update(`${sampleSeed} ${name}`).digest().readUInt32BE();
   return mutations.toSorted((a, b) => rank(a) - rank(b)).slice(0, sample);
 }
 
 /** Has something done with a copy of the source, edited and compiled, with these tests in it. */
-async function inCopy<T>(
+async function withMutant<T>(
   name: string,
-  edits: readonly Edit[],
+  edits: readonly SourceEdit[],
   tests: readonly DirectedTest[],
   keep: boolean,
-  act: (copy: Copy) => Promise<T>,
+  use: (build: MutantBuild) => Promise<T>,
 ): Promise<T> {
-  const copy = await makeCopy(root, name, edits, [...new Set(tests.map(({ file }) => file))]);
+  const build = await buildMutant(root, name, edits, [...new Set(tests.map(({ file }) => file))]);
   try {
-    return await act(copy);
+    return await use(build);
   } finally {
-    if (!keep) copy.remove();
+    if (!keep) build.remove();
   }
 }
 
 /** Looks for what is wrong with a copy: by the test that is named, or else by seeds. */
-function attempt(
-  copy: Copy,
+function runDetector(
+  build: MutantBuild,
   { work, test }: Pick<Mutation, 'work' | 'test'>,
   seeds_max: number,
   seed_ms: number | null,
-): Promise<Played> {
+): Promise<DetectionResult> {
   return test === undefined
-    ? play(copy.main, seeds_max, seed_ms, work)
-    : playTest(root, copy.compiled(test.file), test);
+    ? runSeeds(build.main, seeds_max, seed_ms, work)
+    : runDirectedTest(root, build.compiledPathOf(test.file), test);
 }
 
 /** What a seed takes while nothing is wrong, ms. @throws Error when something is */
-function checkHarness(mutations: readonly Mutation[], { keep }: Options): Promise<number> {
-  const ways = [...new Map(mutations.map((one) => [one.test?.title ?? one.work, one])).values()];
-  const tests = ways.flatMap(({ test }) => test ?? []);
-  return inCopy('unmutated', [], tests, keep, async (copy) => {
+function checkHarness(mutations: readonly Mutation[], { keep }: MutationOptions): Promise<number> {
+  const detectors = [
+    ...new Map(mutations.map((mutation) => [mutation.test?.title ?? mutation.work, mutation])).values(),
+  ];
+  const tests = detectors.flatMap(({ test }) => test ?? []);
+  return withMutant('unmutated', [], tests, keep, async (build) => {
     let seed_ms = 0;
-    for (const way of ways) {
-      const { caught, ms } = await attempt(copy, way, SOUND_SEEDS, null);
+    for (const detector of detectors) {
+      const { caught, ms } = await runDetector(build, detector, BASELINE_SEEDS, null);
       if (caught !== '') throw new Error(`the unmutated source fails too, so mutations cannot be tested: ${caught}`);
-      if (way.test === undefined) seed_ms = Math.max(seed_ms, ms / SOUND_SEEDS);
+      if (detector.test === undefined) seed_ms = Math.max(seed_ms, ms / BASELINE_SEEDS);
     }
     return seed_ms;
   });
 }
 
-async function rowOf(mutation: Mutation, { seedsMax, keep }: Options, seed_ms: number): Promise<Row> {
+async function runMutation(
+  mutation: Mutation,
+  { seedsMax, keep }: MutationOptions,
+  seed_ms: number,
+): Promise<MutationResult> {
   const { name, edits, test } = mutation;
-  const began = performance.now();
-  const seconds = () => (performance.now() - began) / 1000;
+  const startedAt = performance.now();
+  const seconds = () => (performance.now() - startedAt) / 1000;
   try {
-    const { caught, seeds } = await inCopy(name, edits, test === undefined ? [] : [test], keep, (copy) =>
-      attempt(copy, mutation, seedsMax, seed_ms),
+    const { caught, seeds } = await withMutant(name, edits, test === undefined ? [] : [test], keep, (build) =>
+      runDetector(build, mutation, seedsMax, seed_ms),
     );
     return { name, seeds, caught, trouble: '', seconds: seconds() };
   } catch (error) {
@@ -118,37 +124,37 @@ async function rowOf(mutation: Mutation, { seedsMax, keep }: Options, seed_ms: n
 }
 
 /** Tries all, `jobs` at a time; the rows in the order of the list. */
-async function tryAll(
+async function runAll(
   mutations: readonly Mutation[],
-  options: Options,
+  options: MutationOptions,
   seed_ms: number,
-  tell: (row: Row) => void,
-): Promise<Row[]> {
-  const rows = new Map<string, Row>();
-  const waiting = [...mutations];
-  const work = async () => {
-    for (let mutation = waiting.shift(); mutation !== undefined; mutation = waiting.shift()) {
-      const row = await rowOf(mutation, options, seed_ms);
+  onResult: (row: MutationResult) => void,
+): Promise<MutationResult[]> {
+  const rows = new Map<string, MutationResult>();
+  const remaining = [...mutations];
+  const runWorker = async () => {
+    for (let mutation = remaining.shift(); mutation !== undefined; mutation = remaining.shift()) {
+      const row = await runMutation(mutation, options, seed_ms);
       rows.set(row.name, row);
-      tell(row);
+      onResult(row);
     }
   };
-  await Promise.all(Array.from({ length: options.jobs }, work));
+  await Promise.all(Array.from({ length: options.jobs }, runWorker));
   return mutations.flatMap(({ name }) => rows.get(name) ?? []);
 }
 
 async function main(): Promise<void> {
-  const options = optionsIn(process.argv);
-  const mutations = selectSample(chosen(options.only), options);
-  const say = options.json ? () => {} : (line: string) => console.log(line);
+  const options = parseOptions(process.argv);
+  const mutations = selectSample(selectByName(options.only), options);
+  const print = options.json ? () => {} : (line: string) => console.log(line);
   const width = Math.max(...mutations.map(({ name }) => name.length));
   const seed_ms = await checkHarness(mutations, options);
-  say(
+  print(
     `${mutations.length} mutations, at most ${options.seedsMax} seeds each; ${Math.round(seed_ms)} ms per unmutated seed`,
   );
-  say(headOf(width));
-  const rows = await tryAll(mutations, options, seed_ms, (row) => say(lineOf(row, width)));
-  say(verdictOn(rows));
+  print(formatHeader(width));
+  const rows = await runAll(mutations, options, seed_ms, (row) => print(formatResultRow(row, width)));
+  print(formatSummary(rows));
   if (options.json) console.log(JSON.stringify(rows));
   process.exitCode = rows.every(({ caught }) => caught !== '') ? 0 : 1;
 }

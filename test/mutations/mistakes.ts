@@ -14,37 +14,37 @@
  *
  * Of files, that a member leaves with the last copies: the others nearly always have them by then. A test of simulated nodes holds it.
  */
-import { CACHE_MISTAKES } from './mistakes/cache.js';
-import { CHECKPOINT_MISTAKES } from './mistakes/checkpoints.js';
-import { CLIENT_MISTAKES } from './mistakes/client.js';
-import { DATE_MISTAKES } from './mistakes/dates.js';
-import { DETERMINISM_MISTAKES } from './mistakes/determinism.js';
-import { ELECTION_MISTAKES } from './mistakes/election.js';
-import { FILE_MISTAKES } from './mistakes/files.js';
-import { LOCK_MISTAKES } from './mistakes/locks.js';
-import { QUEUE_MISTAKES } from './mistakes/queue.js';
-import { READ_MISTAKES } from './mistakes/reads.js';
-import { REPLICATION_MISTAKES } from './mistakes/replication.js';
-import { SESSION_MISTAKES } from './mistakes/sessions.js';
-import { SNAPSHOT_MISTAKES } from './mistakes/snapshots.js';
-import { STORAGE_MISTAKES } from './mistakes/storage.js';
-import { WORK_MISTAKES } from './mistakes/work.js';
+import { CACHE_MUTATIONS } from './mistakes/cache.js';
+import { CHECKPOINT_MUTATIONS } from './mistakes/checkpoints.js';
+import { CLIENT_MUTATIONS } from './mistakes/client.js';
+import { WALL_CLOCK_MUTATIONS } from './mistakes/dates.js';
+import { DETERMINISM_MUTATIONS } from './mistakes/determinism.js';
+import { ELECTION_MUTATIONS } from './mistakes/election.js';
+import { FILE_MUTATIONS } from './mistakes/files.js';
+import { LOCK_MUTATIONS } from './mistakes/locks.js';
+import { QUEUE_MUTATIONS } from './mistakes/queue.js';
+import { READ_MUTATIONS } from './mistakes/reads.js';
+import { REPLICATION_MUTATIONS } from './mistakes/replication.js';
+import { SESSION_MUTATIONS } from './mistakes/sessions.js';
+import { SNAPSHOT_MUTATIONS } from './mistakes/snapshots.js';
+import { STORAGE_MUTATIONS } from './mistakes/storage.js';
+import { JOB_QUEUE_MUTATIONS } from './mistakes/work.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
-  ...ELECTION_MISTAKES,
-  ...REPLICATION_MISTAKES,
-  ...STORAGE_MISTAKES,
-  ...CHECKPOINT_MISTAKES,
-  ...SNAPSHOT_MISTAKES,
-  ...READ_MISTAKES,
-  ...SESSION_MISTAKES,
-  ...QUEUE_MISTAKES,
-  ...LOCK_MISTAKES,
-  ...CLIENT_MISTAKES,
-  ...DATE_MISTAKES,
-  ...DETERMINISM_MISTAKES,
-  ...CACHE_MISTAKES.map((mutation) => ({ ...mutation, work: 'caches' as const })),
-  ...WORK_MISTAKES.map((mutation) => ({ ...mutation, work: 'workers' as const })),
-  ...FILE_MISTAKES.map((mutation) => ({ ...mutation, work: 'files' as const })),
+  ...ELECTION_MUTATIONS,
+  ...REPLICATION_MUTATIONS,
+  ...STORAGE_MUTATIONS,
+  ...CHECKPOINT_MUTATIONS,
+  ...SNAPSHOT_MUTATIONS,
+  ...READ_MUTATIONS,
+  ...SESSION_MUTATIONS,
+  ...QUEUE_MUTATIONS,
+  ...LOCK_MUTATIONS,
+  ...CLIENT_MUTATIONS,
+  ...WALL_CLOCK_MUTATIONS,
+  ...DETERMINISM_MUTATIONS,
+  ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'caches' as const })),
+  ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'workers' as const })),
+  ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'files' as const })),
 ];

@@ -1,7 +1,7 @@
 /** What a mutation is: a known mistake as texts that are replaced in a copy of the source. */
 
 /** A text that stands exactly once in a file of the source, and what takes its place. */
-export interface Edit {
+export interface SourceEdit {
   /** Path from the root of the project. */
   readonly file: string;
   /** May span lines. */
@@ -21,10 +21,10 @@ export interface Mutation {
   /** In kebab-case. No two are the same. */
   readonly name: string;
   /** What was got wrong, and what it endangers. */
-  readonly mistake: string;
+  readonly description: string;
   /** Where it is known from: the Raft paper or thesis, a public bug of another system, or thinking about this one. */
   readonly source: string;
-  readonly edits: readonly Edit[];
+  readonly edits: readonly SourceEdit[];
   /** Nothing else that clients do can show it. */
   readonly work?: 'caches' | 'workers' | 'files';
   /** This has to fail, and no seeds are played. */
@@ -32,15 +32,15 @@ export interface Mutation {
 }
 
 /** How often `part` stands in `text`. */
-export function occurrences(text: string, part: string): number {
-  return text.split(part).length - 1;
+export function countOccurrences(text: string, substring: string): number {
+  return text.split(substring).length - 1;
 }
 
 /** `text` with an edit made. @throws Error when what is to be replaced does not stand in it exactly once */
-export function edited(text: string, { file, before, after }: Edit): string {
-  const times = occurrences(text, before);
-  if (times !== 1)
-    throw new Error(`the text to replace occurs ${times} times in ${file}, expected once: ${firstLine(before)}`);
+export function applyEdit(text: string, { file, before, after }: SourceEdit): string {
+  const count = countOccurrences(text, before);
+  if (count !== 1)
+    throw new Error(`the text to replace occurs ${count} times in ${file}, expected once: ${firstLine(before)}`);
   // A function, because a string would have its dollar signs read.
   return text.replace(before, () => after);
 }

@@ -2,28 +2,29 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-const SIMULATOR = join('test', 'simulation');
+const SIMULATOR_DIRECTORY = join('test', 'simulation');
 
 /** The folder of the project, from wherever this compiled file lies below it. */
 export function projectRoot(): string {
-  let folder = import.meta.dirname;
-  while (!existsSync(join(folder, 'protocol', 'README.md')) && folder !== dirname(folder)) folder = dirname(folder);
-  return folder;
+  let directory = import.meta.dirname;
+  while (!existsSync(join(directory, 'protocol', 'README.md')) && directory !== dirname(directory))
+    directory = dirname(directory);
+  return directory;
 }
 
 /** Paths from `root` of all files of the simulator, sorted: what lies in its folder, tests left out but for `tests`, and what that imports. */
 export function simulatorFiles(root: string, tests: readonly string[] = []): string[] {
-  const waiting = readdirSync(join(root, SIMULATOR), { encoding: 'utf8', recursive: true })
+  const pending = readdirSync(join(root, SIMULATOR_DIRECTORY), { encoding: 'utf8', recursive: true })
     .filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'))
-    .map((path) => join(SIMULATOR, path));
-  waiting.push(...tests);
-  const found = new Set<string>();
-  for (let path = waiting.pop(); path !== undefined; path = waiting.pop()) {
-    if (found.has(path)) continue;
-    found.add(path);
-    waiting.push(...importsOf(root, path));
+    .map((path) => join(SIMULATOR_DIRECTORY, path));
+  pending.push(...tests);
+  const visited = new Set<string>();
+  for (let path = pending.pop(); path !== undefined; path = pending.pop()) {
+    if (visited.has(path)) continue;
+    visited.add(path);
+    pending.push(...importsOf(root, path));
   }
-  return [...found].sort();
+  return [...visited].sort();
 }
 
 function importsOf(root: string, path: string): string[] {

@@ -15,8 +15,8 @@ describe('list of mutations (injected bugs)', () => {
   });
 
   it('describes the bug and names its source for each mutation', () => {
-    for (const { name, mistake, source } of MUTATIONS) {
-      expect(mistake, name).to.match(/^\p{Lu}.*\.$/u);
+    for (const { name, description, source } of MUTATIONS) {
+      expect(description, name).to.match(/^\p{Lu}.*\.$/u);
       expect(source, name).to.not.equal('');
     }
   });
@@ -49,7 +49,7 @@ describe('checkMutations', () => {
   const before = '.length - 1';
   const mutation = (name: string, fields: Partial<Mutation>) => ({
     name,
-    mistake: '',
+    description: '',
     source: '',
     edits: [],
     ...fields,

@@ -4,15 +4,15 @@ import type { DirectedTest, Mutation } from '../mutation.js';
 const BACKUPS = 'node/cache/backups.ts';
 const CONTROLLER = 'protocol/client/cache/controller.ts';
 const HOST = 'protocol/client/cache/host.ts';
-const KEEPING = 'node/cache/keeping.ts';
+const BACKUP_REPLICATION = 'node/cache/keeping.ts';
 const LINES = 'node/services/cache/lines.ts';
 
-const shownBy = (title: string): DirectedTest => ({ file: 'test/simulation/caches.test.ts', title });
+const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/caches.test.ts', title });
 
-export const CACHE_MISTAKES: readonly Mutation[] = [
+export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'stop-takes-the-majority-along',
-    mistake:
+    description:
       'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
     work: 'caches',
     source: 'a past Concord bug',
@@ -20,7 +20,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'backup-waits-for-the-end-of-the-session',
-    mistake:
+    description:
       "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
     work: 'caches',
     source: 'a past Concord bug',
@@ -34,7 +34,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'late-flush-takes-back-what-was-saved',
-    mistake:
+    description:
       "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
     test: {
       file: 'test/unit/lines-saved.test.ts',
@@ -47,24 +47,24 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'memory-of-a-minority',
-    mistake:
+    description:
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
-    test: shownBy('when the nodes end one after the other, and are written to until the last has gone'),
+    test: directedTest('when the nodes end one after the other, and are written to until the last has gone'),
     source: 'analysis of a shutdown of all nodes',
-    edits: [{ file: KEEPING, before: 'isWritable && up.includes(id)', after: 'up.includes(id)' }],
+    edits: [{ file: BACKUP_REPLICATION, before: 'isWritable && up.includes(id)', after: 'up.includes(id)' }],
   },
   {
     name: 'backup-not-sealed',
-    mistake:
+    description:
       "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
-    test: shownBy('when it writes on after its session has ended, and its backup has answered for it'),
+    test: directedTest('when it writes on after its session has ended, and its backup has answered for it'),
     source: "Concord's cache model",
     edits: [{ file: BACKUPS, before: 'this.#sealed.has(owner) || ', after: '' }],
   },
   {
     name: 'cache-write-told-early',
-    mistake: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
-    test: shownBy('and readers are not told before what would be lost with it'),
+    description: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
+    test: directedTest('and readers are not told before what would be lost with it'),
     source: "Concord's cache model",
     edits: [
       {
@@ -76,9 +76,9 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'cache-hit-tells-unsafe-write',
-    mistake:
+    description:
       'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
-    test: shownBy('and readers are not told before what would be lost with it'),
+    test: directedTest('and readers are not told before what would be lost with it'),
     source: "Concord's cache model",
     edits: [
       {
@@ -90,7 +90,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'cache-grant-told-to-later-readers',
-    mistake:
+    description:
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
       file: 'test/unit/cache-controller.test.ts',
@@ -101,7 +101,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'line-given-without-its-value',
-    mistake:
+    description:
       'A cache relinquishes a cache line without sending its unflushed write, so the next holder reads an old value.',
     source: "Concord's cache model",
     edits: [
@@ -114,7 +114,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'line-granted-while-recalled',
-    mistake:
+    description:
       'A cache line is granted once the first of its holders has relinquished it, so the other holders keep reading their copies.',
     source: "Concord's cache model",
     edits: [
@@ -127,7 +127,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'give-without-its-grant',
-    mistake:
+    description:
       'A relinquish request that crossed with a new grant is applied to the new grant, so the cache keeps using a cache line that others hold.',
     source: "Concord's cache model",
     edits: [
@@ -136,7 +136,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'early-recall-ignored',
-    mistake:
+    description:
       'A recall that overtakes its grant is ignored as stale, so a request that waits for the cache line waits forever.',
     source: "Concord's cache model",
     edits: [
@@ -149,7 +149,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'hits-beyond-the-session',
-    mistake: 'A cache serves hits although its session may have ended and other caches may have written since.',
+    description: 'A cache serves hits although its session may have ended and other caches may have written since.',
     source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
     edits: [
       {
@@ -166,7 +166,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'session-of-a-living-cache-ended',
-    mistake:
+    description:
       "Another client can end a running cache's session immediately, so the cache keeps serving hits while others write.",
     source: "Concord's cache model",
     edits: [
@@ -179,7 +179,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lines-dropped-in-doubt',
-    mistake:
+    description:
       'A cache relinquishes its cache lines when its session may have ended, and drops their acknowledged but unflushed writes.',
     source: "Concord's cache model: held locks are released in this situation",
     edits: [
@@ -200,22 +200,22 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'line-of-the-dead-free-at-once',
-    mistake:
+    description:
       "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
     source: "Concord's cache model",
     edits: [{ file: LINES, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
   },
   {
     name: 'old-record-written',
-    mistake:
+    description:
       "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
-    test: shownBy('when the log has more than its backup'),
+    test: directedTest('when the log has more than its backup'),
     source: "Concord's cache model",
     edits: [{ file: LINES, before: ' || versionIn(record) <= this.entries.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-done-again',
-    mistake: 'A write that is resent over another connection is not deduplicated, so it is applied twice.',
+    description: 'A write that is resent over another connection is not deduplicated, so it is applied twice.',
     source: "Concord's cache model",
     edits: [
       {
@@ -227,7 +227,7 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'cache-write-sent-to-another-node',
-    mistake:
+    description:
       'A write that got no response is retried on another node, which cannot deduplicate it, so it is applied twice.',
     source: "Concord's cache model: a sequence number is forgotten while its request still exists",
     edits: [
@@ -240,49 +240,49 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'last-record-kept',
-    mistake:
+    description:
       'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
-    test: shownBy('when writes overtake each other on their way to its backup'),
+    test: directedTest('when writes overtake each other on their way to its backup'),
     source: "Concord's cache model",
     edits: [{ file: BACKUPS, before: 'known.version >= record.version', after: 'known.version === record.version' }],
   },
   {
     name: 'former-backup-counts',
-    mistake:
+    description:
       "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
-    test: shownBy('when it goes back to a backup while its shard is told of another one'),
+    test: directedTest('when it goes back to a backup while its shard is told of another one'),
     source: "Concord's cache model",
     edits: [{ file: CONTROLLER, before: '    if (!isBacked) line.backup = 0;\n', after: '' }],
   },
   {
     name: 'records-of-a-former-life-taken',
-    mistake:
+    description:
       'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
-    test: shownBy('when its backup was started again, and has nothing of what it kept before'),
+    test: directedTest('when its backup was started again, and has nothing of what it kept before'),
     source: "Concord's cache model",
-    edits: [{ file: KEEPING, before: 'backup !== this.#host.session.id || ', after: '' }],
+    edits: [{ file: BACKUP_REPLICATION, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
   {
     name: 'backup-beyond-its-session',
-    mistake:
+    description:
       'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
-    test: shownBy('when the session of its backup has ended, and it does not know'),
+    test: directedTest('when the session of its backup has ended, and it does not know'),
     source: "Concord's cache model",
-    edits: [{ file: KEEPING, before: ' || !this.#host.isSure()) return;', after: ') return;' }],
+    edits: [{ file: BACKUP_REPLICATION, before: ' || !this.#host.isSure()) return;', after: ') return;' }],
   },
   {
     name: 'backup-hears-of-its-own-shards-only',
-    mistake:
+    description:
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
-    test: shownBy('open the lines of a dead owner whose backup never had to do with their shard'),
+    test: directedTest('open the lines of a dead owner whose backup never had to do with their shard'),
     source: 'a past Concord bug',
-    edits: [{ file: KEEPING, before: '    this.#host.watchAll();\n', after: '' }],
+    edits: [{ file: BACKUP_REPLICATION, before: '    this.#host.watchAll();\n', after: '' }],
   },
   {
     name: 'cache-closed-before-it-is-known',
-    mistake:
+    description:
       "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
-    test: shownBy(
+    test: directedTest(
       'are not ended at once by somebody else, though the leader that is asked has yet to apply that they are there',
     ),
     source: 'a past Concord bug',
@@ -296,25 +296,25 @@ export const CACHE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'backup-forgets-what-the-log-lacks',
-    mistake:
+    description:
       'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
-    test: shownBy('when the log gets a write, and another one has come meanwhile'),
+    test: directedTest('when the log gets a write, and another one has come meanwhile'),
     source: "Concord's cache model: a write is retained until it is flushed",
     edits: [{ file: BACKUPS, before: ' || known.version > version) return;', after: ') return;' }],
   },
   {
     name: 'lost-versions-come-back',
-    mistake:
+    description:
       'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
-    test: shownBy('say so when owner and backup die together, and go on as of the last flush'),
+    test: directedTest('say so when owner and backup die together, and go on as of the last flush'),
     source: "Concord's cache model: versions that clients may have seen",
     edits: [{ file: LINES, before: '    this.entries.skip(key, LOST_VERSIONS);\n', after: '' }],
   },
   {
     name: 'version-forgotten-with-its-key',
-    mistake:
+    description:
       'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
-    test: shownBy('number the writes of a key on over its deletion'),
+    test: directedTest('number the writes of a key on over its deletion'),
     source: 'the ABA problem',
     edits: [
       {

@@ -2,7 +2,7 @@
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const CHUNK = 'node/services/messages/chunk.ts';
+const MESSAGE_PAGE = 'node/services/messages/chunk.ts';
 const LANES = 'node/services/lanes.ts';
 const LOG = 'node/storage/log.ts';
 const MACHINE = 'node/services/group-machine.ts';
@@ -10,10 +10,10 @@ const REPLAY = 'node/storage/replay.ts';
 const STATE = 'node/raft/state.ts';
 const TABLE = 'node/services/stored-table.ts';
 
-export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
+export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
   {
     name: 'log-given-back-before-the-flush',
-    mistake:
+    description:
       'A checkpoint counts as durable as soon as its write starts, so a power failure after log compaction loses both the log and the checkpoint.',
     source: "etcd: a snapshot is saved and synced before the log is released; Concord's checklist",
     edits: [
@@ -26,7 +26,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'checkpoint-ahead-of-its-rows',
-    mistake:
+    description:
       'Checkpoint metadata records the applied index at the end of the write instead of at its start, so a restart skips the entries in between.',
     source: 'etcd 3.5: the consistent index ran ahead of the data it was committed with (issue 13766)',
     edits: [
@@ -40,7 +40,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'checkpoint-flushed-before-its-term',
-    mistake:
+    description:
       'A checkpoint becomes durable before its term does, so after a power failure the node follows a deposed leader again.',
     source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
@@ -53,7 +53,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'checkpoint-with-the-configuration-of-now',
-    mistake:
+    description:
       'A checkpoint records the newest configuration instead of the one at its index, so a restart activates a configuration that was rolled back.',
     source: 'Raft thesis 5.1: a snapshot contains the latest configuration as of its last included index',
     edits: [
@@ -66,7 +66,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'changing-row-not-set-apart',
-    mistake:
+    description:
       'A row that changes before the current checkpoint has written it is assigned to the next checkpoint, so the current one lacks it.',
     source: 'TigerBeetle and every copy-on-write snapshot: the old version is kept until it is written',
     edits: [
@@ -79,14 +79,14 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'states-of-messages-not-kept-for-the-cut',
-    mistake:
+    description:
       'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
-    edits: [{ file: CHUNK, before: '      this.news?.keepStates();\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE, before: '      this.news?.keepStates();\n', after: '' }],
   },
   {
     name: 'deleted-row-left-in-the-base',
-    mistake: 'The deletion of a row is not written to the state store, so the row reappears after a restart.',
+    description: 'The deletion of a row is not written to the state store, so the row reappears after a restart.',
     source: 'LSM trees: a deletion is stored as a tombstone',
     edits: [
       {
@@ -98,21 +98,24 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'consumed-message-left-in-the-base',
-    mistake:
+    description:
       'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
     source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
-    edits: [{ file: CHUNK, before: '      this.stale = true;\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE, before: '      this.stale = true;\n', after: '' }],
   },
   {
     name: 'states-of-an-older-row-left-behind',
-    mistake:
+    description:
       'A message page is rewritten, but the row that marks its removed messages is not, so that row now hides other messages.',
     source: "Concord's checklist: related rows must change together",
-    edits: [{ file: CHUNK, before: "const gone = this.marked ? 'delete' : 'none';", after: "const gone = 'none';" }],
+    edits: [
+      { file: MESSAGE_PAGE, before: "const gone = this.marked ? 'delete' : 'none';", after: "const gone = 'none';" },
+    ],
   },
   {
     name: 'lane-marked-as-changed-once',
-    mistake: 'A lane is marked dirty only for the first checkpoint, so its last commands run twice after a restart.',
+    description:
+      'A lane is marked dirty only for the first checkpoint, so its last commands run twice after a restart.',
     source: "Concord's checklist: a dirty mark is valid for one checkpoint generation",
     edits: [
       {
@@ -124,7 +127,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'hold-changed-without-a-mark',
-    mistake:
+    description:
       "A lock's acquisition count is changed in place without marking the row dirty, so the next checkpoint lacks the change and the lock is released too early.",
     source: "Concord's checklist: a row must be marked dirty before it is changed in place",
     edits: [
@@ -137,28 +140,28 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'pending-commands-not-counted-again',
-    mistake:
+    description:
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: MACHINE, before: '    this.lanes.restored();\n', after: '' }],
   },
   {
     name: 'fence-marks-not-ordered-again',
-    mistake:
+    description:
       'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: MACHINE, before: '    this.fences.restored();\n', after: '' }],
   },
   {
     name: 'hard-state-given-back-with-its-segment',
-    mistake:
+    description:
       "A new log segment does not start with every Raft group's hard state, so deleting the oldest segment loses the term and vote of an idle group.",
     source: 'etcd: each segment of the log starts with the hard state',
     edits: [{ file: LOG, before: 'states: [...this.states.values()], marks', after: 'marks' }],
   },
   {
     name: 'log-continued-that-contradicts-the-base',
-    mistake:
+    description:
       'At startup, the log after the checkpoint is kept even if it conflicts with the checkpoint, so uncommitted entries reappear.',
     source: 'Raft thesis 5.1: the log is discarded unless it has the last included entry',
     edits: [
@@ -171,7 +174,7 @@ export const CHECKPOINT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'time-of-any-leader-gone-on-from',
-    mistake:
+    description:
       'A new leader continues from the highest cluster time that it has ever received, so time jumps ahead of its log and deadlines expire too early.',
     source: "Concord's checklist: cluster time can run late, but never early",
     edits: [

@@ -4,12 +4,12 @@ import type { Mutation } from '../mutation.js';
 const LANE = 'protocol/client/session/lane.ts';
 const PIPELINE = 'protocol/client/session/pipeline.ts';
 const SESSION = 'protocol/client/session/session.ts';
-const DEPUTY = 'protocol/client/session/deputy/deputy.ts';
+const KEEPALIVE_THREAD = 'protocol/client/session/deputy/deputy.ts';
 
-export const CLIENT_MISTAKES: readonly Mutation[] = [
+export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
     name: 'retry-under-a-new-number',
-    mistake:
+    description:
       'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',
     source: 'etcd issue 18424: clients that retry non-idempotent requests',
     edits: [
@@ -26,7 +26,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'number-of-an-abandoned-call-used-again',
-    mistake:
+    description:
       "The sequence number of a cancelled command is reused, so the next command gets the cancelled one's response and never runs.",
     source: "Concord's checklist: a sequence number that was sent is never reused",
     edits: [
@@ -41,7 +41,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'watermark-ahead-of-replies',
-    mistake:
+    description:
       'The client confirms all commands that it has sent, not only those that got a response, so the Raft group discards responses that are still in flight.',
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [
@@ -50,7 +50,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lost-connection-leaves-no-doubt',
-    mistake:
+    description:
       'A command whose connection was lost fails with a definite error although it was executed, so the caller repeats it.',
     source: 'Maelstrom: a timeout is indefinite; etcd issue 14890',
     edits: [
@@ -63,7 +63,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'correlation-used-again-at-once',
-    mistake: "A cancelled request's ID is reused immediately, so its late response is matched to the next request.",
+    description: "A cancelled request's ID is reused immediately, so its late response is matched to the next request.",
     source: 'request IDs in pipelined protocols; etcd issue 20418 is a bug of this kind',
     edits: [
       {
@@ -75,7 +75,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'pending-not-asked-for-again',
-    mistake:
+    description:
       'After a leader change, the client does not request the outcome of a blocked command again, so the call never completes.',
     source: 'etcd issue 5214: every accepted request must get a response',
     edits: [
@@ -84,14 +84,14 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'session-sure-from-the-answer-on',
-    mistake:
+    description:
       "The client counts its lease from the keepalive's response instead of from its sending, so the session expires earlier than the client assumes.",
     source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
     edits: [{ file: SESSION, before: 'sent_ms + this.#sure_ms', after: 'this.#alarms.now() + this.#sure_ms' }],
   },
   {
     name: 'clock-rates-not-allowed-for',
-    mistake: "The client relies on the full TTL by its own clock, which may run slower than the leader's clock.",
+    description: "The client relies on the full TTL by its own clock, which may run slower than the leader's clock.",
     source: 'Raft thesis 6.4.1: bounded clock drift; contract 10',
     edits: [
       {
@@ -103,10 +103,10 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'busy-is-dead',
-    mistake:
+    description:
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
-    edits: [{ file: DEPUTY, before: '    if (left_ms <= 0) ask(one);\n', after: '' }],
+    edits: [{ file: KEEPALIVE_THREAD, before: '    if (left_ms <= 0) ask(one);\n', after: '' }],
     test: {
       file: 'test/simulation/sessions.test.ts',
       title: 'goes on while its client computes, for as long as that takes, and its locks with it',
@@ -114,10 +114,12 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'deputy-knows-one-leader-only',
-    mistake:
+    description:
       'The keepalive thread of a blocked application contacts only the original leader, so the session expires if that node fails.',
     source: "Concord's checklist: a retry must try another node",
-    edits: [{ file: DEPUTY, before: 'one.unanswered++ === 0 && best !== undefined', after: 'best !== undefined' }],
+    edits: [
+      { file: KEEPALIVE_THREAD, before: 'one.unanswered++ === 0 && best !== undefined', after: 'best !== undefined' },
+    ],
     test: {
       file: 'test/simulation/sessions.test.ts',
       title: 'goes on while its client computes, for as long as that takes, and its locks with it',
@@ -125,7 +127,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'message-told-though-the-session-is-not-sure',
-    mistake:
+    description:
       'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
     edits: [{ file: LANE, before: 'if (this.#session.sure()) {', after: 'if (call.borrows) {' }],
@@ -136,7 +138,7 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'job-told-before-it-is-confirmed',
-    mistake:
+    description:
       'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
@@ -148,7 +150,8 @@ export const CLIENT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'client-leaves-without-its-answers',
-    mistake: 'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
+    description:
+      'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
     source: 'jobs that were redelivered after each deployment of an application',
     edits: [
       { file: LANE, before: "(call.returns || call.stage === 'pending')) this.abandon", after: 'true) this.abandon' },

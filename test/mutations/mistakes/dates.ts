@@ -1,13 +1,14 @@
 /** Mistakes with dates: whose clock counts, when it is told, and what a date must never do. */
 import type { Mutation } from '../mutation.js';
 
-const DATES = 'node/services/dates.ts';
-const TELLER = 'node/replicas/date-teller.ts';
+const WALL_CLOCK = 'node/services/dates.ts';
+const TIMESTAMP_PROPOSER = 'node/replicas/date-teller.ts';
 
-export const DATE_MISTAKES: readonly Mutation[] = [
+export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
   {
     name: 'greatest-clock-counts',
-    mistake: 'The fastest clock determines the wall-clock time, so one clock that is a year ahead expires everything.',
+    description:
+      'The fastest clock determines the wall-clock time, so one clock that is a year ahead expires everything.',
     source: "Concord's checklist: no single clock determines the time",
     edits: [
       {
@@ -19,12 +20,12 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'first-batch-without-date',
-    mistake:
+    description:
       'A new leader does not propose a timestamp with its first batch, so downtime before its term is never noticed.',
     source: "Concord's checklist: a code with a TTL of 5 s must not be valid the next morning",
     edits: [
       {
-        file: TELLER,
+        file: TIMESTAMP_PROPOSER,
         before: '    if (told === undefined || this.isSet) return true;\n',
         after: '    if (told === undefined) return false;\n    if (this.isSet) return true;\n',
       },
@@ -32,12 +33,12 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'dates-leap-once-somebody-knows',
-    mistake:
+    description:
       'Deadlines that were set while the wall-clock time was unknown fire early once it is known, because time jumps by more than the preceding gap.',
     source: "Concord's checklist: wall-clock time jumps only across gaps",
     edits: [
       {
-        file: DATES,
+        file: WALL_CLOCK,
         before: '    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
         after:
           '    if (wall === 0 && this.dated) return;\n    const [date, ahead] = this.next(wall, spread, set, time, last);\n',
@@ -46,12 +47,12 @@ export const DATE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'dates-run-backwards',
-    mistake:
+    description:
       'Replicated wall-clock time follows the clocks backwards, so due messages are no longer due and ages are negative.',
     source: "Concord's checklist: replicated wall-clock time never decreases",
     edits: [
       {
-        file: DATES,
+        file: WALL_CLOCK,
         before: 'return [Math.max(byClocks, least), Math.max(0, least - byClocks)];',
         after: 'return [byClocks, 0];',
       },

@@ -1,30 +1,30 @@
 /** Mistakes that make replicas differ, crash every replica, or write rows that cannot be read back. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
-const DIFFERENTIAL = 'test/differential/differential.test.ts';
-const SEQUENCES: DirectedTest = {
-  file: DIFFERENTIAL,
+const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.test.ts';
+const SEQUENCE_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
   title: 'equals one that replays random sequences, in which every declared operation succeeds',
 };
-const BOUNDARIES: DirectedTest = {
-  file: DIFFERENTIAL,
+const BOUNDARY_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
   title: 'can be loaded after any command with a number at a boundary',
 };
-const BULK: DirectedTest = {
-  file: DIFFERENTIAL,
+const BULK_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
   title: 'equals one that replays, and responds within the limits, if the state exceeds one response',
 };
-const regression = (title: string): DirectedTest => ({ file: 'test/unit/replica-equality.test.ts', title });
+const regressionTest = (title: string): DirectedTest => ({ file: 'test/unit/replica-equality.test.ts', title });
 
 const source = 'a bug in Concord 0.2.0';
 
-export const DETERMINISM_MISTAKES: readonly Mutation[] = [
+export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
   {
     name: 'rate-limit-by-unstored-clock',
-    mistake:
+    description:
       'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
     source,
-    test: SEQUENCES,
+    test: SEQUENCE_TEST,
     edits: [
       {
         file: 'node/services/queues/dispatch.ts',
@@ -35,17 +35,18 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'rate-timer-only-after-restart',
-    mistake: 'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
+    description:
+      'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
     source,
-    test: regression('has nothing due after a restart for a queue that is below its rate'),
+    test: regressionTest('has nothing due after a restart for a queue that is below its rate'),
     edits: [{ file: 'node/services/queues/rates.ts', before: 'if (opens(next) > time) this', after: 'this' }],
   },
   {
     name: 'listen-without-limit',
-    mistake:
+    description:
       'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
     source,
-    test: BULK,
+    test: BULK_TEST,
     edits: [
       {
         file: 'node/services/queues/events.ts',
@@ -56,9 +57,9 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'priority-above-nine-unreadable',
-    mistake: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
+    description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
     source,
-    test: BOUNDARIES,
+    test: BOUNDARY_TEST,
     edits: [
       {
         file: 'node/services/messages/message-queue.ts',
@@ -69,9 +70,9 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'huge-ttl-unreadable',
-    mistake: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
+    description: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
     source,
-    test: BOUNDARIES,
+    test: BOUNDARY_TEST,
     edits: [
       { file: 'node/services/users/users.ts', before: 'saturate(at.time + ttl_ms)', after: 'at.time + ttl_ms' },
       { file: 'node/services/users/users.ts', before: 'saturate(ends)', after: 'u53.check(ends)' },
@@ -79,9 +80,9 @@ export const DETERMINISM_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'huge-key-version-unreadable',
-    mistake: 'A write to a key with the highest version is stored in a row that no node can load.',
+    description: 'A write to a key with the highest version is stored in a row that no node can load.',
     source,
-    test: regression('loads if the key has a value, and counts its versions again after the switch'),
+    test: regressionTest('loads if the key has a value, and counts its versions again after the switch'),
     edits: [
       { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
     ],

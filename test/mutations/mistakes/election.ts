@@ -6,10 +6,10 @@ const ELECTION = 'node/raft/election.ts';
 const LEADERSHIP = 'node/raft/leadership.ts';
 const STATE = 'node/raft/state.ts';
 
-export const ELECTION_MISTAKES: readonly Mutation[] = [
+export const ELECTION_MUTATIONS: readonly Mutation[] = [
   {
     name: 'vote-told-before-durable',
-    mistake:
+    description:
       'A vote is sent before it is durable, so after a crash the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: persistent state is updated before responding',
     edits: [
@@ -22,7 +22,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-not-persisted',
-    mistake:
+    description:
       'Only the term is persisted, not the vote, so after a restart the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: votedFor is persistent; canonical/raft issue 196',
     edits: [
@@ -31,14 +31,14 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'term-not-persisted',
-    mistake:
+    description:
       'A term learned from another node is not persisted, so after a restart the node returns to an older term and votes in it again.',
     source: 'Raft paper, figure 2: currentTerm is persistent',
     edits: [{ file: STATE, before: '  s.stateDirty = true;', after: "  s.stateDirty ||= vote !== '';" }],
   },
   {
     name: 'entries-saved-before-their-term',
-    mistake:
+    description:
       'Entries are written one batch before their term, so a crash in between leaves entries of a term that was never persisted.',
     source: 'openraft, write ordering: the vote precedes any entry of its term; raft.tla, pull request 5',
     edits: [
@@ -55,7 +55,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'candidacy-before-durable',
-    mistake:
+    description:
       'A candidate requests votes and counts its own before its vote is durable, so it can win, crash, and then vote for another candidate.',
     source: 'Raft paper, figure 2: persistent state is updated before any message that depends on it',
     edits: [
@@ -69,7 +69,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'logs-not-compared',
-    mistake: 'A vote is granted without comparing logs, so a candidate that lacks committed entries can be elected.',
+    description:
+      'A vote is granted without comparing logs, so a candidate that lacks committed entries can be elected.',
     source: 'Raft paper, 5.4.1: election restriction',
     edits: [
       {
@@ -81,7 +82,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'length-compared-before-term',
-    mistake:
+    description:
       "Log length is compared before the last term, so a deposed leader's uncommitted entries can replace committed ones.",
     source: 'Raft paper, 5.4.1: logs are compared by last term first, and then by length',
     edits: [
@@ -94,7 +95,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'length-not-compared',
-    mistake: 'If two logs end in the same term, the shorter one counts as up to date, so committed entries are lost.',
+    description:
+      'If two logs end in the same term, the shorter one counts as up to date, so committed entries are lost.',
     source: 'Raft paper, 5.4.1: if the last terms are equal, the longer log is more up-to-date',
     edits: [
       {
@@ -106,13 +108,14 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'equal-logs-refused',
-    mistake: 'A voter refuses a candidate whose log equals its own, so no leader is elected once all logs are equal.',
+    description:
+      'A voter refuses a candidate whose log equals its own, so no leader is elected once all logs are equal.',
     source: 'Raft paper, 5.4.1: at least as up-to-date',
     edits: [{ file: ELECTION, before: 'lastIndex >= s.log.durable', after: 'lastIndex > s.log.durable' }],
   },
   {
     name: 'two-votes-in-a-term',
-    mistake: 'A voter can grant a second vote in the same term, so two leaders can be elected.',
+    description: 'A voter can grant a second vote in the same term, so two leaders can be elected.',
     source: 'Raft paper, 5.2: at most one candidate in a term, first come, first served',
     edits: [
       {
@@ -124,7 +127,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-forgotten-within-its-term',
-    mistake:
+    description:
       'Becoming a follower clears the vote even if the term is unchanged, so a second candidate of that term also gets a vote.',
     source: 'canonical/raft issue 196: the vote was reset, two votes in a term',
     edits: [
@@ -137,14 +140,14 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-of-an-older-term-counted',
-    mistake:
+    description:
       'A vote from an older term is counted, although the voter may have voted for another candidate in the current term.',
     source: 'Raft paper, 5.1: messages with a stale term are rejected',
     edits: [{ file: ELECTION, before: '} else if (reply.term === termAsked(s)) {', after: '} else {' }],
   },
   {
     name: 'prevote-counted-as-vote',
-    mistake: 'A pre-vote that arrives after the real election has begun is counted as a real vote.',
+    description: 'A pre-vote that arrives after the real election has begun is counted as a real vote.',
     source: 'canonical/raft issue 196: a pre-vote result was mistaken for a vote',
     edits: [
       {
@@ -156,7 +159,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'prevote-bound-by-the-vote',
-    mistake:
+    description:
       'A node that voted in the current term refuses pre-votes for the next term, so a failed leader is never replaced.',
     source: 'Raft thesis 9.6; canonical/raft issue 279',
     edits: [
@@ -170,7 +173,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'prevote-moves-the-term',
-    mistake:
+    description:
       'A node that grants a pre-vote moves to that term, even while it has a live leader, so a pre-vote request deposes the leader.',
     source: "Raft thesis 9.6: a pre-vote does not change the voter's state",
     edits: [
@@ -186,7 +189,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'prevote-left-out-and-leader-unprotected',
-    mistake:
+    description:
       'A node without a leader skips the pre-vote, and voters with a live leader accept its term, so a rejoining node deposes the leader.',
     source: 'Raft thesis 4.2.3 and 9.6; hashicorp/raft issue 524; etcd issue 9333',
     edits: [
@@ -200,7 +203,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'one-vote-fewer-is-a-majority',
-    mistake: 'Half of the voters, rounded down, can elect a leader, so one term can have two leaders.',
+    description: 'Half of the voters, rounded down, can elect a leader, so one term can have two leaders.',
     source: 'Raft paper, 5.2: a candidate needs the votes of a majority',
     edits: [
       {
@@ -212,7 +215,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'leader-stays-without-a-quorum',
-    mistake:
+    description:
       'A leader that gets no responses does not step down, so across a one-way link its heartbeats prevent any election.',
     source:
       'Raft thesis 6.2: a leader steps down without a successful heartbeat round; one-way links in etcd and TigerBeetle',
@@ -226,7 +229,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'higher-term-not-heeded',
-    mistake: "A leader ignores a higher term in a member's response, so that member can never rejoin the Raft group.",
+    description:
+      "A leader ignores a higher term in a member's response, so that member can never rejoin the Raft group.",
     source: 'Raft paper, 5.1: a node that sees a higher term becomes a follower',
     edits: [
       {
@@ -243,7 +247,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'transfer-never-given-up',
-    mistake:
+    description:
       'A leadership transfer to a dead node never times out, so the leader rejects commands for the rest of its term.',
     source: 'Raft thesis 3.10: a transfer is aborted after an election timeout; hashicorp/raft issue 696',
     edits: [
@@ -257,7 +261,8 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'transfer-outlives-leadership',
-    mistake: 'Stepping down does not end a leadership transfer, so the node rejects commands if it is elected again.',
+    description:
+      'Stepping down does not end a leadership transfer, so the node rejects commands if it is elected again.',
     source: 'hashicorp/raft issue 696: the transfer flag was not cleared',
     edits: [
       { file: STATE, before: '  s.out.snapshots = [];\n  s.transfer = null;\n', after: '  s.out.snapshots = [];\n' },
@@ -270,7 +275,7 @@ export const ELECTION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'no-entry-begins-a-term',
-    mistake:
+    description:
       'A new leader appends no no-op entry, so entries of earlier terms stay uncommitted and reads block until a command arrives.',
     source: 'Raft paper, section 8: a no-op at the start of the term',
     edits: [

@@ -1,35 +1,35 @@
 /** Mistakes with files: names that tell of bytes which are not there, bytes that go too early, and changes that are not in one order. */
 import type { Mutation } from '../mutation.js';
 
-const COLLECTING = 'node/files/collecting.ts';
-const NAMES = 'node/services/files/files.ts';
-const UPKEEP = 'node/files/upkeep.ts';
+const GARBAGE_COLLECTOR = 'node/files/collecting.ts';
+const FILE_SERVICE = 'node/services/files/files.ts';
+const VERSION_SYNC = 'node/files/upkeep.ts';
 
 const PACKS = 'node/files/pack-files.ts';
-const SPREADING = 'node/files/spreading.ts';
+const CHUNK_REPLICATOR = 'node/files/spreading.ts';
 
-export const FILE_MISTAKES: readonly Mutation[] = [
+export const FILE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'chunks-collected-while-they-are-put',
-    mistake:
+    description:
       'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
-    edits: [{ file: COLLECTING, before: 'if (this.#touched.has(chunk, time)) continue;', after: '' }],
+    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (this.#touched.has(chunk, time)) continue;', after: '' }],
   },
   {
     name: 'long-files-collected',
-    mistake:
+    description:
       'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
-    edits: [{ file: COLLECTING, before: 'if (hasIndex(version.size)) long.push(version);', after: '' }],
+    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (hasIndex(version.size)) long.push(version);', after: '' }],
   },
   {
     name: 'missing-file-tried-once',
-    mistake: 'A node never retries a file that it failed to fetch from its peers.',
+    description: 'A node never retries a file that it failed to fetch from its peers.',
     source: 'GlusterFS: entries that stay pending forever',
     edits: [
       {
-        file: UPKEEP,
+        file: VERSION_SYNC,
         before: 'this.#due = [...this.#missing].flatMap(([number, isUnderWay]) => (isUnderWay ? [] : [number]));',
         after: '',
       },
@@ -37,11 +37,11 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-condition-ignored',
-    mistake: 'A conditional write replaces a file although its version differs from the expected version.',
+    description: 'A conditional write replaces a file although its version differs from the expected version.',
     source: 'HDFS-7065: an older writer that finishes later',
     edits: [
       {
-        file: NAMES,
+        file: FILE_SERVICE,
         before: 'if ((expectedVersion(condition) ?? now) === now) return undefined;',
         after: 'if (condition === null || now > 0) return undefined;',
       },
@@ -49,11 +49,11 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'removed-file-returns',
-    mistake: 'A lookup still finds a file that was removed.',
+    description: 'A lookup still finds a file that was removed.',
     source: 'minio: deleted objects that reappear',
     edits: [
       {
-        file: NAMES,
+        file: FILE_SERVICE,
         before: 'return row === undefined || row.removed > 0 ? undefined : row;',
         after: 'return row;',
       },
@@ -61,17 +61,18 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-version-twice',
-    mistake: 'A removal does not consume a version number, so the next version reuses the number of a removed file.',
+    description:
+      'A removal does not consume a version number, so the next version reuses the number of a removed file.',
     source: "Concord's checklist: version numbers are never reused",
-    edits: [{ file: NAMES, before: 'const removed = this.next();', after: 'const removed = this.last;' }],
+    edits: [{ file: FILE_SERVICE, before: 'const removed = this.next();', after: 'const removed = this.last;' }],
   },
   {
     name: 'older-version-found',
-    mistake: "A new version is put at the end of a file's version list, so readers get an older version.",
+    description: "A new version is put at the end of a file's version list, so readers get an older version.",
     source: 'Syncthing: an older file replaces a newer one',
     edits: [
       {
-        file: NAMES,
+        file: FILE_SERVICE,
         before: 'const versions = [newest, ...(before?.versions ?? [])];',
         after: 'const versions = [...(before?.versions ?? []), newest];',
       },
@@ -79,12 +80,12 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'versions-passed-over',
-    mistake:
+    description:
       'A node that was offline fetches only the first version that it lacks, and assumes that it has all later ones.',
     source: 'GlusterFS: an incomplete heal that is reported as complete',
     edits: [
       {
-        file: UPKEEP,
+        file: VERSION_SYNC,
         before: 'this.#upTo = version?.number ?? names.last;',
         after: 'this.#upTo = names.last;',
       },
@@ -92,13 +93,13 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'chunks-not-synced',
-    mistake: 'A node acknowledges a chunk before the chunk is synced to its disk.',
+    description: 'A node acknowledges a chunk before the chunk is synced to its disk.',
     source: "Concord's checklist: acknowledged data survives a power failure",
     edits: [{ file: PACKS, before: 'else file.sync(next);', after: 'else next(null);' }],
   },
   {
     name: 'append-to-any-version',
-    mistake:
+    description:
       'An append replaces the current version without checking it, so a concurrent append by another client is lost.',
     source: "Concord's checklist: no acknowledged write is lost",
     edits: [
@@ -111,7 +112,7 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'grown-chunk-without-its-beginning',
-    mistake: 'A chunk that no file refers to is removed although an appended chunk uses it as its prefix.',
+    description: 'A chunk that no file refers to is removed although an appended chunk uses it as its prefix.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [
       {
@@ -123,16 +124,16 @@ export const FILE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'file-on-one-node',
-    mistake: 'A file is committed when only one node has its contents.',
+    description: 'A file is committed when only one node has its contents.',
     source: "Concord's checklist: the cluster survives the loss of any one node",
     edits: [
-      { file: SPREADING, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
+      { file: CHUNK_REPLICATOR, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
       {
-        file: SPREADING,
+        file: CHUNK_REPLICATOR,
         before: 'times.size >= needed && quorum.isMetBy([...times.keys()])',
         after: "times.size >= (wanted === 'all' ? needed : 1)",
       },
-      { file: NAMES, before: '!this.quorumOf(present).isMetBy(staged)', after: 'staged.length < 1' },
+      { file: FILE_SERVICE, before: '!this.quorumOf(present).isMetBy(staged)', after: 'staged.length < 1' },
     ],
   },
 ];

@@ -1,10 +1,10 @@
 /** Mistakes in the services of locks, semaphores and fences, and in what the client library makes of them. */
 import type { Mutation } from '../mutation.js';
 
-const ASKING = 'node/services/locks/asking.ts';
+const ACQUIRE_HANDLER = 'node/services/locks/asking.ts';
 const DEADLOCK = 'node/services/locks/deadlock.ts';
-const ENDING = 'node/services/locks/ending.ts';
-const GRANTING = 'node/services/locks/granting.ts';
+const RELEASE_HANDLER = 'node/services/locks/ending.ts';
+const GRANT_RULES = 'node/services/locks/granting.ts';
 const LOCKS = 'node/services/locks/locks.ts';
 const MODES = 'node/services/locks/modes.ts';
 const ROWS = 'node/services/locks/rows.ts';
@@ -12,18 +12,18 @@ const STATE = 'node/services/locks/state.ts';
 const SEMAPHORES = 'node/services/semaphores/semaphores.ts';
 const FENCES = 'node/services/fences.ts';
 const MACHINE = 'node/services/group-machine.ts';
-const CLAIMS = 'protocol/client/locks/claims.ts';
+const SESSION_HOLDS = 'protocol/client/locks/claims.ts';
 const SESSION = 'protocol/client/session/session.ts';
 
-const WHO_HOLDS: readonly Mutation[] = [
+const HOLDER_MUTATIONS: readonly Mutation[] = [
   {
     name: 'lock-granted-to-an-expired-waiter',
-    mistake:
+    description:
       'The requests of an ended session stay in the wait queue, so the lock is granted to a dead session and never released.',
     source: 'etcd issues 9921 and 11456: a waiter is granted the lock after its lease has expired',
     edits: [
       {
-        file: ENDING,
+        file: RELEASE_HANDLER,
         before: 'for (const request of this.state.requestsOf(session)) this.granting.leave(request, time);',
         after: 'void time;',
       },
@@ -31,11 +31,11 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'locks-kept-when-the-session-ends',
-    mistake: 'Locks outlive their session, so the locks of a dead client are never released.',
+    description: 'Locks outlive their session, so the locks of a dead client are never released.',
     source: 'RedLock.net issue 68: about 35 orphaned locks, one of them a week old',
     edits: [
       {
-        file: ENDING,
+        file: RELEASE_HANDLER,
         before: 'for (const hold of this.state.holdsOf(owner)) this.lose(hold, now);',
         after: 'for (const hold of this.state.holdsOf(owner)) if (hold.delay_ms > 0) this.lose(hold, now);',
       },
@@ -43,11 +43,11 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'lock-granted-by-the-first-of-several',
-    mistake: 'A request for several locks is granted as soon as the first of them is free.',
+    description: 'A request for several locks is granted as soon as the first of them is free.',
     source: "Concord's checklist: a request gets all of its locks or none",
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: 'for (const item of items) if (!mayHave(item)) return false;\n    return true;',
         after: 'const [first] = items;\n    return first === undefined || mayHave(first);',
       },
@@ -55,18 +55,18 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'two-updaters-at-once',
-    mistake:
+    description:
       'Update mode is compatible with itself, so two owners can read the same value and both intend to write it.',
     source: 'VMS distributed lock manager: protected write excludes itself',
     edits: [{ file: MODES, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
   },
   {
     name: 'lock-released-by-another-owner',
-    mistake: "A release does not check the owner, so a late release ends the next owner's hold.",
+    description: "A release does not check the owner, so a late release ends the next owner's hold.",
     source: "Redis documentation, SET NX without a random value: a client removes another client's lock",
     edits: [
       {
-        file: ENDING,
+        file: RELEASE_HANDLER,
         before: 'const hold = lock && holdOf(lock, this.state.owner(session, number, 0));',
         after: 'const hold = lock && (holdOf(lock, this.state.owner(session, number, 0)) ?? lock.holds[0]);',
       },
@@ -74,11 +74,11 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'lock-delay-ignored',
-    mistake: 'A lock whose holder died is freed immediately, ignoring the lock delay that the holder requested.',
+    description: 'A lock whose holder died is freed immediately, ignoring the lock delay that the holder requested.',
     source: 'Chubby, Burrows 2006: lock-delay for servers that cannot check sequencers',
     edits: [
       {
-        file: ENDING,
+        file: RELEASE_HANDLER,
         before: 'this.granting.end(hold, now);\n    if (delay_ms > 0)',
         after: 'this.granting.end(hold, now);\n    if (delay_ms < 0)',
       },
@@ -86,11 +86,11 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'hold-ends-without-a-word',
-    mistake: 'A hold that exceeds its time limit is ended without notifying its holder.',
+    description: 'A hold that exceeds its time limit is ended without notifying its holder.',
     source: 'etcd issue 6127: no way to know that the lock is lost',
     edits: [
       {
-        file: ENDING,
+        file: RELEASE_HANDLER,
         before: 'this.news.add(owner, kind, lock.name',
         after: 'if (kind !== LOCK_NEWS.held_too_long) this.news.add(owner, kind, lock.name',
       },
@@ -98,11 +98,11 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
   {
     name: 'hold-lengthened-by-acquiring-again',
-    mistake: 'Reacquiring a time-limited hold removes its time limit.',
+    description: 'Reacquiring a time-limited hold removes its time limit.',
     source: "Concord's checklist: a reentrant acquire does not extend a time-limited hold",
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: 'if (mode <= hold.mode) return;',
         after: 'this.state.timetable.removeEnd(hold);\n    if (mode <= hold.mode) return;',
       },
@@ -110,22 +110,22 @@ const WHO_HOLDS: readonly Mutation[] = [
   },
 ];
 
-const WHO_WAITS: readonly Mutation[] = [
+const WAITER_MUTATIONS: readonly Mutation[] = [
   {
     name: 'cancelled-waiter-still-granted',
-    mistake:
+    description:
       'A cancelled request stays in the wait queue, and is granted the lock although its caller is no longer waiting.',
     source: 'Jepsen, etcd lock test: the lock of a client that timed out is held until its lease expires',
     edits: [{ file: LOCKS, before: '      this.granting.leave(request, at.time);\n', after: '' }],
   },
   {
     name: 'queue-not-scanned-after-a-time-out',
-    mistake:
+    description:
       'The wait queue is not rescanned when a waiter leaves, so later waiters keep waiting although nothing blocks them.',
     source: 'PostgreSQL, lmgr README: a waiter that leaves may have soft-blocked others',
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: '    for (const { lock } of request.items) this.touch(lock);\n  }\n\n  /**',
         after: '  }\n\n  /**',
       },
@@ -133,11 +133,11 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'queue-not-scanned-after-a-downgrade',
-    mistake: 'Downgrading a lock does not grant it to compatible waiters until it is released.',
+    description: 'Downgrading a lock does not grant it to compatible waiters until it is released.',
     source: "Concord's checklist: a downgrade is immediate and rescans the wait queue",
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: 'if (left) this.state.renew(lock, now.at.index);\n    this.touch(lock);',
         after: 'if (left) this.state.renew(lock, now.at.index);',
       },
@@ -145,13 +145,13 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'lock-barged-past-an-earlier-waiter',
-    mistake:
+    description:
       'A request that is compatible with the holders bypasses the wait queue, so shared requests starve an exclusive request.',
     source:
       'PostgreSQL, ProcSleep: a request must not conflict with any waiting request either; Hazelcast locks are not fair',
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: 'return lock.queue === undefined || !lock.queue.isBlocked(mode, order);',
         after: 'return lock.queue === undefined || order >= 0;',
       },
@@ -159,7 +159,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'conversion-waits-behind-all',
-    mistake: "An upgrade request is queued after waiters that are blocked by the upgrading owner's own hold.",
+    description: "An upgrade request is queued after waiters that are blocked by the upgrading owner's own hold.",
     source: 'VMS distributed lock manager: the conversion queue is served before the waiting queue',
     edits: [
       {
@@ -171,12 +171,12 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'upgrade-loser-not-refused',
-    mistake:
+    description:
       'If two shared holders both request an upgrade, the second request waits instead of being rejected, which delays both.',
     source: 'curator issue 1138: a reader that requests the write lock waits forever',
     edits: [
       {
-        file: ASKING,
+        file: ACQUIRE_HANDLER,
         before: 'if (mode !== EXCLUSIVE || !isUpgrade(item)) continue;',
         after: 'if (mode !== EXCLUSIVE || !isUpgrade(item) || mode === EXCLUSIVE) continue;',
       },
@@ -184,7 +184,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-not-looked-for-through-the-line',
-    mistake:
+    description:
       'Deadlock detection follows only holders, so it misses a cycle through an earlier request in the wait queue.',
     source: 'PostgreSQL, lmgr README: soft edges',
     edits: [
@@ -197,7 +197,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-not-looked-for-when-upgrading',
-    mistake:
+    description:
       'Deadlock detection skips an owner that has a single request, although that owner holds a lock that others wait for.',
     source: "Concord's checklist: a cycle is detected by the log entry that closes it",
     edits: [
@@ -210,7 +210,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'deadlock-takes-the-oldest',
-    mistake: 'Deadlock resolution chooses the oldest owner as the victim, so that owner may never finish.',
+    description: 'Deadlock resolution chooses the oldest owner as the victim, so that owner may never finish.',
     source:
       'Rosenkrantz, Stearns and Lewis 1978: the younger transaction is aborted, and keeps its age when it retries',
     edits: [
@@ -223,7 +223,7 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'permits-lost-with-the-session',
-    mistake: 'The semaphore permits of an ended session are never released.',
+    description: 'The semaphore permits of an ended session are never released.',
     source: 'curator issue 1112: permits are not returned when the connection is lost',
     edits: [
       {
@@ -235,7 +235,8 @@ const WHO_WAITS: readonly Mutation[] = [
   },
   {
     name: 'permits-barged-past-an-earlier-waiter',
-    mistake: 'Free permits go to any new request ahead of the wait queue, so a request for several permits starves.',
+    description:
+      'Free permits go to any new request ahead of the wait queue, so a request for several permits starves.',
     source: 'Java, Semaphore: without fairness, a thread can take permits ahead of waiting threads',
     edits: [
       {
@@ -247,10 +248,10 @@ const WHO_WAITS: readonly Mutation[] = [
   },
 ];
 
-const TOKENS: readonly Mutation[] = [
+const FENCING_MUTATIONS: readonly Mutation[] = [
   {
     name: 'token-not-raised-on-re-grant',
-    mistake:
+    description:
       "A waiter that is granted a lock gets the previous holder's fencing token, so the two holders are indistinguishable.",
     source: 'Kleppmann 2016, How to do distributed locking: tokens increase with every grant',
     edits: [
@@ -263,19 +264,19 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'token-not-raised-on-upgrade',
-    mistake:
+    description:
       'An upgrade from shared to exclusive keeps the shared fencing token, so former shared holders can pass as the exclusive holder.',
     source: "Concord's checklist: entering exclusive mode issues a new fencing token",
-    edits: [{ file: GRANTING, before: 'if (mode === EXCLUSIVE) this.state.renew(lock, index);', after: '' }],
+    edits: [{ file: GRANT_RULES, before: 'if (mode === EXCLUSIVE) this.state.renew(lock, index);', after: '' }],
   },
   {
     name: 'token-raised-on-acquiring-again',
-    mistake:
+    description:
       "A reentrant acquire issues a new fencing token, so the owner's own requests with the old token are rejected.",
     source: 'Hazelcast FencedLock: a reentrant acquire returns the same fence',
     edits: [
       {
-        file: GRANTING,
+        file: GRANT_RULES,
         before: 'if (mode <= hold.mode) return;',
         after: 'if (mode <= hold.mode) {\n      this.state.renew(lock, index);\n      return;\n    }',
       },
@@ -283,7 +284,7 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-checked-after-the-command-ran',
-    mistake: 'A command with a stale fencing token is rejected only after it has been executed.',
+    description: 'A command with a stale fencing token is rejected only after it has been executed.',
     source: "Concord's checklist: a rejected command has no effect",
     edits: [
       {
@@ -297,7 +298,7 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fenced-read-does-not-raise-the-mark',
-    mistake:
+    description:
       'Only writes raise the highest seen fencing token, so a former holder can overwrite a value that the new holder has already read.',
     source: "Concord's checklist: reads are fenced like writes; the storage check of Kleppmann 2016 covers only writes",
     edits: [
@@ -312,7 +313,7 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-mark-dropped-too-early',
-    mistake:
+    description:
       "A lock's highest seen fencing token is discarded while an older token above the low-water mark can still arrive.",
     source: "Concord's checklist: only tokens below the low-water mark are discarded",
     edits: [
@@ -325,7 +326,7 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-floor-above-a-living-token',
-    mistake:
+    description:
       'The low-water mark of fencing tokens ignores locks that are still held, so a long-time holder is fenced out.',
     source: "Concord's checklist: the low-water mark is the lowest token of any held lock",
     edits: [
@@ -334,7 +335,7 @@ const TOKENS: readonly Mutation[] = [
   },
   {
     name: 'fence-refuses-the-same-token-again',
-    mistake:
+    description:
       'A fencing token is rejected as stale once it has been seen, so a holder can send only one fenced command.',
     source: "Concord's checklist: a token is rejected only if it is lower than the highest seen token",
     edits: [
@@ -343,10 +344,10 @@ const TOKENS: readonly Mutation[] = [
   },
 ];
 
-const LIBRARY: readonly Mutation[] = [
+const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
   {
     name: 'holder-not-told-when-its-lease-ends',
-    mistake:
+    description:
       'The client library does not notify lock holders when their session may have ended, so a holder keeps working concurrently with the next holder.',
     source: 'etcd issue 10811 and consul issue 9788: two holders, because the first was not notified of its loss',
     edits: [
@@ -355,12 +356,12 @@ const LIBRARY: readonly Mutation[] = [
   },
   {
     name: 'signal-not-aborted-on-loss',
-    mistake:
+    description:
       'A lock handle is marked as lost but its abort signal does not fire, so code that watches the signal keeps working.',
     source: 'consuldotnet issue 4: no event for a lost lock',
     edits: [
       {
-        file: CLAIMS,
+        file: SESSION_HOLDS,
         before: '      for (const { life } of claims) life.tell();',
         after: '      for (const { life } of claims.slice(0, -1)) life.tell();',
       },
@@ -368,25 +369,26 @@ const LIBRARY: readonly Mutation[] = [
   },
   {
     name: 'late-grant-not-released',
-    mistake: 'A grant that arrives after its call was cancelled is not released, so the lock stays held with no user.',
+    description:
+      'A grant that arrives after its call was cancelled is not released, so the lock stays held with no user.',
     source: 'Jepsen, etcd lock test: locks become unavailable after a client has timed out',
-    edits: [{ file: CLAIMS, before: 'whenSure, { late: giveBack });', after: 'whenSure, {});' }],
+    edits: [{ file: SESSION_HOLDS, before: 'whenSure, { late: giveBack });', after: 'whenSure, {});' }],
   },
   {
     name: 'lost-locks-not-released',
-    mistake:
+    description:
       'Locks that are reported lost because the session was suspended are not released, so they stay held if the session survives.',
     source: 'consul issue 4902: "Lock already held" after an outage',
-    edits: [{ file: CLAIMS, before: '    for (const claim of claims) claim.giveBack();\n', after: '' }],
+    edits: [{ file: SESSION_HOLDS, before: '    for (const claim of claims) claim.giveBack();\n', after: '' }],
   },
   {
     name: 'grant-believed-while-the-session-is-in-danger',
-    mistake:
+    description:
       'A grant that arrives while the session is suspended is returned to the caller as if the lease were valid.',
     source: 'etcd issue 11456: the lease is not checked after the wait',
     edits: [
       {
-        file: CLAIMS,
+        file: SESSION_HOLDS,
         before: 'if (this.look()) return take(receipt);',
         after: 'if (this.look() || until_ms > 0) return take(receipt);',
       },
@@ -394,11 +396,11 @@ const LIBRARY: readonly Mutation[] = [
   },
   {
     name: 'release-given-up-with-its-caller',
-    mistake: "A release is not retried after its caller's timeout, so the lock stays held.",
+    description: "A release is not retried after its caller's timeout, so the lock stays held.",
     source: 'Jepsen, etcd lock test: unlock can also time out',
     edits: [
       {
-        file: CLAIMS,
+        file: SESSION_HOLDS,
         before: 'return this.#connection.run(name, argument, options, take, { steadfast: true, late: take });',
         after:
           "return this.#connection.run(name, argument, options, take, { steadfast: name === 'lock.convert', late: take });",
@@ -407,4 +409,9 @@ const LIBRARY: readonly Mutation[] = [
   },
 ];
 
-export const LOCK_MISTAKES: readonly Mutation[] = [...WHO_HOLDS, ...WHO_WAITS, ...TOKENS, ...LIBRARY];
+export const LOCK_MUTATIONS: readonly Mutation[] = [
+  ...HOLDER_MUTATIONS,
+  ...WAITER_MUTATIONS,
+  ...FENCING_MUTATIONS,
+  ...LOCK_CLIENT_MUTATIONS,
+];

@@ -6,10 +6,10 @@ const LANES = 'node/services/lanes.ts';
 const MACHINE = 'node/services/group-machine.ts';
 const QUEUES = 'node/services/queues/queues.ts';
 
-export const QUEUE_MISTAKES: readonly Mutation[] = [
+export const QUEUE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'outcome-not-kept',
-    mistake:
+    description:
       'The outcome of a blocked command is sent once and not cached, so the message is lost if the connection drops.',
     source: "Concord's checklist: an outcome is cached until the client confirms it",
     edits: [
@@ -22,7 +22,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'waiter-served-twice',
-    mistake:
+    description:
       'A waiter stays in the wait queue after it gets a message, so the next message is also delivered to it and lost.',
     source: "Concord's checklist: a waiter that is served leaves the wait queue",
     edits: [
@@ -35,7 +35,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'message-handed-to-an-ended-session',
-    mistake:
+    description:
       'The waiters of an ended session stay in the wait queue, so messages are delivered to a dead session and lost.',
     source: 'Jepsen: a waiter must check its session again after waiting',
     edits: [
@@ -48,7 +48,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'abandoned-wait-still-served',
-    mistake:
+    description:
       'A cancelled waiter stays in the wait queue, so a message is delivered to a caller that is no longer waiting.',
     source: "Concord's checklist: the log entry that cancels a waiter also removes it from the wait queue",
     edits: [
@@ -61,7 +61,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'second-message-given-first',
-    mistake: 'The second message of a queue is delivered before the first, which violates FIFO order.',
+    description: 'The second message of a queue is delivered before the first, which violates FIFO order.',
     source: "Concord's checklist: messages are delivered in FIFO order",
     edits: [
       {
@@ -73,13 +73,13 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'state-machine-reads-the-clock',
-    mistake: 'Each replica stores its local clock reading in replicated state, so the replicas diverge.',
+    description: 'Each replica stores its local clock reading in replicated state, so the replicas diverge.',
     source: 'etcd 3.5: members whose data differ; state machine replication, Schneider 1990',
     edits: [{ file: 'node/services/sessions.ts', before: 'opened: at.time }', after: 'opened: performance.now() }' }],
   },
   {
     name: 'wait-never-runs-out',
-    mistake: 'The leader proposes no entry when only time passes, so a dequeue from an idle queue never times out.',
+    description: 'The leader proposes no entry when only time passes, so a dequeue from an idle queue never times out.',
     source: "Concord's checklist: cluster time advances even without writes",
     edits: [
       {
@@ -91,7 +91,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'queue-taken-by-any-shard',
-    mistake: 'A shard accepts messages for a queue of another shard, so they are acknowledged but never delivered.',
+    description: 'A shard accepts messages for a queue of another shard, so they are acknowledged but never delivered.',
     source: "Concord's checklist: a queue's name alone determines its shard",
     edits: [
       {
@@ -103,7 +103,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'loan-kept-when-given-up',
-    mistake: 'The message of a cancelled dequeue stays reserved for it, so the message is never delivered.',
+    description: 'The message of a cancelled dequeue stays reserved for it, so the message is never delivered.',
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
@@ -115,7 +115,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'loan-lost-with-its-session',
-    mistake: "A message is deleted if its consumer's session ends before confirming the delivery.",
+    description: "A message is deleted if its consumer's session ends before confirming the delivery.",
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
@@ -127,7 +127,8 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'confirmed-message-comes-back',
-    mistake: 'A confirmed delivery is treated as unconfirmed, so the message is also delivered to another consumer.',
+    description:
+      'A confirmed delivery is treated as unconfirmed, so the message is also delivered to another consumer.',
     source: "Concord's checklist: a message that dequeue has returned belongs only to that caller",
     edits: [
       {
@@ -139,7 +140,7 @@ export const QUEUE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'given-up-message-confirmed',
-    mistake: 'The client library confirms a message that arrives for a cancelled dequeue, so the message is lost.',
+    description: 'The client library confirms a message that arrives for a cancelled dequeue, so the message is lost.',
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {

@@ -4,16 +4,17 @@ import type { Mutation } from '../mutation.js';
 const HEARTBEAT = 'node/raft/heartbeat.ts';
 const READS = 'node/raft/reads.ts';
 
-export const READ_MISTAKES: readonly Mutation[] = [
+export const READ_MUTATIONS: readonly Mutation[] = [
   {
     name: 'read-without-a-round',
-    mistake: 'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
+    description:
+      'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
     source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
     edits: [{ file: READS, before: 'one.round > round || one.index < 0', after: 'one.index < 0' }],
   },
   {
     name: 'read-confirmed-by-an-older-round',
-    mistake:
+    description:
       'A read is confirmed by a heartbeat round that was sent before the read arrived, so responses delayed by a pause confirm a stale read.',
     source: 'etcd issue 20418: the response to an earlier heartbeat confirmed a later read',
     edits: [
@@ -22,7 +23,7 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'read-before-a-commit-of-its-term',
-    mistake:
+    description:
       'A new leader serves reads before committing an entry of its term, so it can miss writes that its predecessor acknowledged.',
     source: 'Raft thesis 6.4, step 1; etcd issue 7331; tikv issue 9208',
     edits: [
@@ -35,7 +36,8 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'read-before-it-is-applied',
-    mistake: 'A confirmed read is served before its read index is applied, so a lagging follower returns stale data.',
+    description:
+      'A confirmed read is served before its read index is applied, so a lagging follower returns stale data.',
     source: 'Raft thesis 6.4, step 4; etcd issue 3879',
     edits: [
       {
@@ -47,7 +49,7 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'read-context-used-again',
-    mistake:
+    description:
       'ReadIndex request IDs wrap around after four requests, so the response to an older request confirms a newer one.',
     source: 'etcd issue 20418, fixed by etcd/raft pull request 397',
     edits: [
@@ -60,7 +62,7 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'follower-answers-by-itself',
-    mistake:
+    description:
       'A follower serves reads at its own commit index without querying the leader, so a partitioned follower returns stale data.',
     source: 'Jepsen: stale reads in etcd 0.4 and Consul',
     edits: [
@@ -73,7 +75,7 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'forwarded-read-never-given-up',
-    mistake: 'Reads that were forwarded to a failed leader are not retried, so they block until their deadline.',
+    description: 'Reads that were forwarded to a failed leader are not retried, so they block until their deadline.',
     source: 'etcd issue 5214: waiting for a response that never comes after a leader change',
     edits: [
       {
@@ -86,7 +88,7 @@ export const READ_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lost-read-not-passed-on-again',
-    mistake:
+    description:
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
     source: "Concord's simulator, seed 245",
     edits: [{ file: HEARTBEAT, before: '  passOnAgain(s);\n', after: '' }],

@@ -10,10 +10,10 @@ const PROGRESS = 'node/raft/progress.ts';
 const REPLICATION = 'node/raft/replication.ts';
 const STATE = 'node/raft/state.ts';
 
-export const REPLICATION_MISTAKES: readonly Mutation[] = [
+export const REPLICATION_MUTATIONS: readonly Mutation[] = [
   {
     name: 'entry-of-an-old-term-counted',
-    mistake:
+    description:
       'An entry of an earlier term is committed because a majority has it, although a later leader can still replace it.',
     source: 'Raft paper, 5.4.2 and figure 8; LogCabin issue 44',
     edits: [
@@ -26,7 +26,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'one-match-fewer-is-a-majority',
-    mistake: 'One voter fewer than a majority is enough to commit an entry or to confirm a read.',
+    description: 'One voter fewer than a majority is enough to commit an entry or to confirm a read.',
     source: 'Raft paper, 5.3: replicated on a majority',
     edits: [
       {
@@ -38,14 +38,14 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'own-log-counted-before-its-sync',
-    mistake:
+    description:
       'The leader counts its own unsynced entries toward the quorum, so a power failure can lose an entry that only one follower has.',
     source: 'Raft thesis 10.2.1: the leader counts itself only when its own write is durable',
     edits: [{ file: REPLICATION, before: 'id === s.self ? s.log.durable', after: 'id === s.self ? s.log.last' }],
   },
   {
     name: 'append-acknowledged-before-its-sync',
-    mistake: 'A follower acknowledges entries before they are synced, so a power failure loses committed entries.',
+    description: 'A follower acknowledges entries before they are synced, so a power failure loses committed entries.',
     source: 'Raft paper, figure 2; etcd issue 14140; etcd/raft MsgAppResp: responses wait until the write is durable',
     edits: [
       { file: FOLLOWING, before: 'if (s.log.durable >= s.verified) acknowledge(s);', after: 'acknowledge(s);' },
@@ -54,7 +54,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'commit-beyond-what-was-verified',
-    mistake:
+    description:
       "A follower commits up to the end of its log instead of the end of the append, although the rest may differ from the leader's log.",
     source: 'Raft paper, figure 2: the index of the last new entry; copycat issue 265',
     edits: [
@@ -69,7 +69,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'heartbeat-commits-beyond-match',
-    mistake:
+    description:
       "A heartbeat carries the leader's commit index uncapped, so a follower commits entries that differ from the leader's.",
     source: "etcd/raft: a heartbeat's commit index is capped at the follower's match index",
     edits: [
@@ -88,7 +88,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'match-raised-by-a-rejection',
-    mistake: 'The hint in a rejected append raises matchIndex, so the leader commits entries that no follower has.',
+    description: 'The hint in a rejected append raises matchIndex, so the leader commits entries that no follower has.',
     source: 'Raft paper, 5.3: only a success raises matchIndex',
     edits: [
       {
@@ -100,7 +100,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'next-falls-to-match',
-    mistake:
+    description:
       'A late rejection lowers nextIndex to matchIndex or below, so acknowledged entries are resent and truncated.',
     source: 'etcd/raft pull request 149: nextIndex is above matchIndex',
     edits: [
@@ -110,7 +110,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'matching-entries-cut',
-    mistake:
+    description:
       "Every append truncates the follower's log, even without a conflict, so a duplicate append removes acknowledged entries.",
     source: 'Raft paper, 5.3: only a conflict truncates the log',
     edits: [
@@ -123,7 +123,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'conflict-kept',
-    mistake:
+    description:
       "A follower keeps an existing entry even if its term conflicts, so its log never matches the leader's log.",
     source: 'Raft paper, figure 2: an entry that conflicts is deleted with all that follow it',
     edits: [
@@ -136,7 +136,7 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'previous-term-not-compared',
-    mistake:
+    description:
       'A follower checks that the previous entry exists but not its term, so logs with different histories keep growing.',
     source: 'Raft paper, 5.3: the consistency check',
     edits: [
@@ -149,14 +149,14 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'append-of-an-older-term-taken',
-    mistake:
+    description:
       'A follower accepts appends from a deposed leader, which truncate entries that the new leader has committed.',
     source: 'Raft paper, figure 2: reply false if term < currentTerm',
     edits: [{ file: FOLLOWING, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
   },
   {
     name: 'verified-survives-its-term',
-    mistake:
+    description:
       "The index up to which a follower's log matches the leader is not reset in a new term, so it acknowledges entries that the new leader lacks.",
     source: "Concord's checklist: a log match is valid only for the leader of that term",
     edits: [
@@ -166,14 +166,14 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'durable-survives-a-cut',
-    mistake:
+    description:
       'The durable index is not lowered when the log is truncated, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [{ file: LOG, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
   },
   {
     name: 'write-under-way-survives-a-cut',
-    mistake:
+    description:
       'A disk write that was in flight during a truncation still marks its indexes durable, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [
@@ -186,14 +186,14 @@ export const REPLICATION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'sync-proves-later-entries',
-    mistake:
+    description:
       'A completed write batch marks the whole log as durable, including entries that were appended during the write.',
     source: "a common group commit bug; Concord's checklist",
     edits: [{ file: DURABILITY, before: 's.log.saved(save.last);', after: 's.log.saved(s.log.last);' }],
   },
   {
     name: 'lost-append-not-repeated',
-    mistake:
+    description:
       'An append that a follower dropped is not resent while the link stays up, so that follower never catches up.',
     source:
       'etcd/raft: a full window still lets a probe through; pyroscope issue 5518, heartbeats hide dead replication',

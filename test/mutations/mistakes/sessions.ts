@@ -6,12 +6,12 @@ const LANES = 'node/services/lanes.ts';
 const MACHINE = 'node/services/group-machine.ts';
 const REPLICA = 'node/replicas/replica.ts';
 const SWEEPER = 'node/leader/sweeper.ts';
-const WATCH = 'node/leader/session-expiry.ts';
+const SESSION_EXPIRY = 'node/leader/session-expiry.ts';
 
-export const SESSION_MISTAKES: readonly Mutation[] = [
+export const SESSION_MUTATIONS: readonly Mutation[] = [
   {
     name: 'retry-executed-again',
-    mistake: 'A retried command is not deduplicated, so it runs twice.',
+    description: 'A retried command is not deduplicated, so it runs twice.',
     source: 'Raft thesis 6.3; etcd issue 18424, a client that retries',
     edits: [
       {
@@ -24,7 +24,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'reply-not-kept',
-    mistake:
+    description:
       'A command is recorded as executed but its response is not cached, so a retry after a lost response gets no result.',
     source: "Raft thesis 6.3: the session stores the response; Concord's checklist: cached responses survive restarts",
     edits: [
@@ -37,21 +37,21 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'reply-forgotten-one-early',
-    mistake:
+    description:
       'The first unconfirmed response is discarded with the confirmed ones, so a retry of that command gets no result.',
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [{ file: LANES, before: 'this.forget(lane, confirmed);', after: 'this.forget(lane, confirmed + 1);' }],
   },
   {
     name: 'gap-in-a-lane-not-refused',
-    mistake:
+    description:
       'A command runs although its predecessor has not arrived, so ordering is lost and its response is cached under the wrong sequence number.',
     source: "Concord's checklist: command n runs only after command n - 1",
     edits: [{ file: LANES, before: 'if (number > replies.last + 1)', after: 'if (number > replies.last + 1024)' }],
   },
   {
     name: 'ended-session-gets-a-lane-again',
-    mistake:
+    description:
       'Any session without a lane gets a new one, even an ended session, so commands from before its cleanup run again.',
     source: 'Raft thesis 6.3: an expired client is rejected and never re-registered; LogCabin SESSION_EXPIRED',
     edits: [
@@ -65,20 +65,22 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'unseen-session-refused',
-    mistake: 'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
+    description:
+      'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [{ file: COMMANDS, before: 'Math.max(session, machine.horizon)', after: 'Math.max(0, machine.horizon)' }],
   },
   {
     name: 'ended-session-served',
-    mistake:
+    description:
       'A shard leader creates a lane for a session that it knows has ended, so the session stays usable forever.',
     source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
     edits: [{ file: COMMANDS, before: 'if (this.#groups.sessions.alive(session))', after: 'if (session > 0)' }],
   },
   {
     name: 'unseen-session-swept',
-    mistake: 'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
+    description:
+      'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [
       { file: SWEEPER, before: 'if (id <= known && !', after: 'if (!' },
@@ -87,7 +89,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'void-leaves-its-number-open',
-    mistake:
+    description:
       'Cancelling a command does not consume its sequence number, so the lane stalls or a delayed copy of the command still runs.',
     source: "Concord's checklist: a sequence number that was sent must be consumed before its command is abandoned",
     edits: [
@@ -100,7 +102,8 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'void-hides-what-ran',
-    mistake: 'Cancelling a command that has already run returns a definite error, so the caller repeats the command.',
+    description:
+      'Cancelling a command that has already run returns a definite error, so the caller repeats the command.',
     source: 'Maelstrom: a definite error guarantees no effect',
     edits: [
       {
@@ -112,7 +115,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'lost-leadership-told-as-definite',
-    mistake:
+    description:
       'A deposed leader fails its proposed commands with a definite error, although its successor can commit them.',
     source: 'etcd issue 5214; Maelstrom: a definite error guarantees no effect',
     edits: [
@@ -125,7 +128,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'waiters-outlive-leadership',
-    mistake:
+    description:
       'Requests keep waiting for their log index after leadership is lost, so they get the response of a different command at that index.',
     source: "the Students' Guide to Raft, 2016: a log index does not identify a command",
     edits: [
@@ -138,12 +141,12 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'keepalive-not-confirmed',
-    mistake:
+    description:
       'A leader acknowledges keepalives without confirming its leadership, while its successor expires the session.',
     source: 'etcd issue 15247: a deposed leader and its leases',
     edits: [
       {
-        file: WATCH,
+        file: SESSION_EXPIRY,
         before: 'this.#replica.confirm(deadline, confirmed, this.#isUrgent(session));',
         after: 'confirmed(null);',
       },
@@ -151,19 +154,19 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'keepalive-acknowledged-while-ending',
-    mistake:
+    description:
       "A keepalive is acknowledged while the session's expiry is being committed, so the session ends while its client holds a valid lease.",
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
-    edits: [{ file: WATCH, before: 'this.#ending.has(session) ||', after: 'false ||' }],
+    edits: [{ file: SESSION_EXPIRY, before: 'this.#ending.has(session) ||', after: 'false ||' }],
   },
   {
     name: 'ttl-counted-from-the-opening',
-    mistake:
+    description:
       "A new leader counts TTLs from each session's opening instead of from its own election, so live sessions expire.",
     source: 'etcd issue 9395 and Consul pull request 912: leases across a leader change',
     edits: [
       {
-        file: WATCH,
+        file: SESSION_EXPIRY,
         before: 'this.#renewed.set(session.id, now);\n    this.#checkAt = now;',
         after: 'this.#renewed.set(session.id, session.opened);\n    this.#checkAt = now;',
       },
@@ -171,7 +174,7 @@ export const SESSION_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'shard-kept-out-of-touch',
-    mistake:
+    description:
       "A shard leader that is cut off from the coordination group's leader keeps its shards although other nodes have contact, so it serves ended sessions.",
     source:
       "Concord's checklist: a shard distinguishes ended sessions from live ones, even if its leader is partitioned",

@@ -2,17 +2,17 @@
 import type { Mutation } from '../mutation.js';
 
 const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const KEEPER = 'node/checkpoints/state-keeper.ts';
+const STATE_STORAGE = 'node/checkpoints/state-keeper.ts';
 const RAFT_LOG = 'node/raft/log.ts';
 const RAFT_REPAIR = 'node/raft/repair.ts';
 const RAFT_SNAPSHOTS = 'node/raft/snapshots.ts';
 const RECEIVER = 'node/snapshots/receiver.ts';
 const REPAIR = 'node/checkpoints/repair.ts';
 
-export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
+export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
   {
     name: 'bodies-read-from-the-old-space',
-    mistake:
+    description:
       'Message bodies are read from the key space that was current at startup, which is empty after a snapshot is installed.',
     source: "Concord's checklist: each installed state has a new key space",
     edits: [
@@ -25,7 +25,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'new-space-dropped-instead-of-the-old',
-    mistake:
+    description:
       "The key space that a snapshot replaces is looked up after the replacement, so the snapshot's own rows are dropped and a restart finds none.",
     source: "Concord's checklist: identify the old and new state before dropping anything",
     edits: [
@@ -38,13 +38,13 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'old-space-not-dropped',
-    mistake: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
+    description: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
     source: "Concord's checklist: every buffer, queue and file has a limit",
     edits: [{ file: CHECKPOINTS, before: '    if (before !== undefined) this.#drop(before.space);\n', after: '' }],
   },
   {
     name: 'space-used-for-two-snapshots',
-    mistake:
+    description:
       'The key space after the active ones is assumed to be free, although another snapshot is being received into it.',
     source: "Concord's checklist: an ID is never allocated twice",
     edits: [
@@ -57,12 +57,12 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'second-snapshot-fed-to-the-state-of-the-first',
-    mistake:
+    description:
       "The state machine is reset only for a Raft group's first snapshot, so rows that the second snapshot lacks remain forever.",
     source: 'hashicorp/raft: Restore has to discard all previous state',
     edits: [
       {
-        file: KEEPER,
+        file: STATE_STORAGE,
         before: 'this.#groups.empty(replica);\n    this.checkpoints.installed(',
         after:
           'if (!this.#installed.has(group)) this.#groups.empty(replica);\n    else replica.suspend(replica.machine);\n    this.checkpoints.installed(',
@@ -71,7 +71,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'conflicting-log-kept-behind-a-snapshot',
-    mistake:
+    description:
       "Log entries after a snapshot are kept even if the log conflicts with the snapshot's last entry, so uncommitted entries follow committed state.",
     source: "Raft paper, figure 13: later entries are retained only if an entry matches the snapshot's index and term",
     edits: [
@@ -84,7 +84,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'snapshot-taken-before-its-term-is-durable',
-    mistake:
+    description:
       "A snapshot is installed before its leader's term is durable, so after a power failure the node follows a deposed leader.",
     source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
@@ -94,7 +94,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'checkpoint-begun-while-a-snapshot-comes-into-force',
-    mistake:
+    description:
       "A checkpoint starts while a snapshot is being installed, so it stores part of the new state under the old state's index.",
     source: "Concord's checklist: only one state of a Raft group is written to the state store at a time",
     edits: [
@@ -107,7 +107,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'rows-of-a-snapshot-taken-with-a-gap',
-    mistake: 'A snapshot chunk is accepted although earlier chunks were lost, so the installed state lacks rows.',
+    description: 'A snapshot chunk is accepted although earlier chunks were lost, so the installed state lacks rows.',
     source: 'TCP and other reliable transports: data after a gap must wait',
     edits: [
       {
@@ -119,7 +119,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'sessions-looked-for-in-the-old-state',
-    mistake:
+    description:
       'After a snapshot of the coordination group, the node still reads sessions from the old state, so it removes live sessions and serves ended ones.',
     source: "Concord's checklist: every reader of a replaced state must switch to the new state",
     edits: [
@@ -132,7 +132,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'repair-in-the-term-on-its-disk',
-    mistake:
+    description:
       'A corrupt member continues in the term on its disk, so it helps an old leader commit entries that a leader elected with its lost vote overwrites.',
     source:
       'protocol-aware recovery, FAST 2018: a node that lost its hard state must not act in terms that it took part in',
@@ -140,14 +140,14 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'repair-after-hearing-one-member',
-    mistake:
+    description:
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: REPAIR, before: '    if (this.unheard.length > 0) return;\n', after: '' }],
   },
   {
     name: 'repair-over-before-its-target',
-    mistake:
+    description:
       'A corrupt member votes again before it has caught up, so it can help elect a leader that lacks committed entries.',
     source: 'protocol-aware recovery, FAST 2018: a lost log must not be treated as an empty log',
     edits: [
@@ -160,7 +160,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'match-of-a-damaged-member-believed',
-    mistake:
+    description:
       'The leader keeps the match index of a member that lost its log, so it commits entries that the member no longer has.',
     source: 'Raft paper: matchIndex never decreases, because members never lose their logs',
     edits: [
@@ -173,7 +173,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'vote-given-under-repair',
-    mistake:
+    description:
       'A member under repair votes normally, so it can elect a candidate that lacks entries which the member had acknowledged.',
     source: 'protocol-aware recovery, FAST 2018',
     edits: [
@@ -186,7 +186,7 @@ export const SNAPSHOT_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'repair-not-written-down',
-    mistake:
+    description:
       'The repair flag is not persisted, so after a power failure a partly repaired member restarts as if it were healthy.',
     source: "Concord's checklist: the obligation not to vote must survive a restart",
     edits: [

@@ -8,10 +8,10 @@ const REPLAY = 'node/storage/replay.ts';
 const SCAN = 'node/storage/scan.ts';
 const SEGMENT = 'node/storage/segment.ts';
 
-export const STORAGE_MISTAKES: readonly Mutation[] = [
+export const STORAGE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'batch-not-synced',
-    mistake:
+    description:
       'A write batch counts as durable without a sync, so acknowledged entries are lost if all nodes lose power.',
     source: 'etcd issue 14140; early versions of Redis and other systems that did not sync',
     edits: [
@@ -21,7 +21,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'failed-sync-tried-again',
-    mistake:
+    description:
       'A failed sync is retried and succeeds, although the kernel has dropped the data that the first sync should have written.',
     source: "PostgreSQL's fsync failures, 2018; cockroach issue 37102",
     edits: [
@@ -35,7 +35,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'only-sync-retried-on-full-disk',
-    mistake:
+    description:
       'After ENOSPC only the sync is retried, not the write, so the batch is acknowledged but lost in a power failure.',
     test: {
       file: 'test/unit/log-copy-on-write.test.ts',
@@ -52,7 +52,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'torn-batch-left-behind',
-    mistake:
+    description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
     test: { file: 'test/unit/log-recovery.test.ts', title: 'keeps exactly the batches before, wherever it was cut' },
     source: 'etcd: the tail of the log is zeroed before new writes',
@@ -66,7 +66,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'torn-tail-cut-too-far',
-    mistake: 'Truncating a torn write batch also removes the last complete batch, which was acknowledged.',
+    description: 'Truncating a torn write batch also removes the last complete batch, which was acknowledged.',
     source: "Concord's checklist: only data that was certainly not acknowledged can be truncated",
     edits: [
       {
@@ -82,7 +82,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'rot-taken-for-a-torn-tail',
-    mistake:
+    description:
       'A corrupt write batch is treated as torn and truncated with all later batches, so acknowledged entries are lost.',
     source: 'NATS: acknowledged messages lost after a corrupt record; etcd issue 22442',
     edits: [
@@ -96,7 +96,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'records-not-checked',
-    mistake: 'The checksum of a log record is not verified, so one node applies corrupt bytes as commands.',
+    description: 'The checksum of a log record is not verified, so one node applies corrupt bytes as commands.',
     source: 'protocol-aware recovery, FAST 2018: failures of systems that trust their disks',
     edits: [
       {
@@ -109,7 +109,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'new-segment-not-in-its-folder',
-    mistake:
+    description:
       'A new segment is synced but its directory is not, so a power failure loses the file and all of its entries.',
     source: 'hashicorp/raft-wal: both the file and its directory are synced',
     edits: [
@@ -125,7 +125,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'recovered-batch-not-made-durable',
-    mistake:
+    description:
       'A write batch that is recovered after a process crash counts as durable although it was never synced, so it is acknowledged and then lost in a power failure.',
     source: "Concord's checklist: a process that dies between write and sync leaves its data in the page cache",
     edits: [
@@ -138,7 +138,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'replay-keeps-what-was-cut',
-    mistake:
+    description:
       "Replay keeps the first entry for each index, so after a restart truncated entries take the place of the leader's entries.",
     source: 'etcd issue 22442: replay that does not repeat every truncation',
     edits: [
@@ -151,7 +151,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'replay-brings-back-a-stale-tail',
-    mistake:
+    description:
       'Replay keeps the old entries after a shorter replacement, so ghost entries cause wrong votes and the loss of committed entries.',
     source: 'etcd issue 22442: ghost entries after a truncation',
     edits: [
@@ -172,7 +172,7 @@ export const STORAGE_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'older-hard-state-wins',
-    mistake: "Replay uses a Raft group's first hard state instead of its last, so the term and vote regress.",
+    description: "Replay uses a Raft group's first hard state instead of its last, so the term and vote regress.",
     source: 'Raft paper, figure 2: currentTerm increases monotonically',
     edits: [
       {

@@ -2,17 +2,17 @@
 import type { Mutation } from '../mutation.js';
 
 const MESSAGES = 'node/services/messages/messages.ts';
-const ORDERS = 'node/services/queues/orders.ts';
-const PRODUCING = 'node/services/queues/producing.ts';
+const QUEUE_COMMANDS = 'node/services/queues/orders.ts';
+const PRODUCE_HANDLER = 'node/services/queues/producing.ts';
 const QUEUE = 'node/services/messages/message-queue.ts';
 const DISPATCH = 'node/services/queues/dispatch.ts';
 const SETTLEMENT = 'node/services/queues/settlement.ts';
-const STOCK = 'node/services/queues/stock.ts';
+const MESSAGE_LIFECYCLE = 'node/services/queues/stock.ts';
 
-export const WORK_MISTAKES: readonly Mutation[] = [
+export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'old-receipt-counts',
-    mistake:
+    description:
       'An ack with a stale receipt is accepted while another worker has the message, so the job is lost if that worker fails.',
     source: 'NATS: the acknowledgement of the first consumer will be considered',
     edits: [
@@ -25,7 +25,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'worker-has-it-for-ever',
-    mistake: 'Visibility timeouts never fire, so a message that a worker abandons is never redelivered.',
+    description: 'Visibility timeouts never fire, so a message that a worker abandons is never redelivered.',
     source: 'nats-server#7680: messages that are stuck',
     edits: [
       {
@@ -37,7 +37,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'extension-forgotten',
-    mistake:
+    description:
       'An extension of the visibility timeout is acknowledged but ignored, so the message is redelivered at the original deadline.',
     source: 'OptimalBits/bull: stalled jobs that are processed twice',
     edits: [
@@ -50,12 +50,12 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'late-acknowledgement-ignored',
-    mistake:
+    description:
       'An ack after the visibility timeout reports success but does not remove the message, so the message is redelivered.',
     source: "Concord's checklist: no message is delivered after its acknowledgement",
     edits: [
       {
-        file: ORDERS,
+        file: QUEUE_COMMANDS,
         before: 'if (spot !== undefined) completeJob(stock, queue, spot, at);',
         after: 'if (spot !== undefined && how === ACKED.done) completeJob(stock, queue, spot, at);',
       },
@@ -63,11 +63,11 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'released-message-lost',
-    mistake: 'A message that a worker releases without a failure is deleted instead of requeued.',
+    description: 'A message that a worker releases without a failure is deleted instead of requeued.',
     source: "Concord's checklist: no worker can cause a job to be lost",
     edits: [
       {
-        file: ORDERS,
+        file: QUEUE_COMMANDS,
         before: 'if (release) releaseJob(this.stock, queue, spot, delay_ms ?? 0, at);',
         after: 'if (release) completeJob(this.stock, queue, spot, at);',
       },
@@ -75,11 +75,11 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'effects-without-their-acknowledgement',
-    mistake: 'A transactional ack with a stale receipt still produces its follow-up messages.',
+    description: 'A transactional ack with a stale receipt still produces its follow-up messages.',
     source: "Concord's checklist: a transactional ack is atomic",
     edits: [
       {
-        file: ORDERS,
+        file: QUEUE_COMMANDS,
         before: 'this.whyNoReceipts(queue, receipts) ?? this.whyNoEffects(products, at)',
         after: 'this.whyNoEffects(products, at)',
       },
@@ -87,13 +87,15 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'effects-of-what-was-done',
-    mistake: 'A transactional ack of an already completed message produces its follow-up messages again.',
+    description: 'A transactional ack of an already completed message produces its follow-up messages again.',
     source: 'a past Concord bug',
-    edits: [{ file: ORDERS, before: '      if (judged.spot === undefined) return notFound(queue, id);\n', after: '' }],
+    edits: [
+      { file: QUEUE_COMMANDS, before: '      if (judged.spot === undefined) return notFound(queue, id);\n', after: '' },
+    ],
   },
   {
     name: 'lowest-priority-first',
-    mistake: 'Messages with a low priority are delivered before messages with a higher priority.',
+    description: 'Messages with a low priority are delivered before messages with a higher priority.',
     source: "Concord's checklist: priority 9 is delivered first",
     edits: [
       {
@@ -107,17 +109,23 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'delay-forgotten',
-    mistake: 'A delayed message is delivered before its delay has elapsed.',
+    description: 'A delayed message is delivered before its delay has elapsed.',
     source: "Concord's checklist: no message is delivered before its delay has elapsed",
-    edits: [{ file: STOCK, before: 'mortal(due > 0 ? withState(NEW, STATES.delayed) : NEW,', after: 'mortal(NEW,' }],
+    edits: [
+      {
+        file: MESSAGE_LIFECYCLE,
+        before: 'mortal(due > 0 ? withState(NEW, STATES.delayed) : NEW,',
+        after: 'mortal(NEW,',
+      },
+    ],
   },
   {
     name: 'dedup-id-forgotten',
-    mistake: "A deduplication ID expires too early, so a producer's retry creates a second job.",
+    description: "A deduplication ID expires too early, so a producer's retry creates a second job.",
     source: "Concord's checklist: a duplicate within the deduplication window is not produced again",
     edits: [
       {
-        file: PRODUCING,
+        file: PRODUCE_HANDLER,
         before: 'at.time + settings.of(queue).dedup_window_ms',
         after: 'at.time + settings.of(queue).dedup_window_ms / 1000',
       },
@@ -130,7 +138,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'limit-for-each-worker',
-    mistake: "A queue's concurrency limit is applied to each worker instead of to all workers together.",
+    description: "A queue's concurrency limit is applied to each worker instead of to all workers together.",
     source: "Concord's checklist: the concurrency limit applies to the whole queue",
     edits: [
       {
@@ -142,7 +150,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'unreceived-jobs-fail',
-    mistake:
+    description:
       'A delivery to an already dead worker counts as a failure, so the job is dead-lettered after five such deliveries.',
     source: 'a past Concord bug',
     edits: [
@@ -155,7 +163,7 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'all-returned-jobs-fail',
-    mistake:
+    description:
       'Every in-flight job of a dead worker counts as failed, so a poison message also dead-letters the jobs delivered with it.',
     source: 'a past Concord bug',
     edits: [
@@ -168,11 +176,12 @@ export const WORK_MISTAKES: readonly Mutation[] = [
   },
   {
     name: 'delays-are-counted',
-    mistake: "A message's delay does not elapse while the cluster is down, so the message can be delivered hours late.",
+    description:
+      "A message's delay does not elapse while the cluster is down, so the message can be delivered hours late.",
     source: 'a past Concord bug',
     edits: [
       {
-        file: STOCK,
+        file: MESSAGE_LIFECYCLE,
         before: 'produce(queue: string, product: Product, { date, rules }: Instant)',
         after: 'produce(queue: string, product: Product, { time: date, rules }: Instant)',
       },
