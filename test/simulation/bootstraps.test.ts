@@ -1,18 +1,18 @@
 /** First starts of real nodes that are killed, or lose their power, links or disks meanwhile. They must end in one cluster or in none. */
 import { expect } from 'chai';
 import { SimulatedCluster } from './cluster.js';
-import { failure, led, SOON_MS } from './words.js';
+import { expectFailure, STEP_TIMEOUT_MS, waitForLeader } from './words.js';
 
 const STEPS = 14;
 
 describe('cluster bootstrap', () => {
   /** Random faults for three nodes while they get to know each other. Returns the node that lost its disk, or ''. */
-  async function trouble(cluster: SimulatedCluster, mayLose: boolean): Promise<string> {
+  async function injectFaults(cluster: SimulatedCluster, canLoseDisk: boolean): Promise<string> {
     let lost = '';
-    const any = () => cluster.ids[cluster.pick(3)] ?? 'n1';
+    const randomNode = () => cluster.ids[cluster.randomBelow(3)] ?? 'n1';
     for (let step = 0; step < STEPS; step++) {
-      const id = any();
-      switch (cluster.pick(mayLose ? 8 : 7)) {
+      const id = randomNode();
+      switch (cluster.randomBelow(canLoseDisk ? 8 : 7)) {
         case 0:
           cluster.kill(id);
           break;
@@ -20,7 +20,7 @@ describe('cluster bootstrap', () => {
           cluster.cutPower(id);
           break;
         case 2:
-          cluster.network.block(id, any());
+          cluster.network.block(id, randomNode());
           break;
         case 3:
           cluster.heal();
@@ -29,13 +29,13 @@ describe('cluster bootstrap', () => {
           if (lost !== '') break;
           lost = id;
           cluster.kill(id);
-          cluster.loseDisk(id);
-          cluster.machine(id).mayEnd();
+          cluster.replaceDisk(id);
+          cluster.machine(id).allowExit();
           break;
         default:
           cluster.start(id);
       }
-      await cluster.pass(cluster.pick(70));
+      await cluster.advance(cluster.randomBelow(70));
     }
     return lost;
   }
@@ -47,12 +47,12 @@ describe('cluster bootstrap', () => {
     it(`forms exactly one cluster despite kills, power cuts and partitions (seeds ${from} to ${to})`, async () => {
       for (let seed = from; seed <= to; seed++) {
         const cluster = new SimulatedCluster(seed);
-        await trouble(cluster, false);
+        await injectFaults(cluster, false);
         cluster.heal();
         cluster.start(...cluster.ids);
-        for (const group of ['c', 's0']) await led(cluster, group);
-        await cluster.until(() => cluster.converged('c') !== null, SOON_MS);
-        expect(cluster.bootstraps.size, `seed ${seed}\n${cluster.trace.join('\n')}`).to.equal(1);
+        for (const group of ['c', 's0']) await waitForLeader(cluster, group);
+        await cluster.until(() => cluster.convergedIndex('c') !== null, STEP_TIMEOUT_MS);
+        expect(cluster.clusterNames.size, `seed ${seed}\n${cluster.trace.join('\n')}`).to.equal(1);
       }
     });
 
@@ -60,21 +60,21 @@ describe('cluster bootstrap', () => {
     let lostMembers = 0;
     for (let seed = 101; seed <= 170; seed++) {
       const cluster = new SimulatedCluster(seed);
-      const lost = await trouble(cluster, true);
-      const why = () => `seed ${seed}\n${cluster.trace.join('\n')}`;
-      const before = cluster.bootstraps.size;
+      const lost = await injectFaults(cluster, true);
+      const describeRun = () => `seed ${seed}\n${cluster.trace.join('\n')}`;
+      const before = cluster.clusterNames.size;
       cluster.heal();
       cluster.start(...cluster.ids);
-      await cluster.pass(4000);
-      expect(cluster.bootstraps.size, why()).to.be.at.most(1);
+      await cluster.advance(4000);
+      expect(cluster.clusterNames.size, describeRun()).to.be.at.most(1);
       if (lost === '' || before === 0) continue;
       lostMembers++;
-      const again = cluster.trace.lastIndexOf(
+      const diskLossIndex = cluster.trace.lastIndexOf(
         cluster.trace.find((line) => line.includes(`${lost} loses its disk`)) ?? '',
       );
-      const joined = cluster.trace.slice(again).some((line) => line.includes(`${lost} is a member`));
-      const left = cluster.trace.slice(0, again).some((line) => line.includes(' is a member'));
-      expect(joined && left, why()).to.equal(false);
+      const joinedAfter = cluster.trace.slice(diskLossIndex).some((line) => line.includes(`${lost} is a member`));
+      const joinedBefore = cluster.trace.slice(0, diskLossIndex).some((line) => line.includes(' is a member'));
+      expect(joinedAfter && joinedBefore, describeRun()).to.equal(false);
     }
     expect(lostMembers, 'seeds in which a disk was lost and the cluster had bootstrapped').to.be.above(1);
   });
@@ -82,17 +82,17 @@ describe('cluster bootstrap', () => {
   it('does not treat a member with a lost disk as new if the two other nodes met it at different times', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
-    await cluster.pass(500);
+    await cluster.advance(500);
     // n2 has met n1, and is down when n3 comes; n3 loses its disk before n2 is back.
     cluster.kill('n2');
     cluster.start('n3');
-    await cluster.pass(2000);
+    await cluster.advance(2000);
     expect(cluster.leaders('s0'), 'no leader, because n2 has not agreed to the bootstrap').to.deep.equal([]);
     cluster.kill('n1');
     cluster.kill('n3');
-    cluster.loseDisk('n3');
+    cluster.replaceDisk('n3');
     cluster.start('n2', 'n3');
-    await cluster.pass(3000);
+    await cluster.advance(3000);
     expect(cluster.leaders('s0'), 'no leader, because n1 may have state that n2 and n3 lack').to.deep.equal([]);
   });
 
@@ -100,64 +100,64 @@ describe('cluster bootstrap', () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
     const client = await cluster.result(cluster.client('a', { follow: false }));
-    const early = await failure(cluster, client.queue().size());
-    expect(early).to.include({ code: 'NO_LEADER', definite: true });
-    expect(early.message).to.contain('is waiting for all initial members');
+    const error = await expectFailure(cluster, client.queue().size());
+    expect(error).to.include({ code: 'NO_LEADER', definite: true });
+    expect(error.message).to.contain('is waiting for all initial members');
     cluster.start('n3');
-    const began = cluster.time.now();
-    await led(cluster);
-    expect(cluster.time.now() - began).to.be.below(500);
+    const startedAt = cluster.time.now();
+    await waitForLeader(cluster);
+    expect(cluster.time.now() - startedAt).to.be.below(500);
   });
 
   it('completes on nodes whose link came up after the bootstrap was announced', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1');
-    await cluster.until(() => cluster.replica('n1', 's0') !== undefined, SOON_MS);
+    await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);
     // What n1 learns about the others takes time to become durable. Meanwhile n1 loses its links, and introduces itself again.
     cluster.disk('n1').faults.slow({ operation: 'sync', path: 'identity', ms: 300 });
     cluster.start('n2', 'n3');
-    await cluster.pass(100);
+    await cluster.advance(100);
     for (const id of ['n2', 'n3']) {
       cluster.network.block(id, 'n1');
       cluster.network.reset(id, 'n1');
     }
-    await cluster.until(() => cluster.bootstraps.size > 0, SOON_MS);
+    await cluster.until(() => cluster.clusterNames.size > 0, STEP_TIMEOUT_MS);
     cluster.heal();
-    const began = cluster.time.now();
-    await led(cluster);
-    expect(cluster.time.now() - began).to.be.below(1000);
+    const startedAt = cluster.time.now();
+    await waitForLeader(cluster);
+    expect(cluster.time.now() - startedAt).to.be.below(1000);
   });
 
   it('elects no leader until the identity file is durable', async () => {
     const cluster = new SimulatedCluster(1, { ids: ['n1'] });
     cluster.disk('n1').faults.slow({ operation: 'sync', path: 'identity', ms: 300 });
     cluster.start('n1');
-    await cluster.until(() => cluster.replica('n1', 's0') !== undefined, SOON_MS);
-    await cluster.pass(250);
-    expect([cluster.bootstraps.size, cluster.leaders('s0')]).to.deep.equal([0, []]);
-    await led(cluster);
+    await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);
+    await cluster.advance(250);
+    expect([cluster.clusterNames.size, cluster.leaders('s0')]).to.deep.equal([0, []]);
+    await waitForLeader(cluster);
   });
 
   it('fails to start a bootstrapped member with a different list of initial members', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
-    await led(cluster);
+    await waitForLeader(cluster);
     for (const id of cluster.ids) cluster.kill(id);
-    cluster.machine('n1').mayEnd();
+    cluster.machine('n1').allowExit();
     // Without the other members, n1 alone would be a majority.
-    cluster.startAmong('n1', ['n1']);
-    await cluster.until(() => cluster.machine('n1').end !== null, SOON_MS);
-    expect(cluster.machine('n1').end?.message).to.contain(
+    cluster.startWithMembers('n1', ['n1']);
+    await cluster.until(() => cluster.machine('n1').exitError !== null, STEP_TIMEOUT_MS);
+    expect(cluster.machine('n1').exitError?.message).to.contain(
       'belongs to a cluster whose initial members are n1, n2, n3, not n1',
     );
     cluster.start(...cluster.ids);
-    await led(cluster);
+    await waitForLeader(cluster);
   });
 
   it('forms a cluster from a single member', async () => {
     const cluster = new SimulatedCluster(1, { ids: ['n1'] });
     cluster.start('n1');
-    await led(cluster);
+    await waitForLeader(cluster);
     const client = await cluster.result(cluster.client('a'));
     expect(await cluster.result(client.queue().enqueue('alone'))).to.equal(1);
   });

@@ -1,9 +1,9 @@
 /** A key expires at the same time for every reader, wherever its cache line has moved. */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
-import { collect, passUntil, startCaches } from './cache-fixture.js';
+import { collectKeys, passUntil, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { lead } from './words.js';
+import { makeLeader } from './words.js';
 
 /** Message delays make the expiry uncertain by a few milliseconds. */
 const MARGIN_MS = 30;
@@ -19,11 +19,11 @@ describe('cache expiry', () => {
   });
 
   /** Each returns true if it finds the key, which was written at n1 with the value 1 and has the given version. */
-  const finders: Record<string, (key: string, version: number) => Promise<boolean>> = {
+  const probes: Record<string, (key: string, version: number) => Promise<boolean>> = {
     get: async (key) => (await cache.get(key, { node: 'n2' })) !== undefined,
     getMany: async (key) => (await cache.getMany([key], { node: 'n3' })).size > 0,
     near: async (key) => (await client.nearCache().get(key)) !== undefined,
-    keys: async (key) => (await collect(cache.keys(key))).length > 0,
+    keys: async (key) => (await collectKeys(cache.keys(key))).length > 0,
     cas: (key) => succeeds(cache.cas(key, 1, 2, { node: 'n2' })),
     'quorum cas': (key) => succeeds(cache.cas(key, 1, 2, { durability: 'quorum' })),
     delete: (key, ifVersion) => succeeds(cache.delete(key, { node: 'n2', ifVersion })),
@@ -37,24 +37,24 @@ describe('cache expiry', () => {
   ] as const)
     it(`expires a key at the same time for every API call ${when}`, async () => {
       const write = (key: string) => cache.set(key, 1, { node: 'n1', expire_ms, durability });
-      const names = Object.keys(finders);
+      const names = Object.keys(probes);
       const versions = new Map<string, number>();
       const started_ms = cluster.time.now();
       const keys = names.flatMap((name) => [`early ${name}.`, `late ${name}.`]);
       await cluster.result(Promise.all(keys.map(async (key) => versions.set(key, (await write(key)).version))));
       const written_ms = cluster.time.now();
-      const found = async (prefix: string) => {
+      const findLiveKeys = async (prefix: string) => {
         const calls = names.map((name) =>
-          finders[name]?.(`${prefix} ${name}.`, versions.get(`${prefix} ${name}.`) ?? 0),
+          probes[name]?.(`${prefix} ${name}.`, versions.get(`${prefix} ${name}.`) ?? 0),
         );
         const results = await cluster.result(Promise.all(calls));
         return names.filter((_, i) => results[i]);
       };
       await passUntil(cluster, started_ms + expire_ms - 3 * MARGIN_MS);
-      expect(await found('early')).to.deep.equal(names);
+      expect(await findLiveKeys('early')).to.deep.equal(names);
       await passUntil(cluster, written_ms + expire_ms + MARGIN_MS);
       expect(client.nearCache().peek('early near.')).to.equal(undefined);
-      expect(await found('late')).to.deep.equal([]);
+      expect(await findLiveKeys('late')).to.deep.equal([]);
     });
 
   for (const durability of ['memory', 'quorum'] as const)
@@ -83,27 +83,27 @@ describe('cache expiry', () => {
     await cluster.result(cache.update('cleared', () => 2, { expire_ms: 0 }));
     await cluster.result(cache.set('set', 2));
     await cluster.result(cache.cas('cas', 1, 2));
-    await cluster.pass(100);
+    await cluster.advance(100);
     expect(await cluster.result(cache.get('shorter'))).to.equal(undefined);
-    await cluster.pass(600);
-    expect(await cluster.result(collect(cache.keys()))).to.deep.equal(['cas', 'cleared', 'longer', 'set']);
+    await cluster.advance(600);
+    expect(await cluster.result(collectKeys(cache.keys()))).to.deep.equal(['cas', 'cleared', 'longer', 'set']);
   });
 
   it('does not extend the expiry if the grant of the cache line arrives late', async () => {
     await cluster.result(cache.set('n', 1, { expire_ms: 1500, durability: 'quorum' }));
     const written_ms = cluster.time.now();
-    cluster.network.delay = () => 100;
+    cluster.network.drawDelay = () => 100;
     expect((await cluster.result(cache.entry('n', { node: 'n2' })))?.state).to.equal('E');
-    cluster.network.delay = () => 1;
+    cluster.network.drawDelay = () => 1;
     await passUntil(cluster, written_ms + 1500 + MARGIN_MS);
-    expect(await cluster.result(finders['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
+    expect(await cluster.result(probes['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
   });
 
   it('does not extend the expiry if the write-back waits for an election', async () => {
-    await lead(cluster, 'n3', 's0');
+    await makeLeader(cluster, 'n3', 's0');
     await cluster.result(cache.set('n', 1, { node: 'n1', expire_ms: 6000 }));
     const written_ms = cluster.time.now();
-    await cluster.pass(950);
+    await cluster.advance(950);
     cluster.pause('n3');
     await passUntil(cluster, written_ms + 5000);
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(1);
@@ -116,7 +116,7 @@ describe('cache expiry', () => {
     await cluster.result(cache.set('long', 1, { node: 'n2', expire_ms: 6000 }));
     const written_ms = cluster.time.now();
     cluster.kill('n2');
-    await cluster.pass(200);
+    await cluster.advance(200);
     expect(await cluster.result(cache.get('short', { node: 'n1' }))).to.equal(undefined);
     await passUntil(cluster, written_ms + 6000 - 2 * MARGIN_MS);
     expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(1);

@@ -1,7 +1,7 @@
 /** A simulated cluster of three nodes whose caches are ready, for the cache scenarios. */
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { running, SOON_MS } from './words.js';
+import { STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 export interface CacheFixture {
   readonly cluster: SimulatedCluster;
@@ -10,21 +10,21 @@ export interface CacheFixture {
 
 /** All keys are in shard s0, which n1 leads. */
 export async function startCaches(): Promise<CacheFixture> {
-  const cluster = await running({ shards: 1 });
+  const cluster = await startCluster({ shards: 1 });
   const client = await cluster.result(cluster.client('a'));
-  await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
-  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
+  await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
   return { cluster, client };
 }
 
 /** Advances virtual time to `time_ms`. */
 export async function passUntil(cluster: SimulatedCluster, time_ms: number): Promise<void> {
   let isDue = false;
-  cluster.time.add(Math.max(0, time_ms - cluster.time.now()), () => (isDue = true), cluster.tester);
-  await cluster.until(() => isDue, time_ms + SOON_MS);
+  cluster.time.schedule(Math.max(0, time_ms - cluster.time.now()), () => (isDue = true), cluster.testProcess);
+  await cluster.until(() => isDue, time_ms + STEP_TIMEOUT_MS);
 }
 
-export async function collect(keys: AsyncIterable<string>): Promise<string[]> {
+export async function collectKeys(keys: AsyncIterable<string>): Promise<string[]> {
   const all: string[] = [];
   for await (const key of keys) all.push(key);
   return all;

@@ -6,9 +6,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { ArgumentOf } from '../../protocol/operations.js';
 import { CACHE_SERVICE } from '../../protocol/services/cache.js';
 import { validateArgument } from '../../protocol/validate.js';
-import { collect, startCaches } from './cache-fixture.js';
+import { collectKeys, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { failure, Stranger } from './words.js';
+import { expectFailure, RawClient } from './words.js';
 
 describe('cache limits', () => {
   let cluster: SimulatedCluster;
@@ -23,19 +23,19 @@ describe('cache limits', () => {
     for (const node of cluster.ids) await cluster.result(cache.set(`k:${node}`, 'x'.repeat(1000), { node }));
     await cluster.result(cache.set('k:deleted', 1, { node: 'n2' }));
     await cluster.result(cache.delete('k:deleted', { node: 'n2' }));
-    expect(await cluster.result(collect(cache.keys('k:')))).to.deep.equal(['k:n1', 'k:n2', 'k:n3']);
+    expect(await cluster.result(collectKeys(cache.keys('k:')))).to.deep.equal(['k:n1', 'k:n2', 'k:n3']);
     const states = cluster.ids.map((node) => cluster.node(node).cache.host.controller.stateOf(`k:${node}`));
     expect(states).to.deep.equal(['M', 'M', 'M']);
 
-    const stranger = await new Stranger(cluster, 'n1').connected();
+    const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();
     for (const [correlation, key] of ['k:n1', 'k:n2'].entries()) {
-      const reply = await stranger.ask({ kind: 'cache_read', correlation, deadline_ms: 1000, key, flags: 1 });
+      const reply = await rawClient.request({ kind: 'cache_read', correlation, deadline_ms: 1000, key, flags: 1 });
       expect(reply.kind === 'reply' && reply.result.length, key).to.be.within(1, 20);
     }
   });
 
-  for (const where of ['near cache', 'node cache'])
-    it(`serves more concurrent reads of one shard than a session can have pending, in a ${where} @long`, async () => {
+  for (const cacheKind of ['near cache', 'node cache'])
+    it(`serves more concurrent reads of one shard than a session can have pending, in a ${cacheKind} @long`, async () => {
       const keys = Array.from({ length: 2 * LIMITS.window_max }, (_, i) => `k${i}`);
       await cluster.result(
         client.cache().setMany(
@@ -45,17 +45,17 @@ describe('cache limits', () => {
       );
       cluster.pause('n3');
       const reads = keys.map((key) =>
-        where === 'near cache' ? client.nearCache().get(key) : client.cache().get(key, { node: 'n2' }),
+        cacheKind === 'near cache' ? client.nearCache().get(key) : client.cache().get(key, { node: 'n2' }),
       );
       const values = Promise.all(reads.map((read) => read.catch(({ code }) => code)));
-      await cluster.pass(300);
+      await cluster.advance(300);
       cluster.resume('n3');
       expect([...new Set(await cluster.result(values))]).to.deep.equal([1]);
     });
 
   it('retries quorum updates of more keys than a session can have pending @long', async () => {
     const keys = Array.from({ length: LIMITS.window_max + 200 }, (_, i) => `k${i}`);
-    cluster.network.delay = () => 10;
+    cluster.network.drawDelay = () => 10;
     const updates = keys.map((key) => client.cache().update(key, () => 1, { durability: 'quorum' }));
     const values = await cluster.result(Promise.all(updates.map((update) => update.catch(({ code }) => code))));
     expect([...new Set(values)]).to.deep.equal([1]);
@@ -68,14 +68,16 @@ describe('cache limits', () => {
       [null, 0, ['value', large]],
     ];
     for (const change of changes) {
-      expect((await failure(cluster, client.command('line.write', change, { queue: 'k' }))).code).to.equal('TOO_BIG');
+      expect((await expectFailure(cluster, client.command('line.write', change, { queue: 'k' }))).code).to.equal(
+        'TOO_BIG',
+      );
       expect(validateArgument(CACHE_SERVICE.operations['line.write'].number, encode(change))?.code).to.equal('TOO_BIG');
     }
   });
 
   it('rejects an oversized value with TOO_BIG in every form of cache_write', async () => {
     const large = Buffer.alloc(CACHE_SERVICE.limits.value_bytes_max.value + 1);
-    const stranger = await new Stranger(cluster, 'n1').connected();
+    const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();
     const changes = [
       [large, 0, null],
       [encode(1), 0, ['value', large]],
@@ -83,7 +85,7 @@ describe('cache limits', () => {
     ];
     for (const [i, change] of changes.entries()) {
       const write = { correlation: i + 1, deadline_ms: 1000, cache: 0, session: 1, number: i + 1, confirmed: 0 };
-      const reply = await stranger.ask({ kind: 'cache_write', ...write, key: 'k', change: encode(change) });
+      const reply = await rawClient.request({ kind: 'cache_write', ...write, key: 'k', change: encode(change) });
       expect(reply).to.include({ kind: 'failure', code: 'TOO_BIG' });
     }
   });

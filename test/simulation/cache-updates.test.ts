@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { failure } from './words.js';
+import { expectFailure } from './words.js';
 
 describe('cache.update', () => {
   let cluster: SimulatedCluster;
@@ -21,7 +21,7 @@ describe('cache.update', () => {
     attempts++;
     return n + 1;
   };
-  const outcomes = (calls: readonly Promise<unknown>[]) =>
+  const collectOutcomes = (calls: readonly Promise<unknown>[]) =>
     cluster.result(Promise.all(calls.map((call) => call.catch((error) => error.code ?? error.message))));
 
   for (const durability of ['memory', 'quorum'] as const)
@@ -30,7 +30,7 @@ describe('cache.update', () => {
       const calls = Array.from({ length: 1500 }, (_, i) =>
         (handles[i % 2] ?? cache).update('n', increment, { durability }),
       );
-      expect(await outcomes(calls)).to.deep.equal(calls.map((_, i) => i + 1));
+      expect(await collectOutcomes(calls)).to.deep.equal(calls.map((_, i) => i + 1));
       expect(attempts).to.equal(1500);
     });
 
@@ -39,7 +39,7 @@ describe('cache.update', () => {
     const calls = clients.flatMap((other, i) =>
       Array.from({ length: 100 }, () => other.cache<number>().update('n', increment, { node: `n${(i % 3) + 1}` })),
     );
-    const results = (await outcomes(calls)) as number[];
+    const results = (await collectOutcomes(calls)) as number[];
     expect(results.sort((a, b) => a - b)).to.deep.equal(calls.map((_, i) => i + 1));
     expect(attempts).to.be.at.most(4 * calls.length);
   });
@@ -50,7 +50,7 @@ describe('cache.update', () => {
     };
     const changes = [fail, increment, fail, async () => fail(), () => 'x'.repeat(900_001), increment];
     const calls = changes.map((change) => cache.update('n', change as never));
-    expect(await outcomes(calls)).to.deep.equal(['mine', 1, 'mine', 'INVALID', 'TOO_BIG', 2]);
+    expect(await collectOutcomes(calls)).to.deep.equal(['mine', 1, 'mine', 'INVALID', 'TOO_BIG', 2]);
   });
 
   it('retries instead of failing if the callback threw on an intermediate value that was never stored', async () => {
@@ -63,7 +63,7 @@ describe('cache.update', () => {
       return n - 1;
     };
     const calls = [1, 2].map(() => cache.update('stock', take, { node: 'n1' }));
-    expect(await outcomes(calls)).to.deep.equal([4, 3]);
+    expect(await collectOutcomes(calls)).to.deep.equal([4, 3]);
   });
 
   it('gives each callback its own copy of the value', async () => {
@@ -72,18 +72,18 @@ describe('cache.update', () => {
       return list;
     };
     const calls = [1, 2].map(() => client.cache<number[]>().update('list', push));
-    expect(await outcomes(calls)).to.deep.equal([[0], [0, 1]]);
+    expect(await collectOutcomes(calls)).to.deep.equal([[0], [0, 1]]);
   });
 
   it('applies the timeout and the signal of a call to that call only', async () => {
-    cluster.network.delay = () => 20;
+    cluster.network.drawDelay = () => 20;
     const abort = new AbortController();
     const calls = [{ timeout_ms: 10 }, { signal: abort.signal }, {}].map((options) =>
       cache.update('n', increment, options),
     );
-    await cluster.pass(5);
+    await cluster.advance(5);
     abort.abort();
-    expect(await outcomes(calls)).to.deep.equal(['DEADLINE', 'CANCELLED', 1]);
+    expect(await collectOutcomes(calls)).to.deep.equal(['DEADLINE', 'CANCELLED', 1]);
   });
 
   it('reports an indefinite error if the call is aborted while its write is in flight', async () => {
@@ -93,7 +93,7 @@ describe('cache.update', () => {
       queueMicrotask(() => abort.abort());
       return n + 1;
     });
-    expect(await failure(cluster, aborted)).to.include({ code: 'CANCELLED', definite: false });
+    expect(await expectFailure(cluster, aborted)).to.include({ code: 'CANCELLED', definite: false });
     expect(await cluster.result(other)).to.equal(2);
   });
 
@@ -101,7 +101,7 @@ describe('cache.update', () => {
     cluster.kill('n3');
     const stuck = cache.update('n', increment, { node: 'n3', timeout_ms: 3000 });
     const other = cache.update('n', increment, { timeout_ms: 2000 });
-    expect(await outcomes([stuck, other])).to.deep.equal(['UNREACHABLE', 1]);
+    expect(await collectOutcomes([stuck, other])).to.deep.equal(['UNREACHABLE', 1]);
   });
 
   it('runs nested updates that a callback starts, on the same key and on another key', async () => {
@@ -111,11 +111,11 @@ describe('cache.update', () => {
       return 10;
     });
     expect(await cluster.result(outer)).to.equal(10);
-    expect(await outcomes(nested)).to.deep.equal([11, 1]);
+    expect(await collectOutcomes(nested)).to.deep.equal([11, 1]);
   });
 
   it('fails the waiting calls when the client closes', async () => {
-    const calls = outcomes([1, 2].map(() => cache.update('n', increment)));
+    const calls = collectOutcomes([1, 2].map(() => cache.update('n', increment)));
     const closed = client.close();
     expect(await calls).to.deep.equal(['CLOSED', 'CLOSED']);
     await cluster.result(closed);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { agreed, drained, Load, lead, running, SOON_MS } from './words.js';
+import { drainQueue, EnqueueLoad, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForConvergence } from './words.js';
 
 /** Limits so low that most of the log is only on disk. */
 const SETTINGS = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };
@@ -13,19 +13,19 @@ const MEMORY_MAX = SETTINGS.log_cache_bytes_max + 9 * SETTINGS.append_bytes_max;
 describe('follower catch-up after downtime', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
-  let load: Load;
+  let load: EnqueueLoad;
 
   beforeEach(async () => {
-    cluster = await running({ raft: SETTINGS, segment_bytes: 64 << 10 });
+    cluster = await startCluster({ raft: SETTINGS, segment_bytes: 64 << 10 });
     client = await cluster.result(cluster.client('a'));
-    load = new Load(cluster, client, { depth: 16, pause_ms: 0 });
-    await load.flows(10);
+    load = new EnqueueLoad(cluster, client, { depth: 16, pause_ms: 0 });
+    await load.waitForAcks(10);
   });
 
   const log = (id: string) => cluster.replica(id, 's0')?.raft.log;
   const applied = (id: string) => cluster.replica(id, 's0')?.applied ?? 0;
   /** Number of entries of s0 that a node has only on disk. */
-  function dropped(id: string): number {
+  function countDiskOnlyEntries(id: string): number {
     let entries = 0;
     for (let index = 1; index <= (log(id)?.last ?? 0); index++) if (log(id)?.batchAt(index)?.bytes === null) entries++;
     return entries;
@@ -33,12 +33,12 @@ describe('follower catch-up after downtime', () => {
 
   it("catches up from the leader's disk while log memory stays bounded", async () => {
     cluster.kill('n3');
-    await load.flows(2000);
-    expect(dropped('n1')).to.be.above(1500);
+    await load.waitForAcks(2000);
+    expect(countDiskOnlyEntries('n1')).to.be.above(1500);
     cluster.start('n3');
-    await cluster.until(() => applied('n1') - applied('n3') < 50, SOON_MS);
+    await cluster.until(() => applied('n1') - applied('n3') < 50, STEP_TIMEOUT_MS);
     await load.stop();
-    expect(await agreed(cluster)).to.equal(true);
+    expect(await waitForConvergence(cluster)).to.equal(true);
     for (const id of ['n1', 'n3'])
       expect(log(id)?.cachedBytes, `bytes of log cached on ${id}`).to.be.at.most(MEMORY_MAX);
     expect(load.failures).to.deep.equal([]);
@@ -46,36 +46,36 @@ describe('follower catch-up after downtime', () => {
 
   it('lets the follower become leader and serve messages that were enqueued while it was down', async () => {
     cluster.kill('n3');
-    await load.flows(500);
+    await load.waitForAcks(500);
     await load.stop();
     cluster.start('n3');
-    expect(await agreed(cluster)).to.equal(true);
-    await lead(cluster, 'n3', 's0');
+    expect(await waitForConvergence(cluster)).to.equal(true);
+    await makeLeader(cluster, 'n3', 's0');
     cluster.kill('n1');
-    const bodies = await drained(cluster, client.queue());
+    const bodies = await drainQueue(cluster, client.queue());
     expect(new Set(bodies).size).to.equal(bodies.length);
     expect([...bodies].sort()).to.deep.equal([...load.acknowledged].sort());
   });
 
   it('converges after a power cut of all nodes with a small log cache', async () => {
-    await load.flows(1000);
+    await load.waitForAcks(1000);
     await load.stop();
     for (const id of cluster.ids) cluster.cutPower(id);
     cluster.start(...cluster.ids);
-    await cluster.until(() => cluster.leaders('s0').length === 1, SOON_MS);
-    expect(await agreed(cluster)).to.equal(true);
+    await cluster.until(() => cluster.leaders('s0').length === 1, STEP_TIMEOUT_MS);
+    expect(await waitForConvergence(cluster)).to.equal(true);
     expect(await cluster.result(client.queue().size())).to.equal(load.acknowledged.length);
   });
 
   it('completes if leadership is transferred during the catch-up', async () => {
     cluster.kill('n3');
-    await load.flows(1000);
+    await load.waitForAcks(1000);
     cluster.start('n3');
-    await cluster.until(() => (log('n3')?.last ?? 0) > 100, SOON_MS);
-    await lead(cluster, 'n2', 's0');
-    await load.flows(50);
+    await cluster.until(() => (log('n3')?.last ?? 0) > 100, STEP_TIMEOUT_MS);
+    await makeLeader(cluster, 'n2', 's0');
+    await load.waitForAcks(50);
     await load.stop();
-    expect(await agreed(cluster)).to.equal(true);
+    expect(await waitForConvergence(cluster)).to.equal(true);
     expect(load.failures).to.deep.equal([]);
   });
 });

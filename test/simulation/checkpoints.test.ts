@@ -3,104 +3,112 @@ import { expect } from 'chai';
 import { PAGE_KEY } from '../../node/services/messages/rows.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { agreed, drained, Load, led, running, SMALL, SOON_MS } from './words.js';
+import {
+  drainQueue,
+  EnqueueLoad,
+  SMALL_BUDGETS,
+  STEP_TIMEOUT_MS,
+  startCluster,
+  waitForConvergence,
+  waitForLeader,
+} from './words.js';
 
 /** The key prefix of messages among the rows of a group. */
-const MESSAGES = 'messages\0';
+const MESSAGE_KEY_PREFIX = 'messages\0';
 
 describe('checkpoints with small log budgets', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
-  let load: Load;
+  let load: EnqueueLoad;
 
   beforeEach(async () => {
-    cluster = await running(SMALL);
+    cluster = await startCluster(SMALL_BUDGETS);
     client = await cluster.result(cluster.client('a'));
-    load = new Load(cluster, client, { pause_ms: 2 });
-    await load.flows(50);
+    load = new EnqueueLoad(cluster, client, { pause_ms: 2 });
+    await load.waitForAcks(50);
   });
 
   const segments = (id: string) => cluster.machine(id).segments();
   const firstSegment = (id: string) => Number(/(\d+)\.log$/.exec(segments(id)[0] ?? '')?.[1]);
-  const checkpoint = (id: string, group = 's0') => cluster.machine(id).checkpoint(group)?.index ?? 0;
+  const checkpointIndex = (id: string, group = 's0') => cluster.machine(id).checkpoint(group)?.index ?? 0;
 
-  async function kept(): Promise<void> {
+  async function expectNothingLost(): Promise<void> {
     await load.stop();
-    for (const group of ['c', 's0']) expect(await agreed(cluster, group), group).to.equal(true);
-    const bodies = await drained(cluster, client.queue());
+    for (const group of ['c', 's0']) expect(await waitForConvergence(cluster, group), group).to.equal(true);
+    const bodies = await drainQueue(cluster, client.queue());
     expect(bodies).to.have.members(load.acknowledged);
     expect(load.failures).to.deep.equal([]);
   }
 
   it('applies only the entries after the checkpoint on restart', async () => {
-    await load.flows(600);
+    await load.waitForAcks(600);
     await load.stop();
-    expect(await agreed(cluster)).to.equal(true);
+    expect(await waitForConvergence(cluster)).to.equal(true);
     cluster.kill('n3');
-    const behind = (cluster.replica('n1', 's0')?.applied ?? 0) - checkpoint('n3');
-    expect(checkpoint('n3')).to.be.above(300);
+    const entryCount = (cluster.replica('n1', 's0')?.applied ?? 0) - checkpointIndex('n3');
+    expect(checkpointIndex('n3')).to.be.above(300);
     cluster.start('n3');
     const applied = (id: string) => cluster.replica(id, 's0')?.applied;
-    await cluster.until(() => applied('n3') === applied('n1'), SOON_MS);
-    expect(cluster.replica('n3', 's0')?.counts.appliedEntries).to.be.at.least(behind);
+    await cluster.until(() => applied('n3') === applied('n1'), STEP_TIMEOUT_MS);
+    expect(cluster.replica('n3', 's0')?.counts.appliedEntries).to.be.at.least(entryCount);
     expect(cluster.replica('n3', 's0')?.counts.appliedEntries, 'at most a few extra no-op entries').to.be.at.most(
-      behind + 5,
+      entryCount + 5,
     );
-    await kept();
+    await expectNothingLost();
   });
 
   it('listens on its port before it has loaded its checkpoints', async () => {
-    await load.flows(600);
+    await load.waitForAcks(600);
     cluster.kill('n3');
     cluster.start('n3');
-    await cluster.until(() => cluster.network.listensOn(cluster.address('n3')), SOON_MS);
+    await cluster.until(() => cluster.network.isListening(cluster.address('n3')), STEP_TIMEOUT_MS);
     expect(cluster.replica('n3', 's0')?.suspended).to.equal(true);
-    await cluster.until(() => cluster.replica('n3', 's0')?.suspended === false, SOON_MS);
-    await kept();
+    await cluster.until(() => cluster.replica('n3', 's0')?.suspended === false, STEP_TIMEOUT_MS);
+    await expectNothingLost();
   });
 
   it('keeps the log within its budget under load, even if one Raft group is idle', async () => {
-    const idle = cluster.replica('n1', 'c')?.raft.log.last;
-    const { segment_bytes, budgets } = SMALL;
+    const idleLastIndex = cluster.replica('n1', 'c')?.raft.log.last;
+    const { segment_bytes, budgets } = SMALL_BUDGETS;
     // In addition to the budget: the segment that is being filled, and the one that was made in advance.
-    const most = budgets.log_budget / segment_bytes + 2;
+    const segments_max = budgets.log_budget / segment_bytes + 2;
     for (let round = 0; round < 30; round++) {
-      await load.flows(60);
-      for (const id of cluster.ids) expect(segments(id).length, id).to.be.at.most(most);
+      await load.waitForAcks(60);
+      for (const id of cluster.ids) expect(segments(id).length, id).to.be.at.most(segments_max);
     }
-    expect(cluster.replica('n1', 'c')?.raft.log.last, 'group c stayed idle').to.equal(idle);
-    for (const id of cluster.ids) expect(firstSegment(id), id).to.be.above(most);
-    await kept();
+    expect(cluster.replica('n1', 'c')?.raft.log.last, 'group c stayed idle').to.equal(idleLastIndex);
+    for (const id of cluster.ids) expect(firstSegment(id), id).to.be.above(segments_max);
+    await expectNothingLost();
   });
 
   it('keeps acknowledged messages across repeated power cuts of all nodes', async () => {
     for (let round = 0; round < 4; round++) {
-      await load.flows(150);
+      await load.waitForAcks(150);
       for (const id of cluster.ids) cluster.cutPower(id);
-      await cluster.pass(50);
+      await cluster.advance(50);
       cluster.start(...cluster.ids);
-      await led(cluster);
+      await waitForLeader(cluster);
     }
-    expect(checkpoint('n1')).to.be.above(300);
+    expect(checkpointIndex('n1')).to.be.above(300);
     await load.stop();
-    const bodies = (await drained(cluster, client.queue())) as number[];
+    const bodies = (await drainQueue(cluster, client.queue())) as number[];
     expect(load.acknowledged.filter((number) => !bodies.includes(number))).to.deep.equal([]);
-    expect(await agreed(cluster)).to.equal(true);
+    expect(await waitForConvergence(cluster)).to.equal(true);
   });
 
   it('never persists a message that was enqueued and dequeued between two checkpoints', async () => {
     await load.stop();
-    await drained(cluster, client.queue());
+    await drainQueue(cluster, client.queue());
     const written = new Set<string>();
     let checkpoints = 0;
-    cluster.written = (id, { group }, { spaces }) => {
+    cluster.onCheckpointWritten = (id, { group }, { spaces }) => {
       if (id !== 'n1' || group !== 's0') return;
       checkpoints++;
       for (const rows of spaces.values())
         for (const { key } of rows) {
-          if (!key.toString('latin1').startsWith(MESSAGES)) continue;
+          if (!key.toString('latin1').startsWith(MESSAGE_KEY_PREFIX)) continue;
           // A message that is lent has two rows: its body, and its state.
-          const [queue, store] = PAGE_KEY.decode(key.subarray(MESSAGES.length));
+          const [queue, store] = PAGE_KEY.decode(key.subarray(MESSAGE_KEY_PREFIX.length));
           written.add(`${queue} ${store}`);
         }
     };
@@ -113,40 +121,40 @@ describe('checkpoints with small log budgets', () => {
   });
 
   it('exits if the state store cannot be written, and restarts from the previous checkpoint', async () => {
-    cluster.machine('n3').mayEnd('EIO');
+    cluster.machine('n3').allowExit('EIO');
     cluster.disk('n3').faults.fail({ operation: 'sync', code: 'EIO', path: 'data.mdb' });
-    await cluster.until(() => cluster.machine('n3').end !== null, SOON_MS);
-    const before = checkpoint('n3');
-    await load.flows(50);
+    await cluster.until(() => cluster.machine('n3').exitError !== null, STEP_TIMEOUT_MS);
+    const before = checkpointIndex('n3');
+    await load.waitForAcks(50);
     cluster.start('n3');
-    await cluster.until(() => checkpoint('n3') > before, SOON_MS);
-    await kept();
+    await cluster.until(() => checkpointIndex('n3') > before, STEP_TIMEOUT_MS);
+    await expectNothingLost();
   });
 
   it('postpones checkpoints while the disk is full, and resumes them once there is free space', async () => {
-    cluster.disk('n3').faults.leave(0);
-    await cluster.pass(500);
-    const before = checkpoint('n3');
-    await load.flows(40);
-    expect(checkpoint('n3')).to.equal(before);
+    cluster.disk('n3').faults.setFreeSpace(0);
+    await cluster.advance(500);
+    const before = checkpointIndex('n3');
+    await load.waitForAcks(40);
+    expect(checkpointIndex('n3')).to.equal(before);
     cluster.disk('n3').faults.heal();
-    await cluster.until(() => checkpoint('n3') > before, SOON_MS);
-    await kept();
+    await cluster.until(() => checkpointIndex('n3') > before, STEP_TIMEOUT_MS);
+    await expectNothingLost();
   });
 });
 
 describe('checkpoints under light, steady load', () => {
   it('writes a checkpoint every few seconds to keep restarts short', async () => {
-    const cluster = await running();
+    const cluster = await startCluster();
     const client = await cluster.result(cluster.client('a'));
     const burst = Buffer.alloc(100_000);
     for (let i = 0; i < 3; i++) await cluster.result(client.queue().enqueue(burst));
-    const behind = cluster.replica('n2', 's0')?.applied ?? 0;
-    const checkpoint = () => cluster.machine('n2').checkpoint('s0')?.index ?? 0;
+    const entryCount = cluster.replica('n2', 's0')?.applied ?? 0;
+    const checkpointIndex = () => cluster.machine('n2').checkpoint('s0')?.index ?? 0;
     for (let second = 0; second < 12; second++) {
       await cluster.result(client.queue().enqueue(second));
-      await cluster.pass(1000);
+      await cluster.advance(1000);
     }
-    expect(checkpoint()).to.be.at.least(behind);
+    expect(checkpointIndex()).to.be.at.least(entryCount);
   });
 });

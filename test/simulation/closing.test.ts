@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { drained, failure, lead, running, SOON_MS } from './words.js';
+import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
-const JOBS = 300;
+const JOB_COUNT = 300;
 
 describe('closing a busy client', () => {
   let cluster: SimulatedCluster;
@@ -12,51 +12,57 @@ describe('closing a busy client', () => {
   let other: Cluster;
 
   beforeEach(async () => {
-    cluster = await running();
+    cluster = await startCluster();
     client = await cluster.result(cluster.client('a'));
     other = await cluster.result(cluster.client('b'));
   });
 
-  const pause = (ms: number) => new Promise<void>((resolve) => cluster.time.add(ms, resolve, cluster.tester));
+  const sleep = (ms: number) => new Promise<void>((resolve) => cluster.time.schedule(ms, resolve, cluster.testProcess));
 
   /** Handles jobs until `count` of them are done, and then closes the client. Returns the jobs that were done. */
-  async function handled(worker: Cluster, count: number, closing: () => void = () => {}): Promise<number[]> {
+  async function processThenClose(
+    worker: Cluster,
+    count: number,
+    beforeClose: () => void = () => {},
+  ): Promise<number[]> {
     const done: number[] = [];
     const handle = async (job: number) => {
-      await pause(cluster.pick(40) / 10);
+      await sleep(cluster.randomBelow(40) / 10);
       if (done.length < count) done.push(job);
       // A job that begins after that is never done.
       else await new Promise(() => {});
     };
     const work = worker.queue<number>('jobs').work(handle, { concurrency: 16, signals: false, onFailure: () => {} });
-    await cluster.until(() => done.length === count, SOON_MS);
-    closing();
+    await cluster.until(() => done.length === count, STEP_TIMEOUT_MS);
+    beforeClose();
     await cluster.result(Promise.all([worker.close(), work]));
     return done;
   }
 
   it('acknowledges every job whose handler has completed', async () => {
-    await cluster.result(other.queue('jobs').produceMany(Array.from({ length: JOBS }, (_, i) => i)));
-    const done = await handled(client, 100);
+    await cluster.result(other.queue('jobs').produceMany(Array.from({ length: JOB_COUNT }, (_, i) => i)));
+    const done = await processThenClose(client, 100);
     const next = await cluster.result(cluster.client('next'));
-    done.push(...(await handled(next, JOBS - done.length)));
-    expect(done.toSorted((a, b) => a - b)).to.deep.equal(Array.from({ length: JOBS }, (_, i) => i));
+    done.push(...(await processThenClose(next, JOB_COUNT - done.length)));
+    expect(done.toSorted((a, b) => a - b)).to.deep.equal(Array.from({ length: JOB_COUNT }, (_, i) => i));
     expect(await cluster.result(other.queue('jobs').size())).to.equal(0);
   });
 
   it("acknowledges completed jobs even if the shard's leader dies at that moment", async () => {
     await cluster.result(other.queue('jobs').produceMany(Array.from({ length: 50 }, (_, i) => i)));
-    await lead(cluster, 'n2', 'c');
-    const done = await handled(client, 30, () => cluster.kill('n1'));
-    const left = await cluster.result(other.queue<number>('jobs').consume({ n: 1000, wait_ms: SOON_MS }));
-    expect([...done, ...left.map(({ body }) => body)].toSorted((a, b) => a - b)).to.deep.equal(
+    await makeLeader(cluster, 'n2', 'c');
+    const done = await processThenClose(client, 30, () => cluster.kill('n1'));
+    const remaining = await cluster.result(other.queue<number>('jobs').consume({ n: 1000, wait_ms: STEP_TIMEOUT_MS }));
+    expect([...done, ...remaining.map(({ body }) => body)].toSorted((a, b) => a - b)).to.deep.equal(
       Array.from({ length: 50 }, (_, i) => i),
     );
-    expect(left.map(({ failures }) => failures)).to.satisfy((all: number[]) => all.every((times) => times === 0));
+    expect(remaining.map(({ failures }) => failures)).to.satisfy((counts: number[]) =>
+      counts.every((count) => count === 0),
+    );
   });
 
   it('completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED', async () => {
-    const waiting = failure(cluster, client.queue('empty').dequeue({ wait_ms: 60_000 }));
+    const waiting = expectFailure(cluster, client.queue('empty').dequeue({ wait_ms: 60_000 }));
     const lock = await cluster.result(client.lock('k').acquire({ delay_ms: 60_000 }));
     const enqueued = Promise.all([1, 2, 3].map((value) => client.queue().enqueue(value)));
     const released = lock.release();
@@ -64,7 +70,7 @@ describe('closing a busy client', () => {
     expect((await waiting).code).to.equal('CLOSED');
     expect(await cluster.result(enqueued)).to.deep.equal([1, 2, 3]);
     await cluster.result(Promise.all([released, closed]));
-    expect(await drained(cluster, other.queue())).to.deep.equal([1, 2, 3]);
+    expect(await drainQueue(cluster, other.queue())).to.deep.equal([1, 2, 3]);
     // If the holder had lost the lock, it would stay closed to others for a minute.
     await cluster.result(other.lock('k').acquire({ wait_ms: 0 }));
   });

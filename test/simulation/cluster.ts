@@ -9,20 +9,20 @@ import { createRenewer } from '../../protocol/client/session/deputy/deputy.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import type { ClientIdentity, Network } from '../../protocol/env.js';
 import { SimulatedNodes } from './nodes.js';
-import type { Process } from './time.js';
+import type { SimulatedProcess } from './time.js';
 
 export class SimulatedCluster extends SimulatedNodes {
   /** Called when a node has done something. */
-  looked: (node: Node, id: string) => void = () => {};
+  onNodeActivity: (node: Node, id: string) => void = () => {};
   /** Called when the process of a client has done something. */
-  clientMoved: (name: string) => void = () => {};
-  readonly #clients = new Map<string, Process>();
-  readonly #connected = new Map<string, Cluster>();
+  onClientActivity: (name: string) => void = () => {};
+  readonly #clientProcesses = new Map<string, SimulatedProcess>();
+  readonly #connectedClients = new Map<string, Cluster>();
 
   /** Starts a client of the cluster: a process with a thread for its deputy. With `identity` it logs in as a user. */
   async client(name: string, options: Partial<ConnectOptions> = {}, identity?: ClientIdentity): Promise<Cluster> {
-    const process = this.time.process(name, true, this.options.clock?.());
-    this.#clients.set(name, process);
+    const process = this.time.createProcess(name, true, this.options.clock?.());
+    this.#clientProcesses.set(name, process);
     const client = await connect({
       nodes: [...this.machines.values()].map(({ address }) => address),
       clientId: name,
@@ -31,20 +31,20 @@ export class SimulatedCluster extends SimulatedNodes {
         network: this.#networkOf(process, identity),
         random: this.random,
         deputy: () => {
-          const thread = process.thread();
-          const order = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });
-          return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
+          const thread = process.addThread();
+          const sendCommand = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });
+          return { now: () => thread.now(), keep: (lease) => thread.defer(() => sendCommand(0, lease)) };
         },
       },
       ...options,
     });
-    this.#connected.set(name, client);
+    this.#connectedClients.set(name, client);
     return client;
   }
 
   /** The process of a client, so that a test can pause it or let it compute. */
-  processOf(client: string): Process {
-    const process = this.#clients.get(client);
+  processOf(client: string): SimulatedProcess {
+    const process = this.#clientProcesses.get(client);
     if (process === undefined) throw new Error(`no client ${client}`);
     return process;
   }
@@ -54,47 +54,49 @@ export class SimulatedCluster extends SimulatedNodes {
     const process = this.processOf(name);
     this.note(`${name} is killed`);
     process.kill();
-    for (const one of process.all) this.network.died(one);
-    this.time.add(0, () => this.dismiss([name]), this.tester);
+    for (const thread of process.allThreads) this.network.onProcessExit(thread);
+    this.time.schedule(0, () => this.closeWorkers([name]), this.testProcess);
   }
 
   /** Closes the workers of clients. Otherwise they would listen to the end of this very process, and keep everything here in memory. */
-  dismiss(names: Iterable<string> = this.#connected.keys()): void {
+  closeWorkers(names: Iterable<string> = this.#connectedClients.keys()): void {
     for (const name of names) {
-      const client = this.#connected.get(name) as unknown as { readonly workers: ReadonlySet<{ close(): void }> };
+      const client = this.#connectedClients.get(name) as unknown as {
+        readonly workers: ReadonlySet<{ close(): void }>;
+      };
       for (const worker of [...(client?.workers ?? [])]) worker.close();
     }
   }
 
   /** The newest map of the cluster that any running node has applied; undefined before there is one. */
   get map(): ClusterMap | undefined {
-    const maps = this.#nodes().map(({ node }) => node.groups.clusterMap);
+    const maps = this.#runningNodes().map(({ node }) => node.groups.clusterMap);
     return maps.filter(({ changedIndex }) => changedIndex > 0).sort((a, b) => b.changedIndex - a.changedIndex)[0];
   }
 
   /** Names of the nodes that lead `group` now. */
   leaders(group: string): string[] {
-    return this.#nodes()
+    return this.#runningNodes()
       .filter(({ node }) => node.groups.replica(group)?.raft.isLeader)
       .map(({ id }) => id);
   }
 
   /** Nodes that are members of `group` by the last committed configuration, running or not. */
-  partners(group: string): string[] {
-    return allMembers(this.judge.configuration(group)).sort();
+  groupMembers(group: string): string[] {
+    return allMembers(this.raftChecker.configuration(group)).sort();
   }
 
   /** True if a majority of the group's voters is running with a clock that is right to within a second. */
-  knowsDate(group: string): boolean {
-    const { voters } = this.judge.configuration(group);
+  hasAccurateClockQuorum(group: string): boolean {
+    const { voters } = this.raftChecker.configuration(group);
     return (
-      2 * voters.filter((id) => this.isUp(id) && Math.abs(this.machine(id).wrong_ms) < 1000).length > voters.length
+      2 * voters.filter((id) => this.isUp(id) && Math.abs(this.machine(id).clockError_ms) < 1000).length > voters.length
     );
   }
 
   /** The index that all running members of the group have applied; null while they differ, or while one of them is being restored. */
-  converged(group: string): number | null {
-    const replicas = this.#replicas(group);
+  convergedIndex(group: string): number | null {
+    const replicas = this.#runningReplicas(group);
     const applied = new Set(replicas.map(({ suspended, applied: index }) => (suspended ? -1 : index)));
     const [index = -1] = applied;
     return applied.size === 1 && index >= 0 ? index : null;
@@ -102,40 +104,40 @@ export class SimulatedCluster extends SimulatedNodes {
 
   /** The hashes of a group's state on all running members. */
   fingerprints(group: string): string[] {
-    return this.#replicas(group).map(({ machine }) => machine.fingerprint());
+    return this.#runningReplicas(group).map(({ machine }) => machine.fingerprint());
   }
 
   /** Checks the nodes that have done something since the last call. @throws BrokenPromise, InvariantError */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
-    const { ran } = this.time;
-    if (ran.length === 0) return;
-    for (const process of ran) {
+    const { activeProcesses } = this.time;
+    if (activeProcesses.length === 0) return;
+    for (const process of activeProcesses) {
       const { name } = process;
       const node = this.machines.get(name)?.node;
       if (node == null) {
-        if (this.#clients.get(name) === process) this.clientMoved(name);
+        if (this.#clientProcesses.get(name) === process) this.onClientActivity(name);
         continue;
       }
-      this.judge.look(name, node);
-      this.looked(node, name);
+      this.raftChecker.checkNode(name, node);
+      this.onNodeActivity(node, name);
     }
-    ran.length = 0;
+    activeProcesses.length = 0;
   }
 
-  #networkOf(process: Process, identity: ClientIdentity | undefined): Network {
-    const network = this.network.of(process);
+  #networkOf(process: SimulatedProcess, identity: ClientIdentity | undefined): Network {
+    const network = this.network.forProcess(process);
     if (identity === undefined) return network;
     return { ...network, identity, connect: (to, handlers) => network.connect(to, handlers, { asNobody: true }) };
   }
 
-  #nodes(): { id: string; node: Node }[] {
+  #runningNodes(): { id: string; node: Node }[] {
     const nodes: { id: string; node: Node }[] = [];
     for (const { id, node } of this.machines.values()) if (node !== null) nodes.push({ id, node });
     return nodes;
   }
 
-  #replicas(group: string): Replica[] {
-    return this.partners(group).flatMap((id) => this.replica(id, group) ?? []);
+  #runningReplicas(group: string): Replica[] {
+    return this.groupMembers(group).flatMap((id) => this.replica(id, group) ?? []);
   }
 }

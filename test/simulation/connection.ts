@@ -4,113 +4,113 @@ import type { Socket, SocketHandlers } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { decodeMessage } from '../../protocol/wire.js';
 import type { FrameFaults, SimulatedNetwork } from './network.js';
-import type { Process } from './time.js';
+import type { SimulatedProcess } from './time.js';
 
 /** `write` asks to wait when more bytes than this are on their way. */
 const HIGH_WATER_BYTES = 64 << 10;
 /** Longest additional delay of a frame that others overtake, ms. */
-const OVERTAKEN_MS_MAX = 30;
+const REORDER_DELAY_MS_MAX = 30;
 /** The second copy of a frame may arrive when much has changed: how often that happens, and after how long at most, ms. */
-const COPY_STALE = 0.05;
-const STALE_MS_MAX = 4000;
+const STALE_DUPLICATE_SHARE = 0.05;
+const STALE_DUPLICATE_MS_MAX = 4000;
 /** On a link with a speed limit, bytes arrive in pieces of this size, as large as a TLS record. */
-const SLOW_PIECE_BYTES = 16 << 10;
+const THROTTLED_PIECE_BYTES = 16 << 10;
 /** Bytes of the length before each frame. */
 const PREFIX_BYTES = 4;
 
 /** What is sent: bytes, or the news that no more bytes come, or that the other end is gone. */
 interface Packet {
-  readonly what: Buffer | 'end' | 'close' | 'reset';
-  readonly at: number;
+  readonly payload: Buffer | 'end' | 'close' | 'reset';
+  readonly arrivesAt: number;
 }
 
 export class Connection {
   /** True when the connection was made by a client, even if that is a member too: one that asks to join, or relays a client. */
-  ofClient = false;
+  isClientConnection = false;
   /** True if a firewall has lost its state: nothing passes any more, and neither end is notified. */
-  isSilenced = false;
-  readonly near: End;
-  readonly far: End;
+  isBlackholed = false;
+  readonly initiator: SimulatedSocket;
+  readonly acceptor: SimulatedSocket;
   readonly #network: SimulatedNetwork;
 
-  constructor(network: SimulatedNetwork, process: Process, address: string, port: number) {
+  constructor(network: SimulatedNetwork, process: SimulatedProcess, address: string, port: number) {
     this.#network = network;
-    this.near = new End(network, this, process, address);
-    this.far = new End(network, this, null, `${process.name}:${port}`);
-    this.near.other = this.far;
-    this.far.other = this.near;
+    this.initiator = new SimulatedSocket(network, this, process, address);
+    this.acceptor = new SimulatedSocket(network, this, null, `${process.name}:${port}`);
+    this.initiator.peer = this.acceptor;
+    this.acceptor.peer = this.initiator;
   }
 
-  joins(a: string, b: string): boolean {
-    const near = this.near.process?.name;
-    const far = this.far.process?.name;
-    return (near === a && far === b) || (near === b && far === a);
+  connects(a: string, b: string): boolean {
+    const initiator = this.initiator.process?.name;
+    const acceptor = this.acceptor.process?.name;
+    return (initiator === a && acceptor === b) || (initiator === b && acceptor === a);
   }
 
   /** Delivers what has waited for the end of a block. */
-  release(): void {
-    this.near.deliver();
-    this.far.deliver();
+  deliverPending(): void {
+    this.initiator.deliver();
+    this.acceptor.deliver();
   }
 
   /** Both sides see a reset. */
   reset(): void {
-    this.near.shut(connectionReset());
-    this.far.shut(connectionReset());
+    this.initiator.emitClose(createResetError());
+    this.acceptor.emitClose(createResetError());
   }
 
   /** Only the process `name` sees a reset. */
   drop(name: string): void {
-    for (const end of [this.near, this.far]) if (end.process?.name === name) end.drop();
+    for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name) end.drop();
   }
 
   /** Breaks the connection in the middle of a transfer: the next bytes of each side arrive in part, then both sides see a reset. */
-  cut(): void {
-    this.near.cut();
-    this.far.cut();
+  truncate(): void {
+    this.initiator.truncate();
+    this.acceptor.truncate();
   }
 
   /** The process at one end has ended. The other end learns that only if `told` is true. */
-  abandon(process: Process, told: boolean): void {
-    for (const end of [this.near, this.far]) if (end.process === process) end.abandon(told);
+  onProcessExit(process: SimulatedProcess, notifyPeer: boolean): void {
+    for (const end of [this.initiator, this.acceptor]) if (end.process === process) end.onProcessExit(notifyPeer);
   }
 
   /** The machine at one end has been restarted, and does not know this connection. */
-  disown(name: string): void {
-    for (const end of [this.near, this.far]) if (end.process?.name === name && end.gone) end.disown();
+  onReboot(name: string): void {
+    for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name && end.isClosed) end.onReboot();
   }
 
-  over(): void {
-    if (this.near.gone && this.far.gone) this.#network.forget(this);
+  removeIfClosed(): void {
+    if (this.initiator.isClosed && this.acceptor.isClosed) this.#network.forget(this);
   }
 }
 
 /** One end of a connection, as its process uses it. */
-class End implements Socket {
+class SimulatedSocket implements Socket {
   readonly remote: string;
   certified?: boolean;
   readonly #network: SimulatedNetwork;
   readonly #connection: Connection;
-  process: Process | null;
+  process: SimulatedProcess | null;
   handlers: SocketHandlers | null = null;
-  other: End | null = null;
+  peer: SimulatedSocket | null = null;
   /** True when the process has seen the connection close, or has ended. */
-  gone = false;
+  isClosed = false;
   /** True when the process wants no more events. */
   destroyed = false;
-  #out: Packet[] = [];
-  #queued = 0;
-  #lastAt = 0;
+  #outbox: Packet[] = [];
+  #queuedBytes = 0;
+  #lastArrivalAt = 0;
   #paused = false;
-  #full = false;
+  #needsDrain = false;
   #ended = false;
-  #cut = false;
+  #shouldTruncate = false;
   /** True when the machine does not know the connection any more: whoever sends to it gets a reset. */
-  #unknown = false;
+  #isForgotten = false;
   /** True once the first frame was sent: later ones may be lost. */
-  #greeted = false;
+  #hasSentFirstFrame = false;
 
-  constructor(network: SimulatedNetwork, connection: Connection, process: Process | null, remote: string) {
+  constructor(network: SimulatedNetwork, connection: Connection, process: SimulatedProcess | null, remote: string) {
     this.#network = network;
     this.#connection = connection;
     this.process = process;
@@ -118,29 +118,29 @@ class End implements Socket {
   }
 
   buffered(): number {
-    return this.#queued;
+    return this.#queuedBytes;
   }
 
   ended(): boolean {
-    return this.#ended || this.destroyed || this.gone;
+    return this.#ended || this.destroyed || this.isClosed;
   }
 
   write(data: Buffer): boolean {
     if (this.ended()) return false;
-    const isFirst = !this.#greeted && this === this.#connection.near;
-    if (isFirst && this.#betweenMembers()) this.#connection.ofClient = isClients(data);
-    const frames = this.#betweenMembers() ? this.#framesIn(data) : null;
+    const isFirst = !this.#hasSentFirstFrame && this === this.#connection.initiator;
+    if (isFirst && this.#isBetweenMembers()) this.#connection.isClientConnection = isClientHello(data);
+    const frames = this.#isBetweenMembers() ? this.#splitFrames(data) : null;
     const { frameFaults } = this.#network;
-    if (this.#cut) this.#sendPart(data);
-    else if (frames === null || frameFaults === null || !this.#greeted) {
+    if (this.#shouldTruncate) this.#sendTruncated(data);
+    else if (frames === null || frameFaults === null || !this.#hasSentFirstFrame) {
       const late_ms = this.#sendBytes(data);
-      for (const frame of frames ?? []) this.#travels(frame, late_ms);
+      for (const frame of frames ?? []) this.#reportFrame(frame, late_ms);
     } else for (const frame of frames) this.#sendFrame(frame, frameFaults);
-    this.#greeted = true;
-    if (this.#queued > LIMITS.outgoing_bytes_max + data.length)
-      throw new Error(`the send buffer for ${this.remote} exceeds its limit: ${this.#queued} bytes`);
-    this.#full ||= this.#queued > HIGH_WATER_BYTES;
-    return !this.#full;
+    this.#hasSentFirstFrame = true;
+    if (this.#queuedBytes > LIMITS.outgoing_bytes_max + data.length)
+      throw new Error(`the send buffer for ${this.remote} exceeds its limit: ${this.#queuedBytes} bytes`);
+    this.#needsDrain ||= this.#queuedBytes > HIGH_WATER_BYTES;
+    return !this.#needsDrain;
   }
 
   pause(): void {
@@ -149,7 +149,7 @@ class End implements Socket {
 
   resume(): void {
     this.#paused = false;
-    this.#network.time.add(0, () => this.other?.deliver(), null);
+    this.#network.time.schedule(0, () => this.peer?.deliver(), null);
   }
 
   end(): void {
@@ -159,151 +159,152 @@ class End implements Socket {
   }
 
   destroy(): void {
-    if (this.destroyed || this.gone) return;
+    if (this.destroyed || this.isClosed) return;
     this.destroyed = true;
-    this.#out = [];
-    this.#queued = 0;
+    this.#outbox = [];
+    this.#queuedBytes = 0;
     this.#send('close');
-    this.#network.time.add(0, () => this.shut(null), null);
+    this.#network.time.schedule(0, () => this.emitClose(null), null);
   }
 
-  opened(): void {
-    if (!this.gone) this.process?.run(() => this.handlers?.open());
+  emitOpen(): void {
+    if (!this.isClosed) this.process?.run(() => this.handlers?.open());
   }
 
   /** Lets the process see the connection close. */
-  shut(error: Error | null): void {
-    if (this.gone) return;
-    this.gone = true;
+  emitClose(error: Error | null): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
     const { handlers } = this;
     this.process?.run(() => handlers?.close(error), 'input', this.#connection);
-    this.#connection.over();
+    this.#connection.removeIfClosed();
   }
 
   /** The process has ended. */
-  abandon(told: boolean): void {
-    if (this.gone) return;
-    this.gone = true;
-    if (told) this.#send('reset');
-    this.#connection.over();
+  onProcessExit(notifyPeer: boolean): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    if (notifyPeer) this.#send('reset');
+    this.#connection.removeIfClosed();
   }
 
   /** Lets the process see a reset. The other side sees one too, as soon as the news reaches it. */
   drop(): void {
-    if (this.gone) return;
-    this.shut(connectionReset());
+    if (this.isClosed) return;
+    this.emitClose(createResetError());
     this.#send('reset');
   }
 
-  disown(): void {
-    this.#unknown = true;
-    this.other?.deliver();
+  onReboot(): void {
+    this.#isForgotten = true;
+    this.peer?.deliver();
   }
 
   /** The bytes that are on their way, or that are sent next, arrive in part. Then the connection is closed. */
-  cut(): void {
-    if (this.gone) return;
-    const first = this.#out[0];
-    if (first === undefined || typeof first.what === 'string') {
-      this.#cut = true;
+  truncate(): void {
+    if (this.isClosed) return;
+    const first = this.#outbox[0];
+    if (first === undefined || typeof first.payload === 'string') {
+      this.#shouldTruncate = true;
       return;
     }
-    this.#out = [];
-    this.#queued = 0;
-    this.#sendPart(first.what);
+    this.#outbox = [];
+    this.#queuedBytes = 0;
+    this.#sendTruncated(first.payload);
   }
 
   /** Delivers what has arrived and is not blocked. The receiver may pause in between. */
   deliver(): void {
-    const { other } = this;
-    if (other === null || this.#connection.isSilenced) return;
-    if (this.#network.isBlocked(this.process?.name ?? '', other.process?.name ?? '')) return;
+    const { peer } = this;
+    if (peer === null || this.#connection.isBlackholed) return;
+    if (this.#network.isBlocked(this.process?.name ?? '', peer.process?.name ?? '')) return;
     for (;;) {
-      const first = this.#out[0];
-      if (first === undefined || first.at > this.#network.time.now()) break;
-      if (!other.gone && !other.takes(first.what)) break;
+      const first = this.#outbox[0];
+      if (first === undefined || first.arrivesAt > this.#network.time.now()) break;
+      if (!peer.isClosed && !peer.canReceive(first.payload)) break;
       // A machine without power neither accepts nor answers. What was sent to it is sent again until it is back.
-      if (other.gone && !other.#unknown && this.#network.isDark(other.process?.name ?? '')) break;
-      this.#out.shift();
-      if (other.gone) {
-        if (other.#unknown && first.what !== 'reset') other.#send('reset');
+      if (peer.isClosed && !peer.#isForgotten && this.#network.isPoweredOff(peer.process?.name ?? '')) break;
+      this.#outbox.shift();
+      if (peer.isClosed) {
+        if (peer.#isForgotten && first.payload !== 'reset') peer.#send('reset');
         continue;
       }
-      this.#arrive(other, first.what);
+      this.#deliverPacket(peer, first.payload);
     }
-    if (this.#full && this.#queued <= HIGH_WATER_BYTES / 2) {
-      this.#full = false;
-      if (!this.gone) this.process?.run(() => this.handlers?.drain());
+    if (this.#needsDrain && this.#queuedBytes <= HIGH_WATER_BYTES / 2) {
+      this.#needsDrain = false;
+      if (!this.isClosed) this.process?.run(() => this.handlers?.drain());
     }
   }
 
   /** True when the process can receive this now. */
-  takes(what: Packet['what']): boolean {
-    return this.handlers !== null && (!this.#paused || what === 'close' || what === 'reset');
+  canReceive(payload: Packet['payload']): boolean {
+    return this.handlers !== null && (!this.#paused || payload === 'close' || payload === 'reset');
   }
 
-  #arrive(other: End, what: Packet['what']): void {
-    if (what === 'reset') other.shut(connectionReset());
-    else if (what === 'close') other.shut(null);
-    else if (what === 'end') {
-      other.end();
-      other.shut(null);
+  #deliverPacket(peer: SimulatedSocket, payload: Packet['payload']): void {
+    if (payload === 'reset') peer.emitClose(createResetError());
+    else if (payload === 'close') peer.emitClose(null);
+    else if (payload === 'end') {
+      peer.end();
+      peer.emitClose(null);
     } else {
-      this.#queued -= what.length;
+      this.#queuedBytes -= payload.length;
       // From now on the sender may overwrite its buffer, and another copy may be on its way.
-      const chunk = Buffer.from(what);
-      other.process?.run(() => other.#take(chunk), 'input', this.#connection);
+      const chunk = Buffer.from(payload);
+      peer.process?.run(() => peer.#emitData(chunk), 'input', this.#connection);
     }
   }
 
   /** Passes bytes to the process. They are lost if it has destroyed its end without reading them. */
-  #take(chunk: Buffer): void {
+  #emitData(chunk: Buffer): void {
     if (this.destroyed) return;
     this.handlers?.data(chunk);
     // Overwrites the buffer, as a real socket may: code that keeps a part of it will notice.
     chunk.fill(0xee);
   }
 
-  #betweenMembers(): boolean {
+  #isBetweenMembers(): boolean {
     const { members } = this.#network;
     return (
-      !this.#connection.ofClient &&
+      !this.#connection.isClientConnection &&
       members.has(this.process?.name ?? '') &&
-      members.has(this.other?.process?.name ?? '')
+      members.has(this.peer?.process?.name ?? '')
     );
   }
 
   /** Returns the time until all of it arrives, ms. */
   #sendBytes(data: Buffer): number {
     const network = this.#network;
-    const isSlow = network.transmission(this.process?.name ?? '', this.other?.process?.name ?? '', 1) > 0;
-    if (isSlow && data.length > SLOW_PIECE_BYTES) {
+    const isSlow = network.transmissionDelay(this.process?.name ?? '', this.peer?.process?.name ?? '', 1) > 0;
+    if (isSlow && data.length > THROTTLED_PIECE_BYTES) {
       let late_ms = 0;
-      for (let at = 0; at < data.length; at += SLOW_PIECE_BYTES)
-        late_ms = this.#send(data.subarray(at, at + SLOW_PIECE_BYTES));
+      for (let at = 0; at < data.length; at += THROTTLED_PIECE_BYTES)
+        late_ms = this.#send(data.subarray(at, at + THROTTLED_PIECE_BYTES));
       return late_ms;
     }
-    if (network.split === 0 || data.length < 2 || network.chance() >= network.split) return this.#send(data);
-    const at = 1 + Math.floor(network.chance() * (data.length - 1));
+    if (network.splitProbability === 0 || data.length < 2 || network.randomFraction() >= network.splitProbability)
+      return this.#send(data);
+    const at = 1 + Math.floor(network.randomFraction() * (data.length - 1));
     this.#send(data.subarray(0, at));
     return this.#send(data.subarray(at));
   }
 
   /** Shows a frame to whoever looks on. What is blocked waits for longer than anybody knows. */
-  #travels(frame: Buffer, ms: number | null): void {
-    const { travels } = this.#network;
-    if (travels === null) return;
-    const [from, to] = [this.process?.name ?? '', this.other?.process?.name ?? ''];
-    travels(from, to, frame.subarray(PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
+  #reportFrame(frame: Buffer, ms: number | null): void {
+    const { onFrameInFlight } = this.#network;
+    if (onFrameInFlight === null) return;
+    const [from, to] = [this.process?.name ?? '', this.peer?.process?.name ?? ''];
+    onFrameInFlight(from, to, frame.subarray(PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
   }
 
   // A write between members consists of whole frames. Each is shown to the tap.
-  #framesIn(data: Buffer): Buffer[] {
+  #splitFrames(data: Buffer): Buffer[] {
     const { tap } = this.#network;
     const frames: Buffer[] = [];
     for (let at = 0; at < data.length; ) {
       const end = at + PREFIX_BYTES + data.readUInt32BE(at);
-      tap?.(this.process?.name ?? '', this.other?.process?.name ?? '', data.subarray(at + PREFIX_BYTES, end));
+      tap?.(this.process?.name ?? '', this.peer?.process?.name ?? '', data.subarray(at + PREFIX_BYTES, end));
       frames.push(data.subarray(at, end));
       at = end;
     }
@@ -312,58 +313,62 @@ class End implements Socket {
 
   #sendFrame(frame: Buffer, faults: FrameFaults): void {
     const network = this.#network;
-    if (network.chance() < faults.lose) {
-      network.count('frame lost');
-      this.#travels(frame, null);
+    if (network.randomFraction() < faults.lose) {
+      network.onFault('frame lost');
+      this.#reportFrame(frame, null);
       return;
     }
-    const overtaken = network.chance() < faults.reorder;
-    if (overtaken) network.count('frame overtaken');
-    this.#travels(frame, this.#send(frame, overtaken ? network.chance() * OVERTAKEN_MS_MAX : 0));
-    if (network.chance() >= faults.duplicate) return;
-    network.count('frame doubled');
-    this.#send(frame, network.chance() * (network.chance() < COPY_STALE ? STALE_MS_MAX : OVERTAKEN_MS_MAX));
+    const isReordered = network.randomFraction() < faults.reorder;
+    if (isReordered) network.onFault('frame overtaken');
+    this.#reportFrame(frame, this.#send(frame, isReordered ? network.randomFraction() * REORDER_DELAY_MS_MAX : 0));
+    if (network.randomFraction() >= faults.duplicate) return;
+    network.onFault('frame doubled');
+    this.#send(
+      frame,
+      network.randomFraction() *
+        (network.randomFraction() < STALE_DUPLICATE_SHARE ? STALE_DUPLICATE_MS_MAX : REORDER_DELAY_MS_MAX),
+    );
   }
 
-  #sendPart(data: Buffer): void {
-    this.#network.count('connection cut');
-    const length = Math.floor(this.#network.chance() * data.length);
+  #sendTruncated(data: Buffer): void {
+    this.#network.onFault('connection cut');
+    const length = Math.floor(this.#network.randomFraction() * data.length);
     if (length > 0) this.#send(data.subarray(0, length));
     this.#send('reset');
     this.#ended = true;
-    this.#network.time.add(this.#network.delay(), () => this.shut(connectionReset()), null);
+    this.#network.time.schedule(this.#network.drawDelay(), () => this.emitClose(createResetError()), null);
   }
 
   /**
    * Returns the time until it arrives, ms. `late_ms`: an additional delay, in which others may overtake it; everything else arrives in the order in which it
    * was sent.
    */
-  #send(what: Packet['what'], late_ms = 0): number {
+  #send(payload: Packet['payload'], late_ms = 0): number {
     const network = this.#network;
     const now = network.time.now();
-    const bytes = typeof what === 'string' ? 0 : what.length;
-    const { process, other } = this;
-    this.#lastAt =
-      Math.max(this.#lastAt, now + network.delay()) +
-      network.transmission(process?.name ?? '', other?.process?.name ?? '', bytes);
-    const packet: Packet = { what, at: this.#lastAt + late_ms };
-    let place = this.#out.length;
-    if (late_ms > 0 || (this.#out.at(-1)?.at ?? 0) > packet.at) {
-      while (place > 0 && (this.#out[place - 1]?.at ?? 0) > packet.at) place--;
+    const bytes = typeof payload === 'string' ? 0 : payload.length;
+    const { process, peer } = this;
+    this.#lastArrivalAt =
+      Math.max(this.#lastArrivalAt, now + network.drawDelay()) +
+      network.transmissionDelay(process?.name ?? '', peer?.process?.name ?? '', bytes);
+    const packet: Packet = { payload, arrivesAt: this.#lastArrivalAt + late_ms };
+    let position = this.#outbox.length;
+    if (late_ms > 0 || (this.#outbox.at(-1)?.arrivesAt ?? 0) > packet.arrivesAt) {
+      while (position > 0 && (this.#outbox[position - 1]?.arrivesAt ?? 0) > packet.arrivesAt) position--;
     }
-    this.#out.splice(place, 0, packet);
-    this.#queued += bytes;
-    network.time.add(packet.at - now, () => this.deliver(), null);
-    return packet.at - now;
+    this.#outbox.splice(position, 0, packet);
+    this.#queuedBytes += bytes;
+    network.time.schedule(packet.arrivesAt - now, () => this.deliver(), null);
+    return packet.arrivesAt - now;
   }
 }
 
 /** True when the first frame of a connection is the hello of a client. */
-function isClients(data: Buffer): boolean {
+function isClientHello(data: Buffer): boolean {
   const message = decodeMessage(data.subarray(PREFIX_BYTES, PREFIX_BYTES + data.readUInt32BE(0)));
   return message.kind === 'hello' && message.role === 'client';
 }
 
-function connectionReset(): Error {
+function createResetError(): Error {
   return Object.assign(new Error('connection reset'), { code: 'ECONNRESET' });
 }

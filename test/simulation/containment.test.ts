@@ -3,16 +3,24 @@ import { expect } from 'chai';
 import { encode } from '../../protocol/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { SoftwareFaults } from './software-faults.js';
-import { agreed, drained, failure, Load, leaderOf, SMALL, SOON_MS } from './words.js';
+import {
+  drainQueue,
+  EnqueueLoad,
+  expectFailure,
+  leaderOf,
+  SMALL_BUDGETS,
+  STEP_TIMEOUT_MS,
+  waitForConvergence,
+} from './words.js';
 
-const ALL = ['n1', 'n2', 'n3'];
+const ALL_NODES = ['n1', 'n2', 'n3'];
 
 describe('an exception during apply', () => {
   let faults: SoftwareFaults;
   const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
   const run = <T>(call: Promise<T>) => faults.cluster.result(call);
   /** Sends a command that throws, and resolves to its error or to 'done'. */
-  const poison = () =>
+  const sendPoison = () =>
     queue()
       .produce('poison', { timeout_ms: 60_000 })
       .then(
@@ -31,9 +39,9 @@ describe('an exception during apply', () => {
     let outcome: Promise<string>;
 
     beforeEach(async () => {
-      faults.throwIn('queue.produce', ...ALL);
-      outcome = poison();
-      await faults.untilStopped('s0', ...ALL);
+      faults.throwIn('queue.produce', ...ALL_NODES);
+      outcome = sendPoison();
+      await faults.waitUntilStopped('s0', ...ALL_NODES);
     });
 
     it('stops that Raft group and reports the entry, while the other groups keep serving', async () => {
@@ -41,7 +49,7 @@ describe('an exception during apply', () => {
       expect(stopped).to.include({ cause: 'entry', index: commit, operation: 'queue.produce', error: 'a bug' });
       await run(queue('s1').enqueue('elsewhere'));
       await run(faults.client.lock('deploy').acquire());
-      const error = await failure(faults.cluster, queue().size({ timeout_ms: 2000 }));
+      const error = await expectFailure(faults.cluster, queue().size({ timeout_ms: 2000 }));
       expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
     });
 
@@ -50,47 +58,47 @@ describe('an exception during apply', () => {
       await faults.skip('s0', 'n2');
       expect(await run(outcome)).to.equal('INTERNAL');
       await run(later);
-      expect(await agreed(faults.cluster)).to.equal(true);
-      expect(await drained(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'later']);
+      expect(await waitForConvergence(faults.cluster)).to.equal(true);
+      expect(await drainQueue(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'later']);
     });
 
     it('keeps the entry skipped after a power cut, even if it no longer throws', async () => {
       await faults.skip('s0', 'n1');
-      await faults.untilStopped('s0');
+      await faults.waitUntilStopped('s0');
       faults.fixBug();
-      for (const id of ALL) faults.cluster.cutPower(id);
-      faults.cluster.start(...ALL);
-      expect(await drained(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log']);
+      for (const id of ALL_NODES) faults.cluster.cutPower(id);
+      faults.cluster.start(...ALL_NODES);
+      expect(await drainQueue(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log']);
     });
 
     it('lets the stopped replicas elect a leader', async () => {
       faults.cluster.kill('n1');
-      await faults.cluster.until(() => !['', 'n1'].includes(leaderOf(faults.cluster)), SOON_MS);
+      await faults.cluster.until(() => !['', 'n1'].includes(leaderOf(faults.cluster)), STEP_TIMEOUT_MS);
     });
 
     it('requires force to skip the entry while a replica is down, and that replica skips it after restarting', async () => {
       faults.cluster.kill('n3');
-      const error = await failure(faults.cluster, faults.skip('s0', 'n1'));
+      const error = await expectFailure(faults.cluster, faults.skip('s0', 'n1'));
       expect(error.message).to.contain('n3 may have applied it');
       await faults.skip('s0', 'n1', true);
-      await faults.untilStopped('s0');
+      await faults.waitUntilStopped('s0');
       faults.fixBug();
       faults.cluster.start('n3');
-      await faults.cluster.pass(3000);
-      expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL });
+      await faults.cluster.advance(3000);
+      expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL_NODES });
     });
 
     it('rejects a skip without a majority, even with force', async () => {
       faults.cluster.kill('n2');
       faults.cluster.kill('n3');
-      expect((await failure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
+      expect((await expectFailure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
     });
 
     it('records the skipped entry on a member that joins later', async () => {
       await faults.skip('s0', 'n1');
       faults.fixBug();
       faults.cluster.join('n4');
-      await faults.cluster.until(() => faults.cluster.machine('n4').identity()?.skipped?.length === 1, SOON_MS);
+      await faults.cluster.until(() => faults.cluster.machine('n4').identity()?.skipped?.length === 1, STEP_TIMEOUT_MS);
     });
   });
 
@@ -98,60 +106,60 @@ describe('an exception during apply', () => {
     it(`rebuilds ${ids.join(' and ')} from a replica that applied the entry without throwing`, async () => {
       const { cluster } = faults;
       faults.throwIn('queue.produce', ...ids);
-      const outcome = poison();
-      await faults.untilStopped('s0', ...ids);
+      const outcome = sendPoison();
+      await faults.waitUntilStopped('s0', ...ids);
       const { first = 0 } = faults.status(ids[0] ?? '', 's0') ?? {};
-      await faults.untilStopped('s0');
+      await faults.waitUntilStopped('s0');
       expect(await run(outcome)).to.equal('done');
-      expect(await agreed(cluster)).to.equal(true);
+      expect(await waitForConvergence(cluster)).to.equal(true);
       expect(faults.status(ids[0] ?? '', 's0')).to.include({ first, repairing: false });
-      expect(await drained(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
+      expect(await drainQueue(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
     });
 
   it('rejects a skip if any replica has applied the entry', async () => {
     faults.throwIn('queue.produce', 'n2');
     // The rebuild cannot save its copy of the old state, so the replica stays stopped.
-    faults.cluster.disk('n2').faults.leave(0);
-    void poison();
-    await faults.untilStopped('s0', 'n2');
-    expect((await failure(faults.cluster, faults.skip('s0', 'n2', true))).message).to.contain('has applied it');
+    faults.cluster.disk('n2').faults.setFreeSpace(0);
+    void sendPoison();
+    await faults.waitUntilStopped('s0', 'n2');
+    expect((await expectFailure(faults.cluster, faults.skip('s0', 'n2', true))).message).to.contain('has applied it');
   });
 
   it('keeps the shards serving known sessions, and expires no session, while the coordination group is stopped', async () => {
     await run(queue('s1').enqueue('before'));
     const { id } = faults.client.session;
-    faults.throwIn('sem.set', ...ALL);
+    faults.throwIn('sem.set', ...ALL_NODES);
     const outcome = faults.client.command('sem.set', ['pool', 3], { timeout_ms: 60_000 }).catch(({ code }) => code);
-    await faults.untilStopped('c', ...ALL);
+    await faults.waitUntilStopped('c', ...ALL_NODES);
     await run(queue('s1').enqueue('meanwhile'));
-    await faults.cluster.pass(30_000);
+    await faults.cluster.advance(30_000);
     await faults.skip('c', 'n3');
     await run(outcome);
-    await faults.untilStopped('c');
+    await faults.waitUntilStopped('c');
     await run(faults.client.lock('deploy').acquire());
     expect(faults.cluster.node('n1').groups.sessions.isOpen(id)).to.equal(true);
-    expect(await agreed(faults.cluster, 'c')).to.equal(true);
+    expect(await waitForConvergence(faults.cluster, 'c')).to.equal(true);
   });
 });
 
 describe('repeated exceptions on one node under load', () => {
   it('loses and duplicates no message while the log is compacted', async () => {
-    const faults = await SoftwareFaults.start(SMALL);
+    const faults = await SoftwareFaults.start(SMALL_BUDGETS);
     const { cluster, client } = faults;
     const group = client.groupOf('default');
-    const load = new Load(cluster, client);
+    const load = new EnqueueLoad(cluster, client);
     for (const id of ['n3', 'n1', 'n1']) {
-      await load.flows(100);
+      await load.waitForAcks(100);
       faults.throwIn('queue.enqueue', id);
-      await faults.untilStopped(group, id);
-      await load.flows(100);
+      await faults.waitUntilStopped(group, id);
+      await load.waitForAcks(100);
       faults.fixBug();
-      await faults.untilStopped(group);
+      await faults.waitUntilStopped(group);
     }
     await load.stop();
-    expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL });
+    expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL_NODES });
     expect(load.failures).to.deep.equal([]);
-    expect(await drained(cluster, client.queue())).to.have.members(load.acknowledged);
+    expect(await drainQueue(cluster, client.queue())).to.have.members(load.acknowledged);
   });
 });
 
@@ -166,9 +174,9 @@ describe('an exception while a checkpoint is encoded', () => {
       .replica('n3', 's0')
       ?.machine.rules.advance({ index: 1, term: 1, time: 0, version: { valueOf: () => 5 } as never });
     await faults.compare('s0');
-    await cluster.until(() => cluster.node('n3').metrics.rows('replica_rebuilds_total')[0]?.[2] === 1, SOON_MS);
-    expect(await agreed(cluster)).to.equal(true);
-    expect(await drained(cluster, queue)).to.deep.equal(['kept']);
+    await cluster.until(() => cluster.node('n3').metrics.rows('replica_rebuilds_total')[0]?.[2] === 1, STEP_TIMEOUT_MS);
+    expect(await waitForConvergence(cluster)).to.equal(true);
+    expect(await drainQueue(cluster, queue)).to.deep.equal(['kept']);
   });
 });
 
@@ -178,7 +186,7 @@ describe('an exception in a status request', () => {
     cluster.node('n1').groups.files.recentFiles = () => {
       throw new Error('a bug');
     };
-    expect((await failure(cluster, client.admin('status', {}, { node: 'n1' }))).code).to.equal('INTERNAL');
+    expect((await expectFailure(cluster, client.admin('status', {}, { node: 'n1' }))).code).to.equal('INTERNAL');
     await cluster.result(client.queue().enqueue(1));
   });
 });
@@ -186,19 +194,19 @@ describe('an exception in a status request', () => {
 describe('an exception in a read', () => {
   it('fails only that request, with INTERNAL', async () => {
     const faults = await SoftwareFaults.start();
-    faults.throwIn('queue.size', ...ALL);
-    const error = await failure(faults.cluster, faults.client.queue().size());
+    faults.throwIn('queue.size', ...ALL_NODES);
+    const error = await expectFailure(faults.cluster, faults.client.queue().size());
     expect(error).to.include({ code: 'INTERNAL', definite: true });
     expect(error.message).to.contain('queue.size failed');
     await faults.cluster.result(faults.client.queue().enqueue(1));
-    expect(faults.stopped(faults.client.groupOf('default'))).to.deep.equal([]);
+    expect(faults.stoppedNodes(faults.client.groupOf('default'))).to.deep.equal([]);
   });
 });
 
 describe('a row with a valid checksum that does not decode', () => {
   let faults: SoftwareFaults;
   const makeUnreadable = (ids: readonly string[]) =>
-    faults.restartAltered(ids, 's0', 'queues.ids', () => encode('not a number'));
+    faults.restartWithAlteredRow(ids, 's0', 'queues.ids', () => encode('not a number'));
 
   beforeEach(async () => {
     faults = await SoftwareFaults.start();
@@ -208,19 +216,19 @@ describe('a row with a valid checksum that does not decode', () => {
   });
 
   it("stops only the row's Raft group and discards no data if every replica has the row", async () => {
-    await makeUnreadable(ALL);
-    for (const id of ALL) {
+    await makeUnreadable(ALL_NODES);
+    for (const id of ALL_NODES) {
       expect(faults.status(id, 's0')?.stopped).to.include({ cause: 'rows' });
-      expect(faults.cluster.machine(id).stores.folders()).to.deep.equal([`/${id}/base`]);
+      expect(faults.cluster.machine(id).stores.directories()).to.deep.equal([`/${id}/base`]);
       expect(faults.cluster.machine(id).identity()?.repairing).to.deep.equal([]);
     }
-    expect(await drained(faults.cluster, faults.client.queue(faults.queueIn('s1')))).to.deep.equal(['s1']);
+    expect(await drainQueue(faults.cluster, faults.client.queue(faults.queueIn('s1')))).to.deep.equal(['s1']);
   });
 
   it('rebuilds from the one intact replica if a majority has the row', async () => {
     await makeUnreadable(['n1', 'n2']);
-    await faults.untilStopped('s0');
-    expect(await agreed(faults.cluster)).to.equal(true);
-    expect(await drained(faults.cluster, faults.client.queue(faults.queueIn('s0')))).to.deep.equal(['s0']);
+    await faults.waitUntilStopped('s0');
+    expect(await waitForConvergence(faults.cluster)).to.equal(true);
+    expect(await drainQueue(faults.cluster, faults.client.queue(faults.queueIn('s0')))).to.deep.equal(['s0']);
   });
 });

@@ -2,115 +2,118 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import type { Operation } from './faults.js';
-import { agreed, drained, failure, Load, led, running } from './words.js';
+import type { DiskOperation } from './faults.js';
+import { drainQueue, EnqueueLoad, expectFailure, startCluster, waitForConvergence, waitForLeader } from './words.js';
 
 describe('a full copy-on-write disk', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
-  async function begin(seed = 1, ids = ['n1', 'n2', 'n3']): Promise<void> {
-    cluster = await running({ ids }, seed);
+  async function setUp(seed = 1, ids = ['n1', 'n2', 'n3']): Promise<void> {
+    cluster = await startCluster({ ids }, seed);
     client = await cluster.result(cluster.client('a'));
   }
 
   /** With 'sync', the bytes reach the page cache and may never reach the disk. */
-  function fill(id: string, operation: Operation = 'write'): void {
+  function fillDisk(id: string, operation: DiskOperation = 'write'): void {
     const { faults } = cluster.disk(id);
-    faults.leave(0);
+    faults.setFreeSpace(0);
     for (const failing of [operation, 'syncFolder'] as const)
       faults.fail({ operation: failing, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
   }
 
-  function free(): void {
+  function freeDisks(): void {
     for (const id of cluster.ids) cluster.disk(id).faults.heal();
   }
 
-  async function expectNothingLost(load: Load): Promise<void> {
-    await load.flows();
+  async function expectNothingLost(load: EnqueueLoad): Promise<void> {
+    await load.waitForAcks();
     await load.stop();
-    const stored = await drained(cluster, client.queue());
+    const stored = await drainQueue(cluster, client.queue());
     expect(stored).to.include.members(load.acknowledged);
     expect(new Set(stored).size, 'distinct messages').to.equal(stored.length);
-    for (const group of cluster.groups) expect(await agreed(cluster, group), group).to.equal(true);
+    for (const group of cluster.groups) expect(await waitForConvergence(cluster, group), group).to.equal(true);
   }
 
   for (const operation of ['write', 'sync'] as const)
     it(`fails over without a failed command if every ${operation} on the leader's disk fails`, async () => {
-      await begin();
-      const load = new Load(cluster, client, { pause_ms: 50 });
-      await load.flows(10);
-      fill('n1', operation);
-      await led(cluster, 's0', 'n1');
-      await cluster.pass(2000);
-      await load.flows(10);
+      await setUp();
+      const load = new EnqueueLoad(cluster, client, { pause_ms: 50 });
+      await load.waitForAcks(10);
+      fillDisk('n1', operation);
+      await waitForLeader(cluster, 's0', 'n1');
+      await cluster.advance(2000);
+      await load.waitForAcks(10);
       expect([cluster.isUp('n1'), cluster.node('n1').state().space]).to.deep.equal([true, 'full']);
-      free();
+      freeDisks();
       await expectNothingLost(load);
       expect(load.failures).to.deep.equal([]);
     });
 
   it('acknowledges nothing while all disks are full, and loses nothing in a power cut during that time', async () => {
     for (let seed = 1; seed <= 4; seed++) {
-      await begin(seed);
-      const load = new Load(cluster, client, { pause_ms: 50 });
-      await load.flows(10);
-      for (const id of cluster.ids) fill(id, 'sync');
-      await cluster.pass(100);
+      await setUp(seed);
+      const load = new EnqueueLoad(cluster, client, { pause_ms: 50 });
+      await load.waitForAcks(10);
+      for (const id of cluster.ids) fillDisk(id, 'sync');
+      await cluster.advance(100);
       const acknowledged = load.acknowledged.length;
-      await cluster.pass(seed * 300);
+      await cluster.advance(seed * 300);
       expect(load.acknowledged).to.have.lengthOf(acknowledged);
       for (const id of cluster.ids) cluster.cutPower(id);
-      free();
+      freeDisks();
       cluster.start(...cluster.ids);
       await expectNothingLost(load);
     }
   });
 
   it('resumes a single-node cluster automatically once there is free space', async () => {
-    await begin(1, ['n1']);
-    const load = new Load(cluster, client, { pause_ms: 50 });
-    await load.flows(10);
-    fill('n1');
-    await cluster.pass(20_000);
-    free();
+    await setUp(1, ['n1']);
+    const load = new EnqueueLoad(cluster, client, { pause_ms: 50 });
+    await load.waitForAcks(10);
+    fillDisk('n1');
+    await cluster.advance(20_000);
+    freeDisks();
     await expectNothingLost(load);
   });
 
   it('rejects enqueues with NO_SPACE but serves dequeues after the node has deleted its preallocated segment', async () => {
-    await begin(1, ['n1']);
+    await setUp(1, ['n1']);
     await cluster.result(client.queue().enqueue('first'));
-    cluster.disk('n1').faults.leave(0);
+    cluster.disk('n1').faults.setFreeSpace(0);
     cluster.disk('n1').faults.fail({ operation: 'write', path: '/log/', code: 'ENOSPC' });
     await cluster.result(client.queue().enqueue('second'));
-    expect(await failure(cluster, client.queue().enqueue('third'))).to.include({ code: 'NO_SPACE', definite: true });
-    expect(await drained(cluster, client.queue())).to.deep.equal(['first', 'second']);
+    expect(await expectFailure(cluster, client.queue().enqueue('third'))).to.include({
+      code: 'NO_SPACE',
+      definite: true,
+    });
+    expect(await drainQueue(cluster, client.queue())).to.deep.equal(['first', 'second']);
   });
 
   it('makes a restarted node wait for free space and then catch up', async () => {
-    await begin();
-    const load = new Load(cluster, client, { pause_ms: 50 });
-    await load.flows(10);
-    fill('n1');
-    await led(cluster, 's0', 'n1');
+    await setUp();
+    const load = new EnqueueLoad(cluster, client, { pause_ms: 50 });
+    await load.waitForAcks(10);
+    fillDisk('n1');
+    await waitForLeader(cluster, 's0', 'n1');
     cluster.kill('n1');
     cluster.disk('n1').faults.heal();
     cluster.disk('n1').faults.fail({ operation: 'write', code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
     cluster.start('n1');
-    await cluster.pass(2000);
-    free();
+    await cluster.advance(2000);
+    freeDisks();
     await cluster.until(() => cluster.machine('n1').node !== null, 2000);
     await expectNothingLost(load);
   });
 
   it('lets the node stop without waiting for a log append that is blocked', async () => {
-    await begin(1, ['n1']);
-    fill('n1');
+    await setUp(1, ['n1']);
+    fillDisk('n1');
     client
       .queue()
       .enqueue(1)
       .catch(() => {});
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     let hasStopped = false;
     cluster.node('n1').stop(() => {
       hasStopped = true;

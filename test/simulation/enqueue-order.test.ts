@@ -4,7 +4,7 @@ import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
-import { running } from './words.js';
+import { startCluster } from './words.js';
 
 const CAPACITY = 1100;
 
@@ -12,39 +12,40 @@ describe('synchronously issued calls to a nearly full queue', () => {
   const { messages_max } = QUEUE_LIMITS;
   let cluster: SimulatedCluster;
   let client: Cluster;
-  const outcomes = (calls: Promise<unknown>[]) =>
+  const collectOutcomes = (calls: Promise<unknown>[]) =>
     cluster.result(Promise.all(calls.map((call) => call.catch(({ code }: ConcordError) => code))));
 
   beforeEach(async () => {
     Object.assign(QUEUE_LIMITS, { messages_max: CAPACITY });
-    cluster = await running({ ids: ['n1'] });
+    cluster = await startCluster({ ids: ['n1'] });
     client = await cluster.result(cluster.client('a'));
   });
 
   afterEach(() => Object.assign(QUEUE_LIMITS, { messages_max }));
 
-  const fill = (room: number) => outcomes(Array.from({ length: CAPACITY - room }, () => client.queue().enqueue(0)));
+  const fillQueue = (freeSlots: number) =>
+    collectOutcomes(Array.from({ length: CAPACITY - freeSlots }, () => client.queue().enqueue(0)));
 
   it('accepts the earliest enqueues, even if they are split across several batch commands', async () => {
-    await fill(500);
-    const ids = await outcomes(Array.from({ length: 1200 }, (_, n) => client.queue().enqueue(n)));
+    await fillQueue(500);
+    const ids = await collectOutcomes(Array.from({ length: 1200 }, (_, n) => client.queue().enqueue(n)));
     expect(ids).to.deep.equal(Array.from({ length: 1200 }, (_, n) => (n < 500 ? 601 + n : 'QUEUE_FULL')));
   });
 
   it('runs a batch of enqueues before a later produce and a later purge', async () => {
-    await fill(2);
+    await fillQueue(2);
     const queue = client.queue();
     const calls = [queue.enqueue(1), queue.enqueue(2), queue.enqueue(3), queue.produce(4), queue.purge()];
-    expect(await outcomes(calls)).to.deep.equal([1099, 1100, 'QUEUE_FULL', 'QUEUE_FULL', CAPACITY]);
+    expect(await collectOutcomes(calls)).to.deep.equal([1099, 1100, 'QUEUE_FULL', 'QUEUE_FULL', CAPACITY]);
   });
 
   it('runs an ack in call order between enqueues, even through another queue handle', async () => {
-    await fill(0);
+    await fillQueue(0);
     const [first, second] = await cluster.result(client.queue('').consume({ n: 2 }));
     const queue = client.queue();
-    const acked = (message: typeof first) => Promise.resolve(message?.ack()).then(() => 'acked');
-    const calls = [queue.enqueue(1), acked(first), queue.enqueue(2), queue.enqueue(3), acked(second), queue.produce(4)];
+    const ack = (message: typeof first) => Promise.resolve(message?.ack()).then(() => 'acked');
+    const calls = [queue.enqueue(1), ack(first), queue.enqueue(2), queue.enqueue(3), ack(second), queue.produce(4)];
     const produced = { id: 1102, duplicate: false };
-    expect(await outcomes(calls)).to.deep.equal(['QUEUE_FULL', 'acked', 1101, 'QUEUE_FULL', 'acked', produced]);
+    expect(await collectOutcomes(calls)).to.deep.equal(['QUEUE_FULL', 'acked', 1101, 'QUEUE_FULL', 'acked', produced]);
   });
 });

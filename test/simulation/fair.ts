@@ -1,5 +1,5 @@
 /** Errors that a client may get although it did nothing wrong. */
-export const FAIR: ReadonlySet<string> = new Set([
+export const ALLOWED_ERRORS: ReadonlySet<string> = new Set([
   'NO_LEADER',
   'NOT_LEADER',
   'MOVED',

@@ -2,10 +2,10 @@
 import { decodeEntry } from '../../node/services/entry.js';
 import type { ApplyResult } from '../../node/services/group-machine.js';
 import { parseFence } from '../../protocol/fence.js';
-import { BrokenPromise } from './promise.js';
+import { InvariantViolation } from './promise.js';
 
 /** With these codes, the command was refused before its token was checked. */
-const NOT_RUN: ReadonlySet<string> = new Set([
+const NOT_EXECUTED_CODES: ReadonlySet<string> = new Set([
   'INVALID',
   'LANE_GAP',
   'LANE_FORGOTTEN',
@@ -15,27 +15,27 @@ const NOT_RUN: ReadonlySet<string> = new Set([
   'VOID',
 ]);
 
-export class FenceWatch {
+export class FenceChecker {
   /** Lock -> the greatest token that counts as seen. */
-  readonly #seen = new Map<string, number>();
+  readonly #highestTokens = new Map<string, number>();
   /** Commands that were executed: a repeat is answered from the record. */
-  readonly #done = new Set<string>();
+  readonly #executedCommands = new Set<string>();
 
   /** An entry has been applied. @throws BrokenPromise */
-  applied(entry: Buffer, { session, lane, outcome }: ApplyResult): void {
+  onApplied(entry: Buffer, { session, lane, outcome }: ApplyResult): void {
     const decoded = decodeEntry(entry);
     if (decoded === undefined || !('envelope' in decoded) || outcome === undefined) return;
     const fence = parseFence(decoded.envelope.fence);
     const key = `${session}/${lane}`;
-    if (fence === undefined || this.#done.has(key)) return;
+    if (fence === undefined || this.#executedCommands.has(key)) return;
     const code = outcome.form === 'refusal' ? outcome.code : '';
-    if (NOT_RUN.has(code)) return;
-    this.#done.add(key);
+    if (NOT_EXECUTED_CODES.has(code)) return;
+    this.#executedCommands.add(key);
     const { lock, token } = fence;
-    const seen = this.#seen.get(lock) ?? 0;
+    const seen = this.#highestTokens.get(lock) ?? 0;
     if (code === 'FENCED') return;
     if (token < seen)
-      throw new BrokenPromise(`Fencing: a command with token ${token} of ${lock} executed after token ${seen}`);
-    this.#seen.set(lock, token);
+      throw new InvariantViolation(`Fencing: a command with token ${token} of ${lock} executed after token ${seen}`);
+    this.#highestTokens.set(lock, token);
   }
 }

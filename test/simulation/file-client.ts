@@ -6,7 +6,7 @@ import type { Message, MessageOf } from '../../protocol/messages.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
-import { Stranger } from './words.js';
+import { RawClient } from './words.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const DEADLINE_MS = 10_000;
@@ -14,7 +14,7 @@ const DEADLINE_MS = 10_000;
 export const sha256 = (data: Buffer): Buffer => createHash('sha256').update(data).digest();
 
 /** Bytes that differ between places and between seeds. */
-export function noise(size: number, seed = 1): Buffer {
+export function pseudoRandomBytes(size: number, seed = 1): Buffer {
   const data = Buffer.alloc(size);
   let state = seed;
   for (let i = 0; i < size; i++) {
@@ -25,7 +25,7 @@ export function noise(size: number, seed = 1): Buffer {
 }
 
 /** The chunks of a file, its index last, and its root. */
-export function cut(data: Buffer): { chunks: Buffer[]; root: Buffer } {
+export function splitIntoChunks(data: Buffer): { chunks: Buffer[]; root: Buffer } {
   const chunks: Buffer[] = [];
   for (let at = 0; at < data.length; at += CHUNK_BYTES) chunks.push(data.subarray(at, at + CHUNK_BYTES));
   if (chunks.length > 1) chunks.push(Buffer.concat(chunks.map(sha256)));
@@ -44,7 +44,7 @@ export interface FoundFile {
 export class FileClient {
   readonly #cluster: SimulatedCluster;
   readonly #client: Cluster;
-  readonly #nodes = new Map<string, Stranger>();
+  readonly #connections = new Map<string, RawClient>();
   #correlation = 0;
 
   private constructor(cluster: SimulatedCluster, client: Cluster) {
@@ -52,7 +52,7 @@ export class FileClient {
     this.#client = client;
   }
 
-  static async of(cluster: SimulatedCluster, name = 'files-client'): Promise<FileClient> {
+  static async connect(cluster: SimulatedCluster, name = 'files-client'): Promise<FileClient> {
     return new FileClient(cluster, await cluster.result(cluster.client(name)));
   }
 
@@ -63,21 +63,30 @@ export class FileClient {
 
   /** All steps of a put except the last one. Returns the nodes that have the bytes, and the time since which they do. */
   async stage(data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<[string[], number]> {
-    const { chunks, root } = cut(data);
+    const { chunks, root } = splitIntoChunks(data);
     for (const chunk of chunks)
-      await this.value(node, { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: true });
+      await this.requestValue(node, { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: true });
     const spread = { kind: 'chunks_spread', deadline_ms: DEADLINE_MS, root, size: data.length, wanted } as const;
-    return (await this.value(node, spread)) as [string[], number];
+    return (await this.requestValue(node, spread)) as [string[], number];
   }
 
   async commit(path: string, data: Buffer, [nodes, staged_at]: [string[], number]): Promise<number> {
     const sha = data.length > CHUNK_BYTES ? sha256(data) : null;
-    const argument: ArgumentOf<'file.put'> = [path, cut(data).root, data.length, sha, null, staged_at, nodes, null];
-    const [version] = (await this.run('file.put', argument)) as [number];
+    const argument: ArgumentOf<'file.put'> = [
+      path,
+      splitIntoChunks(data).root,
+      data.length,
+      sha,
+      null,
+      staged_at,
+      nodes,
+      null,
+    ];
+    const [version] = (await this.runCommand('file.put', argument)) as [number];
     return version;
   }
 
-  async run<N extends 'file.put' | 'file.remove' | 'file.move' | 'file.revert'>(
+  async runCommand<N extends 'file.put' | 'file.remove' | 'file.move' | 'file.revert'>(
     name: N,
     argument: ArgumentOf<N>,
   ): Promise<unknown> {
@@ -95,7 +104,7 @@ export class FileClient {
       fence: '',
       operation: number,
     } as const;
-    const reply = await this.ask(node, { ...read, body: encode([path, version]) });
+    const reply = await this.request(node, { ...read, body: encode([path, version]) });
     if (reply.kind !== 'reply' || !reply.ok) throw new Error(`file.find failed: ${JSON.stringify(reply)}`);
     const found = decode(reply.result) as [number, Buffer, number, Buffer, null, number, string[], string[]] | null;
     if (found === null) return null;
@@ -109,46 +118,46 @@ export class FileClient {
     if (found === null) return null;
     const { root, size } = found;
     if (size === 0) return Buffer.alloc(0);
-    if (size <= CHUNK_BYTES) return this.chunk(root, node);
-    const index = await this.chunk(root, node);
+    if (size <= CHUNK_BYTES) return this.readChunk(root, node);
+    const index = await this.readChunk(root, node);
     const chunks: Buffer[] = [];
     for (let at = 0; at < index.length; at += HASH_BYTES)
-      chunks.push(await this.chunk(index.subarray(at, at + HASH_BYTES), node));
+      chunks.push(await this.readChunk(index.subarray(at, at + HASH_BYTES), node));
     return Buffer.concat(chunks);
   }
 
   /** Reads a chunk from `node`, and checks its bytes. With `fetch` false, only if that node has the chunk itself. */
-  async chunk(hash: Buffer, node: string, fetch = true): Promise<Buffer> {
-    const data = await this.value(node, { kind: 'chunk_read', deadline_ms: DEADLINE_MS, hash, fetch });
+  async readChunk(hash: Buffer, node: string, fetch = true): Promise<Buffer> {
+    const data = await this.requestValue(node, { kind: 'chunk_read', deadline_ms: DEADLINE_MS, hash, fetch });
     if (!Buffer.isBuffer(data) || !sha256(data).equals(hash))
       throw new Error(`${node} returned a chunk with the wrong hash`);
     return data;
   }
 
-  async leave(node: string): Promise<void> {
+  async removeMember(node: string): Promise<void> {
     await this.#cluster.result(this.#client.command('member.leave', [node]));
   }
 
-  admin(node: string, word: string, argument: unknown): Promise<unknown> {
-    return this.value(node, { kind: 'admin', deadline_ms: DEADLINE_MS, word, argument });
+  admin(node: string, command: string, argument: unknown): Promise<unknown> {
+    return this.requestValue(node, { kind: 'admin', deadline_ms: DEADLINE_MS, word: command, argument });
   }
 
   /** The value in the answer to a question. @throws Error with the code of a failure */
-  async value(node: string, question: Unnumbered): Promise<unknown> {
-    const answer = await this.ask(node, question);
-    if (answer.kind === 'answer') return answer.value;
-    throw new Error(answer.kind === 'failure' ? answer.code : `unexpected response of kind ${answer.kind}`);
+  async requestValue(node: string, message: FileRequest): Promise<unknown> {
+    const response = await this.request(node, message);
+    if (response.kind === 'answer') return response.value;
+    throw new Error(response.kind === 'failure' ? response.code : `unexpected response of kind ${response.kind}`);
   }
 
-  async ask(node: string, question: Unnumbered): Promise<Message> {
-    let stranger = this.#nodes.get(node);
-    if (stranger === undefined || stranger.closed !== '') {
-      stranger = await new Stranger(this.#cluster, node).connected();
-      this.#nodes.set(node, stranger);
+  async request(node: string, message: FileRequest): Promise<Message> {
+    let connection = this.#connections.get(node);
+    if (connection === undefined || connection.closeReason !== '') {
+      connection = await new RawClient(this.#cluster, node).waitUntilConnected();
+      this.#connections.set(node, connection);
     }
-    return await stranger.ask({ ...question, correlation: ++this.#correlation });
+    return await connection.request({ ...message, correlation: ++this.#correlation });
   }
 }
 
-type Numbered = 'chunks_have' | 'chunk_write' | 'chunk_read' | 'chunks_spread' | 'read' | 'admin';
-type Unnumbered = { [N in Numbered]: Omit<MessageOf<N>, 'correlation'> }[Numbered];
+type FileRequestKind = 'chunks_have' | 'chunk_write' | 'chunk_read' | 'chunks_spread' | 'read' | 'admin';
+type FileRequest = { [N in FileRequestKind]: Omit<MessageOf<N>, 'correlation'> }[FileRequestKind];

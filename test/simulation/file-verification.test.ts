@@ -1,17 +1,17 @@
 /** The leader checks that the chunks of a new file version exist before it proposes the command. */
 import { expect } from 'chai';
 import type { ArgumentOf } from '../../protocol/operations.js';
-import { FileClient, noise, sha256 } from './file-client.js';
-import { running } from './words.js';
+import { FileClient, pseudoRandomBytes, sha256 } from './file-client.js';
+import { startCluster } from './words.js';
 
-const THREE_CHUNKS = 1_200_000;
+const THREE_CHUNK_BYTES = 1_200_000;
 
 describe('chunk verification of a new file version', () => {
   it('rejects a version whose chunks no node has, or whose size does not match its chunk index', async () => {
-    const cluster = await running();
-    const client = await FileClient.of(cluster);
+    const cluster = await startCluster();
+    const client = await FileClient.connect(cluster);
     const { time } = cluster.node('n1').groups.coordination.machine;
-    const put = (root: Buffer, size: number): ArgumentOf<'file.put'> => [
+    const putArgument = (root: Buffer, size: number): ArgumentOf<'file.put'> => [
       'x',
       root,
       size,
@@ -21,12 +21,14 @@ describe('chunk verification of a new file version', () => {
       [...cluster.ids],
       null,
     ];
-    const codeOf = (name: string, argument: unknown) =>
-      client.run(name as 'file.put', argument as never).catch(({ code }) => code);
-    expect(await codeOf('file.describe', [put(sha256(noise(10)), 10), ['text/plain', []]])).to.equal('RESTAGE');
-    const index = noise(3 * 32);
+    const errorCodeOf = (name: string, argument: unknown) =>
+      client.runCommand(name as 'file.put', argument as never).catch(({ code }) => code);
+    expect(
+      await errorCodeOf('file.describe', [putArgument(sha256(pseudoRandomBytes(10)), 10), ['text/plain', []]]),
+    ).to.equal('RESTAGE');
+    const index = pseudoRandomBytes(3 * 32);
     await client.stage(index, 'n1');
-    expect(await codeOf('file.put', put(sha256(index), THREE_CHUNKS))).to.equal('RESTAGE');
-    expect(await codeOf('file.put', put(sha256(index), 2 * THREE_CHUNKS))).to.equal('INVALID');
+    expect(await errorCodeOf('file.put', putArgument(sha256(index), THREE_CHUNK_BYTES))).to.equal('RESTAGE');
+    expect(await errorCodeOf('file.put', putArgument(sha256(index), 2 * THREE_CHUNK_BYTES))).to.equal('INVALID');
   });
 });

@@ -4,33 +4,33 @@
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { Calls } from './calls.js';
+import { CallChecker } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
-import { GrowingFile } from './growing-file.js';
+import { AppendChecker } from './growing-file.js';
 import { checkLinearizable } from './history/check.js';
-import { Recorder } from './history/history.js';
-import { type RegisterInput, type RegisterOutput, type RegisterValue, register } from './history/register.js';
-import { BrokenPromise } from './promise.js';
-import type { Dice, Swarm } from './swarm.js';
-import type { Work } from './workload.js';
+import { HistoryRecorder } from './history/history.js';
+import { type RegisterInput, type RegisterOutput, type RegisterValue, registerModel } from './history/register.js';
+import { InvariantViolation } from './promise.js';
+import type { Dice, SeedConfig } from './swarm.js';
+import type { ClientWorkload } from './workload.js';
 
 const PATHS = ['a', 'docs/b', 'docs/c d'] as const;
-const LOG = 'log';
+const APPEND_PATH = 'log';
 /** The time-out of a question is between these two, ms. What transfers bytes takes longer, and is tried again. */
 const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
-const TIME_MS = 300_000;
-const LOOK_MS = 200;
+const TRANSFER_MS_MAX = 300_000;
+const POLL_INTERVAL_MS = 200;
 /** The share of files with several chunks. */
-const LONG = 0.01;
-const LONG_BYTES = 600_000;
+const MULTI_CHUNK_SHARE = 0.01;
+const MULTI_CHUNK_BYTES = 600_000;
 /** The share of actions on the file that only grows, and the share of large appends to it. */
-const GROWING = 0.2;
-const MUCH = 0.1;
-const MUCH_BYTES = 200_000;
+const APPEND_FILE_SHARE = 0.2;
+const LARGE_APPEND_SHARE = 0.1;
+const LARGE_APPEND_BYTES = 200_000;
 
 /** Errors that a client may get although it did nothing wrong: too few nodes had room or could be reached, or the leader has not met all members yet. */
-const FAIR_OF_FILES: ReadonlySet<string> = new Set([
+const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
   'NO_SUCH_FILE',
   'TOO_FEW_COPIES',
   'NO_COPY',
@@ -41,59 +41,61 @@ const FAIR_OF_FILES: ReadonlySet<string> = new Set([
 ]);
 
 /** A client that appends more than one chunk may lose the race against others again and again. */
-const FAIR_OF_LONG: ReadonlySet<string> = new Set([...FAIR_OF_FILES, 'CONFLICT']);
+const ALLOWED_MULTI_CHUNK_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_FILE_ERRORS, 'CONFLICT']);
 
 /** A file as a client has put it. */
-interface Known {
+interface WrittenFile {
   readonly value: RegisterValue;
   readonly version: number;
 }
 
-const ABSENT: Known = { value: null, version: 0 };
+const ABSENT: WrittenFile = { value: null, version: 0 };
 
-export class FileWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 8;
+export class FileWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 8;
   readonly #cluster: SimulatedCluster;
   readonly #dice: Dice;
-  readonly #frail: string;
-  readonly #recorder = new Recorder<RegisterInput, RegisterOutput>();
+  readonly #corruptibleNode: string;
+  readonly #recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
   /** Path -> a version that it once had. */
-  readonly #known = new Map<string, Known>();
+  readonly #knownVersions = new Map<string, WrittenFile>();
   /** The length of each value that was put. */
   readonly #lengths = new Map<string, number>();
-  readonly #log = new GrowingFile();
+  readonly #appendChecker = new AppendChecker();
   /** The greatest version that a client was told. */
-  #newest = 0;
-  #writes = 0;
+  #highestVersion = 0;
+  #writeCount = 0;
 
-  constructor(cluster: SimulatedCluster, { frail }: Swarm, dice: Dice) {
-    this.#frail = frail;
+  constructor(cluster: SimulatedCluster, { corruptibleNode }: SeedConfig, dice: Dice) {
+    this.#corruptibleNode = corruptibleNode;
     this.#cluster = cluster;
     this.#dice = dice;
-    this.calls = new Calls(cluster);
+    this.calls = new CallChecker(cluster);
   }
 
-  act(client: Cluster): Promise<unknown> {
+  runRandomAction(client: Cluster): Promise<unknown> {
     const dice = this.#dice;
-    const path = dice.one(PATHS);
+    const path = dice.pick(PATHS);
     const timeout_ms = Math.round(dice.between(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
-    const node = dice.one(['', ...this.#cluster.ids]);
-    if (dice.happens(GROWING))
-      return dice.happens(0.5) ? this.#append(client, node, timeout_ms) : this.#look(client, node, timeout_ms);
-    const what = dice.chance();
-    if (what < 0.5) return this.#get(client, path, node, timeout_ms);
-    return what < 0.6 ? this.#remove(client, path, timeout_ms) : this.#put(client, path, node, timeout_ms);
+    const node = dice.pick(['', ...this.#cluster.ids]);
+    if (dice.happens(APPEND_FILE_SHARE))
+      return dice.happens(0.5)
+        ? this.#append(client, node, timeout_ms)
+        : this.#readAppendFile(client, node, timeout_ms);
+    const roll = dice.fraction();
+    if (roll < 0.5) return this.#get(client, path, node, timeout_ms);
+    return roll < 0.6 ? this.#remove(client, path, timeout_ms) : this.#put(client, path, node, timeout_ms);
   }
 
-  actPatiently(client: Cluster): Promise<unknown> {
+  runWithLongTimeout(client: Cluster): Promise<unknown> {
     return this.#put(client, PATHS[0], '', TIMEOUT_MS_MAX);
   }
 
   // Bytes have to be on a majority of all members. If the remaining members are no such majority, but still enough for the log, everything else works.
-  async serve(client: Cluster, timeout_ms: number): Promise<string> {
-    const ended = await this.#put(client, PATHS[0], '', timeout_ms);
-    if (ended !== 'TOO_FEW_COPIES') return ended;
+  async probe(client: Cluster, timeout_ms: number): Promise<string> {
+    const code = await this.#put(client, PATHS[0], '', timeout_ms);
+    if (code !== 'TOO_FEW_COPIES') return code;
     const removed = await this.#remove(client, PATHS[0], timeout_ms);
     return removed === 'NO_SUCH_FILE' ? 'ok' : removed;
   }
@@ -104,45 +106,45 @@ export class FileWork implements Work {
     const members = () => cluster.ids.filter((id) => cluster.isUp(id) && cluster.map?.member(id)?.state === 'member');
     const end = cluster.time.now() + timeout_ms;
     const put = await this.#put(client, PATHS[0], '', timeout_ms);
-    if (put !== 'ok') throw new BrokenPromise(`a put to the healed cluster failed with ${put}`);
+    if (put !== 'ok') throw new InvariantViolation(`a put to the healed cluster failed with ${put}`);
     // A node may get the newest version before older ones, and `verify` reads them all.
-    for (const path of [...PATHS, LOG])
+    for (const path of [...PATHS, APPEND_PATH])
       for (const { version } of await client.files.versions(path, { timeout_ms }))
         for (;;) {
           const { missing = [] } = (await client.files.stat(path, { version, timeout_ms })) ?? {};
           if (missing.length === 0) break;
           if (cluster.time.now() > end)
-            throw new BrokenPromise(
+            throw new InvariantViolation(
               `${missing.join()} still lack version ${version} of ${path} although all faults have ended`,
             );
-          await new Promise<void>((resolve) => cluster.time.add(LOOK_MS, resolve, cluster.tester));
+          await new Promise<void>((resolve) => cluster.time.schedule(POLL_INTERVAL_MS, resolve, cluster.testProcess));
         }
     for (const node of members()) {
       // Only the disk of the frail node loses anything by itself.
-      const lost = node === this.#frail ? 0 : await this.#care(client, 'verify', node, timeout_ms);
-      if (lost > 0) throw new BrokenPromise(`${node} reports that it has all files, but lacks ${lost} chunks`);
-      await this.#care(client, 'repair', node, timeout_ms);
-      const bad = await this.#care(client, 'verify', node, timeout_ms);
-      if (bad > 0) throw new BrokenPromise(`${bad} chunks are still corrupt on ${node} after the repair`);
+      const lost = node === this.#corruptibleNode ? 0 : await this.#runMaintenance(client, 'verify', node, timeout_ms);
+      if (lost > 0) throw new InvariantViolation(`${node} reports that it has all files, but lacks ${lost} chunks`);
+      await this.#runMaintenance(client, 'repair', node, timeout_ms);
+      const bad = await this.#runMaintenance(client, 'verify', node, timeout_ms);
+      if (bad > 0) throw new InvariantViolation(`${bad} chunks are still corrupt on ${node} after the repair`);
       for (const path of PATHS) {
-        const ended = await this.#get(client, path, node, timeout_ms);
-        if (ended !== 'ok') throw new BrokenPromise(`a get from the healed cluster failed with ${ended}`);
+        const code = await this.#get(client, path, node, timeout_ms);
+        if (code !== 'ok') throw new InvariantViolation(`a get from the healed cluster failed with ${code}`);
       }
-      const ended = await this.#look(client, node, timeout_ms);
-      if (ended !== 'ok')
-        throw new BrokenPromise(`reading the append-only file from the healed cluster failed with ${ended}`);
+      const code = await this.#readAppendFile(client, node, timeout_ms);
+      if (code !== 'ok')
+        throw new InvariantViolation(`reading the append-only file from the healed cluster failed with ${code}`);
     }
   }
 
   check(): void {
-    const { verdict, explanation } = checkLinearizable(register, this.#recorder.history());
-    if (verdict !== 'ok') throw new BrokenPromise(`Linearizable: ${explanation}`);
-    this.#log.check();
+    const { verdict, explanation } = checkLinearizable(registerModel, this.#recorder.history());
+    if (verdict !== 'ok') throw new InvariantViolation(`Linearizable: ${explanation}`);
+    this.#appendChecker.check();
   }
 
-  async #care(client: Cluster, word: string, node: string, timeout_ms: number): Promise<number> {
+  async #runMaintenance(client: Cluster, command: string, node: string, timeout_ms: number): Promise<number> {
     for (;;) {
-      const { value } = await client.admin(word, {}, { node, timeout_ms });
+      const { value } = await client.admin(command, {}, { node, timeout_ms });
       const { bad, done } = value as { readonly bad: number; readonly done: boolean };
       if (done) return bad;
     }
@@ -151,40 +153,45 @@ export class FileWork implements Work {
   #append(client: Cluster, node: string, timeout_ms: number): Promise<string> {
     const { time } = this.#cluster;
     const dice = this.#dice;
-    const long = dice.happens(LONG) ? LONG_BYTES : 0;
-    const bytes = 10 + long + dice.below(dice.happens(MUCH) ? MUCH_BYTES : 2000);
-    const { data, done, refused } = this.#log.append(bytes, time.now());
+    const extraBytes = dice.happens(MULTI_CHUNK_SHARE) ? MULTI_CHUNK_BYTES : 0;
+    const bytes = 10 + extraBytes + dice.below(dice.happens(LARGE_APPEND_SHARE) ? LARGE_APPEND_BYTES : 2000);
+    const { data, done, rejected } = this.#appendChecker.append(bytes, time.now());
     const options = { timeout_ms, ...(node !== '' && { node }) };
-    const asking = {
-      ...{ what: `append ${bytes} bytes ${LOG}`, time_ms: TIME_MS, patient: false },
-      fair: long > 0 ? FAIR_OF_LONG : FAIR_OF_FILES,
+    const spec = {
+      ...{ description: `append ${bytes} bytes ${APPEND_PATH}`, time_ms: TRANSFER_MS_MAX, mustSucceed: false },
+      allowedErrors: extraBytes > 0 ? ALLOWED_MULTI_CHUNK_ERRORS : ALLOWED_FILE_ERRORS,
     };
-    const run = async () => ({ output: await client.files.append(LOG, data, options) });
-    return this.calls.call(client, asking, run, {
+    const run = async () => ({ output: await client.files.append(APPEND_PATH, data, options) });
+    return this.calls.call(client, spec, run, {
       ok: (stored) => done(time.now(), stored),
-      refused,
+      rejected,
       unknown: () => {},
     });
   }
 
   /** Reads the file that only grows. */
-  #look(client: Cluster, node: string, timeout_ms: number): Promise<string> {
+  #readAppendFile(client: Cluster, node: string, timeout_ms: number): Promise<string> {
     const { time } = this.#cluster;
     const calledAt = time.now();
     let data = Buffer.alloc(0);
     const options = { timeout_ms, ...(node !== '' && { node }) };
     const run = async () => {
       try {
-        data = Buffer.concat(await client.files.get(LOG, options).toArray());
+        data = Buffer.concat(await client.files.get(APPEND_PATH, options).toArray());
       } catch (error) {
         if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') throw error;
       }
       return { output: data.length };
     };
-    const asking = { what: `read ${LOG}`, time_ms: TIME_MS, patient: false, fair: FAIR_OF_FILES };
-    return this.calls.call(client, asking, run, {
-      ok: () => this.#log.seen(data, calledAt, time.now()),
-      refused: () => {},
+    const spec = {
+      description: `read ${APPEND_PATH}`,
+      time_ms: TRANSFER_MS_MAX,
+      mustSucceed: false,
+      allowedErrors: ALLOWED_FILE_ERRORS,
+    };
+    return this.calls.call(client, spec, run, {
+      ok: () => this.#appendChecker.recordRead(data, calledAt, time.now()),
+      rejected: () => {},
       unknown: () => {},
     });
   }
@@ -194,7 +201,7 @@ export class FileWork implements Work {
       try {
         const pieces: Buffer[] = [];
         for await (const piece of client.files.get(path, options)) pieces.push(piece as Buffer);
-        return this.#valueOf(path, Buffer.concat(pieces));
+        return this.#parseContent(path, Buffer.concat(pieces));
       } catch (error) {
         if (error instanceof ConcordError && error.code === 'NO_SUCH_FILE') return null;
         throw error;
@@ -204,18 +211,18 @@ export class FileWork implements Work {
 
   #put(client: Cluster, path: string, node: string, timeout_ms: number): Promise<string> {
     const dice = this.#dice;
-    const value = `v${++this.#writes}`;
-    const bytes = dice.happens(LONG) ? LONG_BYTES + this.#writes : 10 + dice.below(2000);
+    const value = `v${++this.#writeCount}`;
+    const bytes = dice.happens(MULTI_CHUNK_SHARE) ? MULTI_CHUNK_BYTES + this.#writeCount : 10 + dice.below(2000);
     this.#lengths.set(value, bytes);
-    const known = this.#known.get(path) ?? ABSENT;
+    const known = this.#knownVersions.get(path) ?? ABSENT;
     const isConditional = dice.happens(0.3);
     const input: RegisterInput = isConditional ? { op: 'cas', expected: known.value, value } : { op: 'write', value };
     return this.#call(client, path, input, node, timeout_ms, async (options) => {
-      const before = this.#newest;
+      const before = this.#highestVersion;
       const condition = isConditional ? { ifVersion: known.version } : {};
       try {
-        const { version } = await client.files.put(path, contentOf(value, bytes), { ...options, ...condition });
-        this.#told(path, { value, version }, before);
+        const { version } = await client.files.put(path, createContent(value, bytes), { ...options, ...condition });
+        this.#recordVersion(path, { value, version }, before);
         return isConditional ? true : null;
       } catch (error) {
         if (isConditional && error instanceof ConcordError && error.code === 'CONFLICT') return false;
@@ -226,25 +233,25 @@ export class FileWork implements Work {
 
   #remove(client: Cluster, path: string, timeout_ms: number): Promise<string> {
     return this.#call(client, path, { op: 'write', value: null }, '', timeout_ms, async (options) => {
-      const before = this.#newest;
+      const before = this.#highestVersion;
       const version = await client.files.remove(path, options);
-      this.#told(path, { value: null, version }, before);
+      this.#recordVersion(path, { value: null, version }, before);
       return null;
     });
   }
 
   /** Checks that the numbers of changes rise, over all files together. */
-  #told(path: string, { value, version }: Known, before: number): void {
+  #recordVersion(path: string, { value, version }: WrittenFile, before: number): void {
     if (version <= before)
-      throw new BrokenPromise(`${path} got version ${version} after version ${before} had been returned`);
-    this.#newest = Math.max(this.#newest, version);
-    this.#known.set(path, { value, version: value === null ? 0 : version });
+      throw new InvariantViolation(`${path} got version ${version} after version ${before} had been returned`);
+    this.#highestVersion = Math.max(this.#highestVersion, version);
+    this.#knownVersions.set(path, { value, version: value === null ? 0 : version });
   }
 
-  #valueOf(path: string, data: Buffer): string {
+  #parseContent(path: string, data: Buffer): string {
     const value = data.toString('utf8', 0, data.indexOf(' '));
-    if (!data.equals(contentOf(value, this.#lengths.get(value) ?? 0)))
-      throw new BrokenPromise(`${path} contains ${data.length} bytes that no client wrote`);
+    if (!data.equals(createContent(value, this.#lengths.get(value) ?? 0)))
+      throw new InvariantViolation(`${path} contains ${data.length} bytes that no client wrote`);
     return value;
   }
 
@@ -254,23 +261,28 @@ export class FileWork implements Work {
     input: RegisterInput,
     node: string,
     timeout_ms: number,
-    ask: (options: { readonly timeout_ms: number; readonly node?: string }) => Promise<RegisterOutput>,
+    send: (options: { readonly timeout_ms: number; readonly node?: string }) => Promise<RegisterOutput>,
   ): Promise<string> {
     const { time } = this.#cluster;
     const recorder = this.#recorder;
     const handle = recorder.call(client.clientId, path, input, time.now());
-    const what = `${register.describe(input, undefined)} ${path}${node === '' ? '' : ` @${node}`}`;
+    const description = `${registerModel.formatOperation(input, undefined)} ${path}${node === '' ? '' : ` @${node}`}`;
     const options = { timeout_ms, ...(node !== '' && { node }) };
-    const run = async () => ({ output: await ask(options) });
-    return this.calls.call(client, { what, time_ms: TIME_MS, patient: false, fair: FAIR_OF_FILES }, run, {
-      ok: (output) => recorder.ok(handle, output, time.now()),
-      refused: () => recorder.refused(handle, time.now()),
-      unknown: () => recorder.unknown(handle),
-    });
+    const run = async () => ({ output: await send(options) });
+    return this.calls.call(
+      client,
+      { description, time_ms: TRANSFER_MS_MAX, mustSucceed: false, allowedErrors: ALLOWED_FILE_ERRORS },
+      run,
+      {
+        ok: (output) => recorder.ok(handle, output, time.now()),
+        rejected: () => recorder.rejected(handle, time.now()),
+        unknown: () => recorder.unknown(handle),
+      },
+    );
   }
 }
 
-function contentOf(value: string, bytes: number): Buffer {
+function createContent(value: string, bytes: number): Buffer {
   const data = Buffer.alloc(bytes, `${value}.`);
   data.write(`${value} `);
   return data;

@@ -5,30 +5,34 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
-import { cut, FileClient, noise, sha256 } from './file-client.js';
-import { Load, lead, leaderOf, membersOf, running, SMALL, SOON_MS } from './words.js';
+import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
+import { EnqueueLoad, leaderOf, makeLeader, membersOf, SMALL_BUDGETS, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
-const LONG = 1_200_000;
+const MULTI_CHUNK_BYTES = 1_200_000;
 
 describe('file storage', () => {
   let cluster: SimulatedCluster;
   let client: FileClient;
 
   beforeEach(async () => {
-    cluster = await running();
-    client = await FileClient.of(cluster);
+    cluster = await startCluster();
+    client = await FileClient.connect(cluster);
   });
 
   /** Asks again and again while the cluster runs, until `holds` returns true. */
-  const until = async (holds: () => Promise<boolean>) => {
-    for (let i = 0; !(await holds()); i++) {
+  const pollUntil = async (condition: () => Promise<boolean>) => {
+    for (let i = 0; !(await condition()); i++) {
       expect(i, 'polls').to.be.below(100);
-      await cluster.pass(100);
+      await cluster.advance(100);
     }
   };
 
   it('serves a file from every node after it was put through one node', async () => {
-    const files = { empty: Buffer.alloc(0), short: Buffer.from('short'), 'a/long one': noise(LONG) };
+    const files = {
+      empty: Buffer.alloc(0),
+      short: Buffer.from('short'),
+      'a/long one': pseudoRandomBytes(MULTI_CHUNK_BYTES),
+    };
     for (const [path, data] of Object.entries(files)) {
       expect(await client.put(path, data, 'n2')).to.be.above(0);
       for (const node of cluster.ids)
@@ -37,47 +41,52 @@ describe('file storage', () => {
   });
 
   it("stores the chunks on all nodes before a put with copies 'all' completes, and fails if a node is down", async () => {
-    const data = noise(LONG);
+    const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
-    for (const chunk of cut(data).chunks)
-      for (const node of cluster.ids) await client.chunk(sha256(chunk), node, false);
+    for (const chunk of splitIntoChunks(data).chunks)
+      for (const node of cluster.ids) await client.readChunk(sha256(chunk), node, false);
     cluster.kill('n3');
-    const refused = await client.put('y', noise(LONG, 2), 'n1', 'all').catch(({ message }) => message);
-    expect(refused).to.equal('TOO_FEW_COPIES');
+    const rejected = await client
+      .put('y', pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all')
+      .catch(({ message }) => message);
+    expect(rejected).to.equal('TOO_FEW_COPIES');
   });
 
   it('makes a restarted node fetch only the chunks that it lacks', async () => {
-    const before = noise(LONG);
+    const before = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('before', before, 'n1', 'all');
     cluster.kill('n3');
-    const after = Buffer.concat([before, noise(100_000, 2)]);
+    const after = Buffer.concat([before, pseudoRandomBytes(100_000, 2)]);
     const version = await client.put('after', after, 'n1');
     await client.put('small', Buffer.from('small'), 'n2');
     expect((await client.find('after', 'n1'))?.on).to.deep.equal(['n1', 'n2']);
     cluster.start('n3');
-    await until(async () => (await client.find('after', 'n1'))?.missing.length === 0);
-    for (const chunk of [...cut(after).chunks, Buffer.from('small')]) await client.chunk(sha256(chunk), 'n3', false);
+    await pollUntil(async () => (await client.find('after', 'n1'))?.missing.length === 0);
+    for (const chunk of [...splitIntoChunks(after).chunks, Buffer.from('small')])
+      await client.readChunk(sha256(chunk), 'n3', false);
     // The last chunk is longer than before, and so the index is a new one too.
     expect([version, cluster.node('n3').files.counts.fetched]).to.deep.equal([2, 3]);
   });
 
   it('rejects chunk writes with OVERLOADED only while the node is at its limit of bytes in flight', async () => {
-    const chunk = noise(FILE_SERVICE.limits.chunk_bytes_max.value);
-    const fitting = FILE_SERVICE.limits.taking_bytes_max.value / chunk.length;
+    const chunk = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value);
+    const chunkLimit = FILE_SERVICE.limits.taking_bytes_max.value / chunk.length;
     const write = { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: false } as const;
-    const answers = await Promise.allSettled(Array.from({ length: fitting + 5 }, () => client.value('n1', write)));
-    const refused = answers.flatMap((answer) => (answer.status === 'rejected' ? [`${answer.reason}`] : []));
-    expect(refused).to.deep.equal(Array(5).fill('Error: OVERLOADED'));
-    await client.value('n1', write);
+    const responses = await Promise.allSettled(
+      Array.from({ length: chunkLimit + 5 }, () => client.requestValue('n1', write)),
+    );
+    const rejected = responses.flatMap((response) => (response.status === 'rejected' ? [`${response.reason}`] : []));
+    expect(rejected).to.deep.equal(Array(5).fill('Error: OVERLOADED'));
+    await client.requestValue('n1', write);
   });
 
   it("serves concurrent chunk reads that exceed a connection's outgoing byte limit", async () => {
-    const chunk = noise(FILE_SERVICE.limits.chunk_bytes_max.value);
+    const chunk = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value);
     await client.put('x', chunk, 'n1');
     const read = { kind: 'chunk_read', deadline_ms: 60_000, hash: sha256(chunk), fetch: false } as const;
-    const asked = 10 + LIMITS.outgoing_bytes_max / chunk.length;
-    const answers = await Promise.all(Array.from({ length: asked }, () => client.value('n1', read)));
-    for (const answer of answers) expect(chunk.equals(answer as Buffer)).to.equal(true);
+    const readCount = 10 + LIMITS.outgoing_bytes_max / chunk.length;
+    const responses = await Promise.all(Array.from({ length: readCount }, () => client.requestValue('n1', read)));
+    for (const response of responses) expect(chunk.equals(response as Buffer)).to.equal(true);
   });
 
   it('replicates many small files to a node that was down', async () => {
@@ -85,18 +94,18 @@ describe('file storage', () => {
     const texts = Array.from({ length: 40 }, (_, i) => Buffer.from(`text ${i}`));
     for (const text of texts) await client.put(`${text}`, text, 'n1');
     cluster.start('n3');
-    await until(async () => (await client.find('text 39', 'n1'))?.missing.length === 0);
-    for (const text of texts) await client.chunk(sha256(text), 'n3', false);
+    await pollUntil(async () => (await client.find('text 39', 'n1'))?.missing.length === 0);
+    for (const text of texts) await client.readChunk(sha256(text), 'n3', false);
   });
 
   it('limits chunk fetches on a node without free space, and completes them once space is available', async () => {
     const { faults } = cluster.disk('n3');
-    faults.leave(100_000_000);
-    for (let i = 0; i < 40; i++) await client.put(`${i}`, noise(500_000, i), 'n1');
-    await cluster.pass(20_000);
+    faults.setFreeSpace(100_000_000);
+    for (let i = 0; i < 40; i++) await client.put(`${i}`, pseudoRandomBytes(500_000, i), 'n1');
+    await cluster.advance(20_000);
     const { files } = cluster.node('n3');
     const before = files.counts.fetched;
-    await cluster.pass(30_000);
+    await cluster.advance(30_000);
     expect(files.counts.fetched - before, 'of 40, in 30 s').to.be.below(80);
     faults.heal();
     await cluster.until(() => files.store.chunkCount === 40, 10_000);
@@ -105,103 +114,104 @@ describe('file storage', () => {
 
   it('rejects a commit with RESTAGE if no node has the chunks, whichever nodes the client names', async () => {
     const at = cluster.node('n1').groups.coordination.machine.time;
-    for (const data of [noise(100), noise(LONG)])
+    for (const data of [pseudoRandomBytes(100), pseudoRandomBytes(MULTI_CHUNK_BYTES)])
       expect(await client.commit('x', data, [['n1', 'n2', 'n3'], at]).catch(({ code }) => code)).to.equal('RESTAGE');
     // The leader itself need not have the bytes.
     const leader = leaderOf(cluster, 'c');
-    cluster.disk(leader).faults.leave(100_000_000);
-    const staged = await client.stage(noise(100), leader === 'n1' ? 'n2' : 'n1');
+    cluster.disk(leader).faults.setFreeSpace(100_000_000);
+    const staged = await client.stage(pseudoRandomBytes(100), leader === 'n1' ? 'n2' : 'n1');
     expect(staged[0]).to.not.include(leader);
-    expect(await client.commit('x', noise(100), staged)).to.equal(1);
+    expect(await client.commit('x', pseudoRandomBytes(100), staged)).to.equal(1);
   });
 
   it('keeps leaving members in the cluster until their chunks are on the remaining members', async () => {
     cluster.kill('n3');
-    const data = noise(LONG);
+    const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1');
     cluster.join('n4');
-    await cluster.until(() => cluster.map?.member('n4') !== undefined, SOON_MS);
+    await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
     const { faults } = cluster.disk('n4');
     faults.fail({ operation: 'open', path: '/n4/files', code: 'EIO', times: Number.POSITIVE_INFINITY });
     cluster.start('n3');
-    for (const id of ['n1', 'n2']) await client.leave(id);
-    await cluster.pass(30_000);
+    for (const id of ['n1', 'n2']) await client.removeMember(id);
+    await cluster.advance(30_000);
     expect(membersOf(cluster), 'while n4 cannot write').to.equal('n1,n2,n3,n4');
     faults.heal();
     await cluster.until(() => membersOf(cluster) === 'n3,n4', 120_000);
-    for (const id of ['n3', 'n4']) for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), id, false);
+    for (const id of ['n3', 'n4'])
+      for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), id, false);
   });
 
   it('serves correct data despite corrupt chunks, which verify reports and a read or repair fixes', async () => {
-    const data = noise(LONG);
+    const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
     // After this time, n2 has seen that it has all chunks.
-    await cluster.pass(1000);
-    const [first = data, second = data] = cut(data).chunks;
-    const damage = (chunk: Buffer) => {
+    await cluster.advance(1000);
+    const [first = data, second = data] = splitIntoChunks(data).chunks;
+    const corrupt = (chunk: Buffer) => {
       const { file = '', offset = 0 } = cluster.node('n2').files.store.locate(hashToString(sha256(chunk))) ?? {};
       cluster.disk('n2').flip(`/n2/files/${file}`, 8 * offset + 12_345);
     };
-    damage(first);
-    damage(second);
-    const look = async (word: string, argument: unknown) => {
-      const { checked, bad, repaired, done } = (await client.admin('n2', word, argument)) as Record<string, unknown>;
+    corrupt(first);
+    corrupt(second);
+    const scrub = async (command: string, argument: unknown) => {
+      const { checked, bad, repaired, done } = (await client.admin('n2', command, argument)) as Record<string, unknown>;
       return [checked, bad, repaired, done];
     };
-    expect(await look('verify', { path: 'x' })).to.deep.equal([4, 2, 0, true]);
-    expect((await client.chunk(sha256(first), 'n2')).equals(first)).to.equal(true);
-    expect(await look('verify', {})).to.deep.equal([4, 1, 0, true]);
-    expect(await look('repair', {})).to.deep.equal([4, 1, 1, true]);
-    expect(await look('repair', { path: 'x' })).to.deep.equal([4, 0, 0, true]);
+    expect(await scrub('verify', { path: 'x' })).to.deep.equal([4, 2, 0, true]);
+    expect((await client.readChunk(sha256(first), 'n2')).equals(first)).to.equal(true);
+    expect(await scrub('verify', {})).to.deep.equal([4, 1, 0, true]);
+    expect(await scrub('repair', {})).to.deep.equal([4, 1, 1, true]);
+    expect(await scrub('repair', { path: 'x' })).to.deep.equal([4, 0, 0, true]);
     expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
   });
 
   it('restores a file by a new put after every copy has become corrupt', async () => {
-    const data = noise(100_000);
+    const data = pseudoRandomBytes(100_000);
     await client.put('x', data, 'n1', 'all');
     for (const id of cluster.ids) {
       const { file = '', offset = 0 } = cluster.node(id).files.store.locate(hashToString(sha256(data))) ?? {};
       cluster.disk(id).flip(`/${id}/files/${file}`, 8 * offset + 12_345);
     }
-    const program = await cluster.result(cluster.client('program'));
-    const read = () => cluster.result(program.files.get('x', { timeout_ms: 1000 }).toArray());
+    const app = await cluster.result(cluster.client('program'));
+    const read = () => cluster.result(app.files.get('x', { timeout_ms: 1000 }).toArray());
     expect(await read().catch(({ code }) => code)).to.equal('NO_COPY');
-    await cluster.result(program.files.put('x', data, { timeout_ms: 1000 }));
+    await cluster.result(app.files.put('x', data, { timeout_ms: 1000 }));
     expect(Buffer.concat(await read()).equals(data)).to.equal(true);
   });
 
   it('refetches all chunks on a node that lost them, even if its checkpoint lists them as present', async () => {
-    cluster = await running(SMALL);
-    client = await FileClient.of(cluster);
-    const data = noise(LONG);
+    cluster = await startCluster(SMALL_BUDGETS);
+    client = await FileClient.connect(cluster);
+    const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
     // The others are told only once a minute what they know already.
     await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upTo === 1, 70_000);
-    const load = new Load(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
+    const load = new EnqueueLoad(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
     const written = cluster.replica('n2', 'c')?.applied ?? 0;
-    await until(async () => (cluster.machine('n2').checkpoint('c')?.index ?? 0) >= written);
+    await pollUntil(async () => (cluster.machine('n2').checkpoint('c')?.index ?? 0) >= written);
     await load.stop();
     cluster.kill('n2');
-    cluster.disk('n2').lose('/n2/files');
+    cluster.disk('n2').erase('/n2/files');
     cluster.start('n2');
-    await until(
+    await pollUntil(
       async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.chunkCount === 4,
     );
-    for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
+    for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), 'n2', false);
   });
 
   it('does not count a node as holding a copy if it has since lost the chunks', async () => {
-    const data = noise(100_000);
+    const data = pseudoRandomBytes(100_000);
     await client.put('x', data, 'n1', 'all');
     cluster.kill('n2');
-    cluster.disk('n2').lose('/n2/files');
+    cluster.disk('n2').erase('/n2/files');
     // n2 fetches them again by itself, but not at once.
     cluster.disk('n2').faults.slow({ operation: 'sync', path: '/n2/files', ms: 3000 });
     cluster.start('n2');
     cluster.kill('n3');
-    await cluster.pass(1000);
-    const program = await cluster.result(cluster.client('program'));
-    const { on } = await cluster.result(program.files.put('y', data, { node: 'n1' }));
+    await cluster.advance(1000);
+    const app = await cluster.result(cluster.client('program'));
+    const { on } = await cluster.result(app.files.put('y', data, { node: 'n1' }));
     expect(cluster.node('n2').files.store.locate(hashToString(sha256(data)))).not.to.equal(undefined);
     expect(on).to.deep.equal(['n1', 'n2']);
   });
@@ -213,102 +223,102 @@ describe('file storage', () => {
     }
     cluster.kill('n1');
     cluster.start('n1');
-    const program = await cluster.result(cluster.client('program'));
-    await cluster.until(() => program.members.every(({ connected }) => connected), SOON_MS);
+    const app = await cluster.result(cluster.client('program'));
+    await cluster.until(() => app.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     for (let i = 0; i < 8; i++) {
-      const began = cluster.time.now();
-      await cluster.result(program.files.put(`file ${i}`, Buffer.alloc(100, i)));
-      expect(cluster.time.now() - began).to.be.below(SOON_MS);
+      const startedAt = cluster.time.now();
+      await cluster.result(app.files.put(`file ${i}`, Buffer.alloc(100, i)));
+      expect(cluster.time.now() - startedAt).to.be.below(STEP_TIMEOUT_MS);
     }
   });
 
   describe('garbage collection with a 3 s grace period', () => {
-    const KEEP_MS = 3000;
+    const GRACE_PERIOD_MS = 3000;
     /** The longest time until an unneeded chunk is gone. */
-    const GONE_MS = 2 * KEEP_MS;
+    const COLLECTED_MS = 2 * GRACE_PERIOD_MS;
 
-    const kept = () =>
+    const countStoredFiles = () =>
       cluster
         .disk('n2')
         .paths()
         .filter((path) => path.startsWith('/n2/files/')).length;
 
     beforeEach(async () => {
-      cluster = await running({ files: { keep_ms: KEEP_MS } });
-      client = await FileClient.of(cluster);
+      cluster = await startCluster({ files: { keep_ms: GRACE_PERIOD_MS } });
+      client = await FileClient.connect(cluster);
     });
 
     it('keeps referenced chunks and deletes unreferenced ones after the grace period', async () => {
-      const data = noise(LONG);
+      const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
       // Chunks are removed only from this time on.
-      await cluster.pass(KEEP_MS);
+      await cluster.advance(GRACE_PERIOD_MS);
       await client.put('x', data, 'n1', 'all');
-      await client.stage(noise(LONG, 2), 'n1', 'all');
-      expect(kept()).to.equal(8);
-      await cluster.pass(KEEP_MS * 0.9);
-      expect(kept()).to.equal(8);
-      await cluster.pass(GONE_MS);
-      expect(kept()).to.equal(4);
+      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
+      expect(countStoredFiles()).to.equal(8);
+      await cluster.advance(GRACE_PERIOD_MS * 0.9);
+      expect(countStoredFiles()).to.equal(8);
+      await cluster.advance(COLLECTED_MS);
+      expect(countStoredFiles()).to.equal(4);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
     });
 
     it('carries the grace period across graceful restarts, but restarts it after a crash', async () => {
-      const restart = async (ends: (id: string) => void) => {
-        for (const id of cluster.ids) ends(id);
-        await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), SOON_MS);
+      const restart = async (shutDown: (id: string) => void) => {
+        for (const id of cluster.ids) shutDown(id);
+        await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), STEP_TIMEOUT_MS);
         for (const id of cluster.ids) cluster.start(id);
-        await cluster.until(() => cluster.ids.every((id) => cluster.replica(id, 'c') !== undefined), SOON_MS);
+        await cluster.until(() => cluster.ids.every((id) => cluster.replica(id, 'c') !== undefined), STEP_TIMEOUT_MS);
       };
-      const data = noise(LONG);
+      const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
       await client.put('x', data, 'n1', 'all');
-      await client.stage(noise(LONG, 2), 'n1', 'all');
+      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
       const chunks = () => cluster.node('n2').files.store.chunkCount;
-      const staged = await client.stage(noise(10), 'n1', 'all');
+      const staged = await client.stage(pseudoRandomBytes(10), 'n1', 'all');
       await restart((id) => cluster.stop(id));
       // Chunks that were sent before are still there.
-      await cluster.pass(KEEP_MS / 4);
-      expect([chunks(), await client.commit('y', noise(10), staged)]).to.deep.equal([9, 2]);
+      await cluster.advance(GRACE_PERIOD_MS / 4);
+      expect([chunks(), await client.commit('y', pseudoRandomBytes(10), staged)]).to.deep.equal([9, 2]);
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.stop(id));
-        await cluster.pass(KEEP_MS / 2);
+        await cluster.advance(GRACE_PERIOD_MS / 2);
       }
       expect(chunks()).to.equal(5);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
       // After a crash nobody knows which chunks the node was asked about.
-      await client.stage(noise(LONG, 3), 'n1', 'all');
+      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 3), 'n1', 'all');
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.kill(id));
-        await cluster.pass(KEEP_MS / 2);
+        await cluster.advance(GRACE_PERIOD_MS / 2);
       }
       expect(chunks()).to.equal(9);
     });
 
     it('rejects a commit with RESTAGE if its chunks were staged so early that they could be collected', async () => {
-      const data = noise(LONG);
+      const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
       const staged = await client.stage(data, 'n1');
-      await cluster.pass(KEEP_MS * 0.4);
+      await cluster.advance(GRACE_PERIOD_MS * 0.4);
       expect(await client.commit('x', data, staged)).to.equal(1);
-      await cluster.pass(KEEP_MS * 0.2);
+      await cluster.advance(GRACE_PERIOD_MS * 0.2);
       expect(await client.commit('y', data, staged).catch(({ code }) => code)).to.equal('RESTAGE');
       expect(await client.commit('y', data, await client.stage(data, 'n1'))).to.equal(2);
     });
 
     it('accepts a put at the first attempt after a long idle period', async () => {
-      await lead(cluster, 'n2', 'c');
+      await makeLeader(cluster, 'n2', 'c');
       await client.put('x', Buffer.from('x'), 'n1');
-      await cluster.pass(2 * KEEP_MS);
+      await cluster.advance(2 * GRACE_PERIOD_MS);
       // n1 still believes the time that it was told last.
       cluster.network.block('n2', 'n1');
       expect(await client.put('x', Buffer.from('y'), 'n1')).to.equal(2);
     });
 
     it('accepts puts while one node has long been out of contact with the leader', async () => {
-      await lead(cluster, 'n2', 'c');
+      await makeLeader(cluster, 'n2', 'c');
       cluster.network.block('n2', 'n1');
-      await cluster.pass(2 * KEEP_MS);
-      const program = await cluster.result(cluster.client('program'));
+      await cluster.advance(2 * GRACE_PERIOD_MS);
+      const app = await cluster.result(cluster.client('program'));
       for (const [i, node] of ['n3', 'n1'].entries()) {
-        const { version, on } = await cluster.result(program.files.put('x', Buffer.from(node), { node }));
+        const { version, on } = await cluster.result(app.files.put('x', Buffer.from(node), { node }));
         expect([version, on]).to.deep.equal([i + 1, ['n2', 'n3']]);
       }
       // n1 is the first to say that it has the bytes, but that does not count.
@@ -318,29 +328,29 @@ describe('file storage', () => {
 
     it('keeps a replaced version readable during the grace period, and deletes it afterwards', async () => {
       await client.put('x', Buffer.from('version 1'), 'n1', 'all');
-      await cluster.pass(GONE_MS);
+      await cluster.advance(COLLECTED_MS);
       for (let version = 2; version <= 8; version++)
         await client.put('x', Buffer.from(`version ${version}`), 'n1', 'all');
-      await cluster.pass(KEEP_MS * 0.9);
-      expect(String(await client.chunk(sha256(Buffer.from('version 1')), 'n2', false))).to.equal('version 1');
-      await cluster.pass(GONE_MS);
-      expect([kept(), String(await client.get('x', 'n2', 3))]).to.deep.equal([6, 'version 3']);
+      await cluster.advance(GRACE_PERIOD_MS * 0.9);
+      expect(String(await client.readChunk(sha256(Buffer.from('version 1')), 'n2', false))).to.equal('version 1');
+      await cluster.advance(COLLECTED_MS);
+      expect([countStoredFiles(), String(await client.get('x', 'n2', 3))]).to.deep.equal([6, 'version 3']);
     });
   });
 
   describe('appends', () => {
-    const LINE = 'something has happened\n';
-    const program = (name = 'program') => cluster.result(cluster.client(name));
+    const LOG_LINE = 'something has happened\n';
+    const app = (name = 'program') => cluster.result(cluster.client(name));
     const bytesOn = (node: string) => cluster.node(node).files.store.totalBytes;
 
     it('stores only the appended bytes on each disk, and serves the whole file from every node', async () => {
-      const { files } = await program();
-      let data = noise(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
+      const { files } = await app();
+      let data = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
       const before = cluster.ids.map(bytesOn);
       // The last lines go beyond the first chunk.
       for (let i = 0; i < 50; i++) {
-        const line = Buffer.from(`${i} ${LINE}`);
+        const line = Buffer.from(`${i} ${LOG_LINE}`);
         const stored = await cluster.result(files.append('log', line, { copies: 'all' }));
         data = Buffer.concat([data, line]);
         expect(stored).to.include({ size: data.length, sha256: sha256(data).toString('hex') });
@@ -349,37 +359,37 @@ describe('file storage', () => {
       }
       for (const node of cluster.ids) {
         expect((await client.get('log', node))?.equals(data)).to.equal(true);
-        for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), node, false);
+        for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), node, false);
       }
       cluster.kill('n2');
       cluster.start('n2');
-      await until(
+      await pollUntil(
         async () => cluster.replica('n2', 'c') !== undefined && cluster.node('n2').files.store.chunkCount > 50,
       );
-      for (const chunk of cut(data).chunks) await client.chunk(sha256(chunk), 'n2', false);
+      for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), 'n2', false);
     });
 
     it('sends only the appended bytes to a node that was down', async () => {
-      const { files } = await program();
-      const data = noise(400_000);
+      const { files } = await app();
+      const data = pseudoRandomBytes(400_000);
       await cluster.result(files.put('log', data, { copies: 'all' }));
       cluster.kill('n3');
-      for (let i = 0; i < 20; i++) await cluster.result(files.append('log', Buffer.from(`${i} ${LINE}`)));
+      for (let i = 0; i < 20; i++) await cluster.result(files.append('log', Buffer.from(`${i} ${LOG_LINE}`)));
       cluster.start('n3');
-      await until(async () => (await client.find('log', 'n1'))?.missing.length === 0);
-      expect(cluster.node('n3').files.counts.fetched_bytes).to.be.within(20 * LINE.length, 3000);
+      await pollUntil(async () => (await client.find('log', 'n1'))?.missing.length === 0);
+      expect(cluster.node('n3').files.counts.fetched_bytes).to.be.within(20 * LOG_LINE.length, 3000);
       expect((await client.get('log', 'n3'))?.subarray(0, data.length).equals(data)).to.equal(true);
     });
 
     it('applies concurrent appends from several clients without a conflict error', async () => {
-      const all = await Promise.all(['a', 'b', 'c', 'd'].map(program));
-      const lines = Array.from({ length: 100 }, (_, i) => `${i} ${LINE}`);
+      const apps = await Promise.all(['a', 'b', 'c', 'd'].map(app));
+      const lines = Array.from({ length: 100 }, (_, i) => `${i} ${LOG_LINE}`);
       // One of them goes through another node than the others.
       const appended = lines.map((line, i) =>
-        (all[i % all.length] as Cluster).files.append(
+        (apps[i % apps.length] as Cluster).files.append(
           'log',
           Buffer.from(line),
-          i % all.length === 3 ? { node: 'n2' } : {},
+          i % apps.length === 3 ? { node: 'n2' } : {},
         ),
       );
       await cluster.result(Promise.all(appended));
@@ -388,7 +398,7 @@ describe('file storage', () => {
     });
 
     it('accepts appends while any one node is down, and replicates them when it restarts', async () => {
-      const { files } = await program();
+      const { files } = await app();
       const lines: string[] = [];
       for (const down of cluster.ids) {
         cluster.kill(down);
@@ -398,17 +408,17 @@ describe('file storage', () => {
           lines.push(line);
         }
         cluster.start(down);
-        await until(async () => (await client.find('log', down === 'n1' ? 'n2' : 'n1'))?.missing.length === 0);
+        await pollUntil(async () => (await client.find('log', down === 'n1' ? 'n2' : 'n1'))?.missing.length === 0);
       }
       for (const node of cluster.ids) expect(String(await client.get('log', node))).to.equal(lines.join(''));
     });
   });
 
   it("does not count a client's file and cache connections as extra clients, even with a maximum-length name", async () => {
-    const program = await cluster.result(cluster.client('p'.repeat(255)));
-    await cluster.result(program.files.put('a', Buffer.from('a')));
-    await cluster.result(program.nearCache().get('k'));
-    const { value } = await cluster.result(program.admin('status', {}, { node: 'n1' }));
+    const app = await cluster.result(cluster.client('p'.repeat(255)));
+    await cluster.result(app.files.put('a', Buffer.from('a')));
+    await cluster.result(app.nearCache().get('k'));
+    const { value } = await cluster.result(app.admin('status', {}, { node: 'n1' }));
     // The other one is the client of these tests.
     expect((value as { clients: number }).clients).to.equal(2);
   });

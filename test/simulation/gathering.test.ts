@@ -1,39 +1,39 @@
 /** What gathering commands does for clients where a sync takes long. Time is simulated, so it can be counted in syncs. */
 import { expect } from 'chai';
-import { running } from './words.js';
+import { startCluster } from './words.js';
 
 const SYNC_MS = 10;
-const CLIENTS = 8;
+const CLIENT_COUNT = 8;
 const ROUNDS = 150;
 
 /** The median time of an enqueue, in syncs. `pause`: how long a client does something else before each, ms. */
-async function syncsPerCommand(pause: (chance: number) => number): Promise<number> {
-  const cluster = await running();
+async function measureSyncsPerCommand(thinkTime: (fraction: number) => number): Promise<number> {
+  const cluster = await startCluster();
   const clients = [];
-  for (let i = 0; i < CLIENTS; i++) clients.push(await cluster.result(cluster.client(`client ${i}`)));
+  for (let i = 0; i < CLIENT_COUNT; i++) clients.push(await cluster.result(cluster.client(`client ${i}`)));
   for (const client of clients) await cluster.result(client.queue().enqueue('the first one opens a session'));
   for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: SYNC_MS });
-  const times: number[] = [];
-  const sleep = (ms: number) => new Promise<void>((resolve) => cluster.time.add(ms, resolve, cluster.tester));
+  const latencies: number[] = [];
+  const sleep = (ms: number) => new Promise<void>((resolve) => cluster.time.schedule(ms, resolve, cluster.testProcess));
   const calls = clients.map(async (client, i) => {
     await sleep(i * 3);
     for (let round = 0; round < ROUNDS; round++) {
-      const since = cluster.time.now();
+      const startedAt = cluster.time.now();
       await client.queue().enqueue(round);
-      times.push(cluster.time.now() - since);
-      await sleep(pause(cluster.random.uint32() / 2 ** 32));
+      latencies.push(cluster.time.now() - startedAt);
+      await sleep(thinkTime(cluster.random.uint32() / 2 ** 32));
     }
   });
   await cluster.result(Promise.all(calls));
-  return (times.sort((a, b) => a - b)[times.length >> 1] ?? 0) / SYNC_MS;
+  return (latencies.sort((a, b) => a - b)[latencies.length >> 1] ?? 0) / SYNC_MS;
 }
 
 describe('proposal batching on slow disks', () => {
   it('costs about one sync per command if each client sends its next command immediately', async () => {
-    expect(await syncsPerCommand(() => 0)).to.be.below(1.4);
+    expect(await measureSyncsPerCommand(() => 0)).to.be.below(1.4);
   });
 
   it("costs only the sync in progress and the command's own sync if commands arrive at random times", async () => {
-    expect(await syncsPerCommand((chance) => chance * 60)).to.be.below(1.75);
+    expect(await measureSyncsPerCommand((fraction) => fraction * 60)).to.be.below(1.75);
   });
 });

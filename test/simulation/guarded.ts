@@ -1,32 +1,32 @@
 /** What locks protect: data that clients read, change and write back. If the lock keeps its promise, they do so one after the other. */
 import type { Dice } from './swarm.js';
-import type { Process, SimulatedTime } from './time.js';
+import type { SimulatedProcess, SimulatedTime } from './time.js';
 
 /** Duration of one way to the cell or back, ms. Sometimes it is longer than any lease. */
-const NEAR_MS = 20;
-const FAR_SHARE = 0.1;
+const SHORT_DELAY_MS = 20;
+const LONG_DELAY_SHARE = 0.1;
 
 /**
  * A number outside of the cluster, far away from its clients. A client that adds one to it reads it first. The cell knows the greatest token that it has seen,
  * in reads too, and refuses smaller ones, unless it was told to be careless.
  */
-export class Cell {
+export class FencedCounter {
   /** The number, and how often one was added to it. The difference is the number of lost updates. */
   value = 0;
   updates = 0;
   /** How often a client was refused. */
-  refused = 0;
+  rejectedCount = 0;
   readonly #time: SimulatedTime;
   readonly #dice: Dice;
-  readonly #far_ms: number;
+  readonly #delay_ms_max: number;
   readonly #fenced: boolean;
-  #seen = 0;
+  #highestToken = 0;
 
   /** `far_ms`: the longest time that one way may take. */
-  constructor(time: SimulatedTime, dice: Dice, far_ms: number, fenced = true) {
+  constructor(time: SimulatedTime, dice: Dice, delay_ms_max: number, fenced = true) {
     this.#time = time;
     this.#dice = dice;
-    this.#far_ms = far_ms;
+    this.#delay_ms_max = delay_ms_max;
     this.#fenced = fenced;
   }
 
@@ -36,10 +36,10 @@ export class Cell {
   }
 
   /** Reads the number, and writes one more. False when the cell refused. The write may arrive after its client has stopped waiting. */
-  async addOne(process: Process, token: number): Promise<boolean> {
-    const value = await this.#ask(process, token, () => this.value);
+  async increment(process: SimulatedProcess, token: number): Promise<boolean> {
+    const value = await this.#request(process, token, () => this.value);
     if (value === null) return false;
-    const written = await this.#ask(process, token, () => {
+    const written = await this.#request(process, token, () => {
       this.updates++;
       this.value = value + 1;
       return true;
@@ -48,21 +48,21 @@ export class Cell {
   }
 
   /** Runs `act` at the cell; null when the token is too old. */
-  #ask<T>(process: Process, token: number, act: () => T): Promise<T | null> {
+  #request<T>(process: SimulatedProcess, token: number, action: () => T): Promise<T | null> {
     return new Promise((resolve) => {
       const arrive = () => {
-        const tooOld = this.#fenced && token < this.#seen;
-        if (tooOld) this.refused++;
-        this.#seen = Math.max(this.#seen, token);
-        const answer = tooOld ? null : act();
-        this.#time.add(this.#delay(), () => resolve(answer), process);
+        const isStale = this.#fenced && token < this.#highestToken;
+        if (isStale) this.rejectedCount++;
+        this.#highestToken = Math.max(this.#highestToken, token);
+        const response = isStale ? null : action();
+        this.#time.schedule(this.#drawDelay(), () => resolve(response), process);
       };
-      this.#time.add(this.#delay(), arrive, null);
+      this.#time.schedule(this.#drawDelay(), arrive, null);
     });
   }
 
-  #delay(): number {
-    const far = this.#dice.happens(FAR_SHARE);
-    return this.#dice.between(0.1, far ? this.#far_ms : NEAR_MS);
+  #drawDelay(): number {
+    const isSlow = this.#dice.happens(LONG_DELAY_SHARE);
+    return this.#dice.between(0.1, isSlow ? this.#delay_ms_max : SHORT_DELAY_MS);
   }
 }

@@ -9,9 +9,9 @@ import { hashSecret } from '../../protocol/secret.js';
 import { HOLD_STATE, TAKE_MODE } from '../../protocol/services/cache.js';
 import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
-import { agreed, failure, lead, SOON_MS } from './words.js';
+import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForConvergence } from './words.js';
 
-const LIMIT_MS = 3000;
+const RECALL_LIMIT_MS = 3000;
 const KEY = 'conf:limit';
 
 let cluster: SimulatedCluster;
@@ -24,33 +24,33 @@ async function start(): Promise<void> {
   cluster = new SimulatedCluster(1, { shards: 1 });
   cluster.network.hasCertificates = true;
   cluster.start(...cluster.ids);
-  await lead(cluster, 'n1', 'c');
-  await lead(cluster, 'n2', 's0');
-  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
+  await makeLeader(cluster, 'n1', 'c');
+  await makeLeader(cluster, 'n2', 's0');
+  await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
   operator = await cluster.result(cluster.client('operator'));
   await write(1);
 }
 
-async function permit(text: string): Promise<void> {
+async function setPermissions(text: string): Promise<void> {
   const rights = packPermissions(parsePermissions(text.split(' ')) as Permission[]);
   await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(secretOf('ann')), 0]));
 }
 
 async function login(rights: string, options: Partial<ConnectOptions> = {}, name = 'ann'): Promise<Cluster> {
-  await permit(rights);
+  await setPermissions(rights);
   const identity = { user: 'ann', secret: () => Buffer.from(secretOf('ann')), trust: null };
   return await cluster.result(cluster.client(name, options, identity));
 }
 
 /** Returns the virtual time that the write took, ms. */
 async function write(value: number, key = KEY): Promise<number> {
-  const began = cluster.time.now();
+  const startedAt = cluster.time.now();
   await cluster.result(operator.cache().set(key, value, { durability: 'quorum', timeout_ms: 20_000 }));
-  return cluster.time.now() - began;
+  return cluster.time.now() - startedAt;
 }
 
 /** Takes a line as a cache that never answers a recall. Returns the grant. */
-async function take(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
+async function takeLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
   const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
   return (value as [number])[0];
 }
@@ -61,7 +61,9 @@ describe('cache line recall timeout', () => {
   it('does not let a read-only user take a cache line in a mode that can be exclusive', async () => {
     const reader = await login('read key=conf:*');
     for (const mode of [TAKE_MODE.E, TAKE_MODE.X])
-      expect((await failure(cluster, reader.command('line.take', [mode, 0], { key: KEY }))).code).to.equal('FORBIDDEN');
+      expect((await expectFailure(cluster, reader.command('line.take', [mode, 0], { key: KEY }))).code).to.equal(
+        'FORBIDDEN',
+      );
     expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
   });
 
@@ -70,52 +72,52 @@ describe('cache line recall timeout', () => {
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
     await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE_MODE.S, 0], { key }))));
     const { id } = holder.session;
-    expect(await write(2, 'conf:999')).to.be.within(2500, LIMIT_MS);
+    expect(await write(2, 'conf:999')).to.be.within(2500, RECALL_LIMIT_MS);
     expect(await write(2, 'conf:998')).to.be.below(500);
     expect(holder.session).to.include({ id, state: 'open' });
-    expect(await agreed(cluster)).to.equal(true);
+    expect(await waitForConvergence(cluster)).to.equal(true);
   });
 
   it("ends the session of an unresponsive holder that uses the client name of a node's cache", async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
-    await take(holder, TAKE_MODE.S);
-    expect(await write(2)).to.be.below(LIMIT_MS);
+    await takeLine(holder, TAKE_MODE.S);
+    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('is not restarted if the holder downgrades the cache line or takes it again', async () => {
     const holder = await login('write key=conf:*');
-    const grant = await take(holder, TAKE_MODE.X);
-    const began = cluster.time.now();
+    const grant = await takeLine(holder, TAKE_MODE.X);
+    const startedAt = cluster.time.now();
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
     for (const keep of [HOLD_STATE.E, HOLD_STATE.S]) {
-      await cluster.pass(1000);
+      await cluster.advance(1000);
       await cluster.result(holder.command('line.give', [[KEY, grant, keep, 0, null]] as never, { key: KEY }));
       holder.command('line.take', [TAKE_MODE.X, 0], { key: KEY }).catch(() => {});
     }
     await cluster.result(written);
-    expect(cluster.time.now() - began).to.be.below(LIMIT_MS);
+    expect(cluster.time.now() - startedAt).to.be.below(RECALL_LIMIT_MS);
   });
 
   it("frees a cache line whose closed owner named a client as backup replica, without revoking that client's lines", async () => {
     const backup = await login('write key=conf:*', {}, 'backup');
-    await take(backup, TAKE_MODE.S, 0, 'conf:other');
+    await takeLine(backup, TAKE_MODE.S, 0, 'conf:other');
     const owner = await login('write key=conf:*');
-    await take(owner, TAKE_MODE.X, backup.session.id);
+    await takeLine(owner, TAKE_MODE.X, backup.session.id);
     await cluster.result(owner.close());
-    expect(await write(2)).to.be.below(LIMIT_MS);
+    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
     expect(await write(2, 'conf:other')).to.be.above(2500);
   });
 
   it("frees a cache line whose unresponsive owner named a node's cache as backup replica", async () => {
     const holder = await login('write key=conf:*', { ttl_ms: 2500 });
-    await take(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
-    expect(await write(2)).to.be.below(LIMIT_MS);
+    await takeLine(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
+    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('still applies after the leader of the shard has failed', async () => {
-    await take(await login('read key=conf:*'), TAKE_MODE.S);
+    await takeLine(await login('read key=conf:*'), TAKE_MODE.S);
     const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     cluster.kill('n2');
     await cluster.result(written);
   });
@@ -124,7 +126,7 @@ describe('cache line recall timeout', () => {
     const near = (await login('read key=conf:*')).nearCache();
     await cluster.result(near.get(KEY));
     cluster.network.block('n2', 'ann');
-    expect(await write(2)).to.be.within(1000, LIMIT_MS);
+    expect(await write(2)).to.be.within(1000, RECALL_LIMIT_MS);
     expect(near.peek(KEY)).to.not.equal(1);
   });
 
@@ -134,10 +136,10 @@ describe('cache line recall timeout', () => {
     await cluster.result(near.getMany([KEY, 'conf:other']));
     cluster.network.block('n2', 'ann');
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
-    await cluster.pass(900);
+    await cluster.advance(900);
     cluster.network.heal();
     await cluster.result(written);
-    await cluster.pass(4000);
+    await cluster.advance(4000);
     expect(near.peek('conf:other')).to.equal(1);
   });
 });
@@ -149,12 +151,12 @@ describe('a client whose permission was revoked', () => {
     const near = (await login('read key=conf:* key=own:*')).nearCache();
     await write(1, 'own:a');
     await cluster.result(near.getMany([KEY, 'own:a']));
-    await permit('read key=own:*');
-    await cluster.pass(1000);
+    await setPermissions('read key=own:*');
+    await cluster.advance(1000);
     expect(near.peek(KEY)).to.equal(undefined);
-    expect((await failure(cluster, near.get(KEY))).code).to.equal('FORBIDDEN');
+    expect((await expectFailure(cluster, near.get(KEY))).code).to.equal('FORBIDDEN');
     expect(await write(2)).to.be.below(500);
-    await cluster.pass(4000);
+    await cluster.advance(4000);
     expect(near.peek('own:a')).to.equal(1);
   });
 
@@ -162,9 +164,9 @@ describe('a client whose permission was revoked', () => {
     const near = (await login('read key=conf:*')).nearCache();
     await cluster.result(near.get(KEY));
     await cluster.result(operator.command('user.remove', ['ann']));
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     expect(near.peek(KEY)).to.equal(undefined);
-    expect(await write(2)).to.be.below(LIMIT_MS);
+    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('gets FORBIDDEN when it releases its former holds, and can still use permitted locks and queues', async () => {
@@ -174,11 +176,11 @@ describe('a client whose permission was revoked', () => {
     const lock = await cluster.result(client.lock('deploy').acquire());
     const permits = await cluster.result(client.semaphore('pool').acquire());
     const [message] = await cluster.result(client.queue('jobs').consume());
-    await permit('write lock=own queue=own');
-    await cluster.pass(1000);
+    await setPermissions('write lock=own queue=own');
+    await cluster.advance(1000);
     expect([lock.signal.reason.code, permits.signal.reason.code]).to.eql(['LOCK_LOST', 'LOCK_LOST']);
-    for (const letGo of [() => lock.release(), () => permits.release(), async () => message?.ack()])
-      expect((await failure(cluster, letGo())).code).to.equal('FORBIDDEN');
+    for (const release of [() => lock.release(), () => permits.release(), async () => message?.ack()])
+      expect((await expectFailure(cluster, release())).code).to.equal('FORBIDDEN');
     await cluster.result(client.lock('own').acquire({ wait_ms: 0 }));
     await cluster.result(client.queue('own').enqueue(1));
   });
@@ -187,30 +189,30 @@ describe('a client whose permission was revoked', () => {
     const client = await login('write queue=own');
     await cluster.result(client.queue('own').enqueue(1));
     const forbidden = client.command('queue.ack', [[[1, 1]], []], { queue: 'jobs' });
-    expect((await failure(cluster, forbidden)).code).to.equal('FORBIDDEN');
+    expect((await expectFailure(cluster, forbidden)).code).to.equal('FORBIDDEN');
     const outcome = cluster.replica('n2', 's0')?.machine.cachedResponse(client.session.id, 2);
     expect(outcome).to.include({ code: 'VOID' });
   });
 
   it('fails a running withLock() with LOCK_LOST', async () => {
     const client = await login('write lock=*');
-    const running = client.withLock(
+    const pending = client.withLock(
       'deploy',
       ({ signal }) => new Promise((end) => signal.addEventListener('abort', end)),
     );
-    running.catch(() => {});
-    await cluster.pass(200);
-    await permit('write lock=own');
-    expect((await failure(cluster, running)).code).to.equal('LOCK_LOST');
+    pending.catch(() => {});
+    await cluster.advance(200);
+    await setPermissions('write lock=own');
+    expect((await expectFailure(cluster, pending)).code).to.equal('LOCK_LOST');
   });
 
   it('stops a running worker with FORBIDDEN', async () => {
     const client = await login('write queue=*');
     const working = client.queue('jobs').work(() => {}, { signals: false });
     working.catch(() => {});
-    await cluster.pass(200);
-    await permit('write queue=own');
-    expect((await failure(cluster, working)).code).to.equal('FORBIDDEN');
+    await cluster.advance(200);
+    await setPermissions('write queue=own');
+    expect((await expectFailure(cluster, working)).code).to.equal('FORBIDDEN');
   });
 });
 
@@ -222,32 +224,32 @@ describe('a command without permission', () => {
     await cluster.result(operator.command('lock.acquire', [7, [['deploy', 2]], 0, 0, 0, 0, '']));
     await cluster.result(operator.queue('jobs').produceMany([1, 2]));
     await cluster.result(operator.queue('jobs').consume());
-    const allows = (name: OperationName, argument: unknown, changes = {}) => {
+    const isRelease = (name: OperationName, argument: unknown, changes = {}) => {
       const group = name.startsWith('queue') ? 's0' : 'c';
       const { machine } = cluster.replica(group === 'c' ? 'n1' : 'n2', group) ?? expect.fail();
-      const place = { group, session: operator.session.id, lane: 1, confirmed: 0, deadline_ms: 1, name: 'jobs' };
+      const envelope = { group, session: operator.session.id, lane: 1, confirmed: 0, deadline_ms: 1, name: 'jobs' };
       const command = { fence: '', principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
-      return isReleasingOwnHold(machine, { ...place, ...command, ...changes });
+      return isReleasingOwnHold(machine, { ...envelope, ...command, ...changes });
     };
     const [held, ready] = [
       [1, 1],
       [2, 1],
     ];
-    const own = [
+    const ownReleases = [
       ['queue.ack', [[held], []]],
       ['queue.nack', [...held, null, true]],
       ['queue.reject', [...held, '']],
       ['lock.convert', [7, 'deploy', 2, 0, 0]],
       ['sem.release', [7, 'pool', 1]],
     ] as const;
-    for (const [name, argument] of own) {
-      expect(allows(name, argument), name).to.equal(true);
-      expect(allows(name, argument, { session: 1 }), `${name} of another session`).to.equal(false);
-      expect(allows(name, argument, { fence: 'deploy:9' }), `${name} with a fence`).to.equal(false);
+    for (const [name, argument] of ownReleases) {
+      expect(isRelease(name, argument), name).to.equal(true);
+      expect(isRelease(name, argument, { session: 1 }), `${name} of another session`).to.equal(false);
+      expect(isRelease(name, argument, { fence: 'deploy:9' }), `${name} with a fence`).to.equal(false);
     }
-    expect(allows('queue.ack', [[held, ready], []])).to.equal(false);
-    expect(allows('queue.ack', [[held], [['jobs', encode(1), 0, 4]]])).to.equal(false);
-    expect(allows('queue.finish', [...held, encode(1)])).to.equal(false);
-    expect(allows('lock.convert', [7, 'deploy', 3, 0, 0])).to.equal(false);
+    expect(isRelease('queue.ack', [[held, ready], []])).to.equal(false);
+    expect(isRelease('queue.ack', [[held], [['jobs', encode(1), 0, 4]]])).to.equal(false);
+    expect(isRelease('queue.finish', [...held, encode(1)])).to.equal(false);
+    expect(isRelease('lock.convert', [7, 'deploy', 3, 0, 0])).to.equal(false);
   });
 });

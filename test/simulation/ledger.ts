@@ -2,40 +2,40 @@
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { WorkName } from './swarm.js';
-import { sum, type Totals } from './tally.js';
+import type { WorkloadName } from './swarm.js';
+import { type SeedTotals, sumTotals } from './tally.js';
 
 /** A run of many seeds. */
-interface Line extends Totals {
+interface RunRecord extends SeedTotals {
   /** The commit that was played; '+' means that there were uncommitted changes. */
   readonly commit: string;
   readonly first: number;
   /** What clients did, if the seeds did not choose it. */
-  readonly work?: WorkName | undefined;
+  readonly work?: WorkloadName | undefined;
 }
 
 /** Relative to the folder in which npm runs scripts. */
-const PATH = join('test', 'simulation', 'ledger.jsonl');
+const HISTORY_PATH = join('test', 'simulation', 'ledger.jsonl');
 
 /** Adds a run. */
-export function record(first: number, totals: Totals, work?: WorkName): void {
-  const line: Line = { commit: commitNow(), first, work, ...totals };
-  appendFileSync(PATH, `${JSON.stringify(line)}\n`);
+export function recordRun(first: number, totals: SeedTotals, work?: WorkloadName): void {
+  const line: RunRecord = { commit: currentCommit(), first, work, ...totals };
+  appendFileSync(HISTORY_PATH, `${JSON.stringify(line)}\n`);
 }
 
 /** The sum of all runs. A seed that broke a promise and kept it in a later run counts as kept. */
-export function recorded(): Totals {
-  const text = existsSync(PATH) ? readFileSync(PATH, 'utf8') : '';
+export function readRecordedTotals(): SeedTotals {
+  const text = existsSync(HISTORY_PATH) ? readFileSync(HISTORY_PATH, 'utf8') : '';
   const lines = text
     .split('\n')
     .filter((line) => line !== '')
-    .map((line) => JSON.parse(line) as Line);
-  const isWhole = (seed: number, { first, seeds, failed }: Line) =>
+    .map((line) => JSON.parse(line) as RunRecord);
+  const hasPassed = (seed: number, { first, seeds, failed }: RunRecord) =>
     seed >= first && seed < first + seeds && failed.every((other) => other.seed !== seed);
-  return sum(
+  return sumTotals(
     lines.map((line, i) => {
       const failed = line.failed.filter(
-        ({ seed }) => !lines.slice(i + 1).some((later) => later.work === line.work && isWhole(seed, later)),
+        ({ seed }) => !lines.slice(i + 1).some((later) => later.work === line.work && hasPassed(seed, later)),
       );
       // A seed that was played again counts once.
       return { ...line, failed, seeds: line.seeds - line.failed.length + failed.length };
@@ -43,9 +43,10 @@ export function recorded(): Totals {
   );
 }
 
-function commitNow(): string {
+function currentCommit(): string {
   const git = (...args: string[]) => execFileSync('git', args, { encoding: 'utf8' }).trim();
-  const changed =
-    git('status', '--porcelain', '--untracked-files=no', 'node', 'protocol', 'test/simulation', `:!${PATH}`) !== '';
-  return `${git('rev-parse', '--short', 'HEAD')}${changed ? '+' : ''}`;
+  const isDirty =
+    git('status', '--porcelain', '--untracked-files=no', 'node', 'protocol', 'test/simulation', `:!${HISTORY_PATH}`) !==
+    '';
+  return `${git('rev-parse', '--short', 'HEAD')}${isDirty ? '+' : ''}`;
 }

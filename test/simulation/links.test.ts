@@ -1,19 +1,19 @@
 /** Silent links, long partitions, slow links and address changes in a simulated cluster. All times are virtual. */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
-import { misplaced } from './whereabouts.js';
-import { lead, membersOf, running, SOON_MS } from './words.js';
+import { findPlacementProblem } from './whereabouts.js';
+import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 /** Service must resume within this time after the network returns, ms. */
 const RESUME_MS = 3000;
 /** 500 kbit/s. */
 const SLOW_BYTES_PER_MS = 62.5;
 
-function eachPair(names: readonly string[], task: (from: string, to: string) => void): void {
+function forEachPair(names: readonly string[], task: (from: string, to: string) => void): void {
   for (const from of names) for (const to of names) if (from !== to) task(from, to);
 }
 
-function lostLinks({ trace }: SimulatedCluster): string[] {
+function findLostLinks({ trace }: SimulatedCluster): string[] {
   return trace.filter((line) => line.includes('lost its link'));
 }
 
@@ -25,60 +25,62 @@ function memberAsSeenBy(cluster: SimulatedCluster, observer: string, member: str
 }
 
 describe('network links', () => {
-  async function withClient() {
-    const cluster = await running();
+  async function startWithClient() {
+    const cluster = await startCluster();
     const client = await cluster.result(cluster.client('a'));
     const enqueue = (body: unknown = 1) => client.queue().enqueue(body, { timeout_ms: 120_000 });
     await cluster.result(enqueue());
     const timeToEnqueue = async () => {
-      const began = cluster.time.now();
+      const startedAt = cluster.time.now();
       await cluster.result(enqueue());
-      return cluster.time.now() - began;
+      return cluster.time.now() - startedAt;
     };
     return { cluster, client, enqueue, timeToEnqueue };
   }
 
   it('replaces blackholed connections between nodes within 3 s', async () => {
-    const { cluster, timeToEnqueue } = await withClient();
-    eachPair(cluster.ids, (a, b) => cluster.network.silence(a, b));
+    const { cluster, timeToEnqueue } = await startWithClient();
+    forEachPair(cluster.ids, (a, b) => cluster.network.blackhole(a, b));
     expect(await timeToEnqueue()).to.be.below(RESUME_MS);
   });
 
   it('resumes within 3 s after a partition of any length @long', async () => {
     for (let duration_ms = 1500; duration_ms < 30_000; duration_ms += 730) {
-      const { cluster, timeToEnqueue } = await withClient();
-      const everyone = [...cluster.ids, 'a'];
-      eachPair(everyone, (a, b) => cluster.network.block(a, b));
-      await cluster.pass(duration_ms);
-      eachPair(everyone, (a, b) => cluster.network.silence(a, b));
+      const { cluster, timeToEnqueue } = await startWithClient();
+      const endpoints = [...cluster.ids, 'a'];
+      forEachPair(endpoints, (a, b) => cluster.network.block(a, b));
+      await cluster.advance(duration_ms);
+      forEachPair(endpoints, (a, b) => cluster.network.blackhole(a, b));
       cluster.heal();
       expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RESUME_MS);
     }
   });
 
   it('does not wait for the handshake timeout if a connection attempt to a member is blackholed', async () => {
-    const cluster = await running();
+    const cluster = await startCluster();
     cluster.pause('n3');
-    await cluster.pass(3200);
-    cluster.network.silence('n1', 'n3');
+    await cluster.advance(3200);
+    cluster.network.blackhole('n1', 'n3');
     cluster.resume('n3');
-    await cluster.pass(1500);
+    await cluster.advance(1500);
     expect(memberAsSeenBy(cluster, 'n1', 'n3')?.connected).to.equal(true);
   });
 
   it("does not wait for the handshake timeout if a client's connection attempts are blackholed", async () => {
-    const { cluster, timeToEnqueue } = await withClient();
+    const { cluster, timeToEnqueue } = await startWithClient();
     for (const id of cluster.ids) cluster.pause(id);
-    await cluster.pass(5200);
-    for (const id of cluster.ids) cluster.network.silence('a', id);
+    await cluster.advance(5200);
+    for (const id of cluster.ids) cluster.network.blackhole('a', id);
     for (const id of cluster.ids) cluster.resume(id);
     expect(await timeToEnqueue()).to.be.below(RESUME_MS);
   });
 
   it('reports a timeout on both nodes while one direction of their link is blocked', async () => {
-    const cluster = await running();
+    const cluster = await startCluster();
     const causes = () =>
-      [memberAsSeenBy(cluster, 'n2', 'n3'), memberAsSeenBy(cluster, 'n3', 'n2')].map((one) => one?.unreachable?.cause);
+      [memberAsSeenBy(cluster, 'n2', 'n3'), memberAsSeenBy(cluster, 'n3', 'n2')].map(
+        (member) => member?.unreachable?.cause,
+      );
     cluster.network.block('n2', 'n3');
     await cluster.until(() => causes().join() === 'timeout,timeout', 15_000);
     cluster.heal();
@@ -86,9 +88,9 @@ describe('network links', () => {
   });
 
   it('reports that a stopped member refuses connections', async () => {
-    const cluster = await running();
+    const cluster = await startCluster();
     cluster.kill('n3');
-    await cluster.pass(500);
+    await cluster.advance(500);
     expect(memberAsSeenBy(cluster, 'n1', 'n3')?.unreachable).to.include({
       cause: 'refused',
       address: cluster.address('n3'),
@@ -96,29 +98,29 @@ describe('network links', () => {
   });
 
   it('keeps links open while they are idle or all nodes stall together', async () => {
-    const cluster = await running();
-    await cluster.pass(4000);
+    const cluster = await startCluster();
+    await cluster.advance(4000);
     for (const id of cluster.ids) cluster.pause(id);
-    await cluster.pass(10_000);
+    await cluster.advance(10_000);
     for (const id of cluster.ids) cluster.resume(id);
-    await cluster.pass(3000);
-    expect(lostLinks(cluster)).to.deep.equal([]);
+    await cluster.advance(3000);
+    expect(findLostLinks(cluster)).to.deep.equal([]);
   });
 
   it('keeps a slow link between nodes while a large frame is in transit', async () => {
-    const { cluster, enqueue } = await withClient();
-    cluster.network.clog('n1', 'n3', SLOW_BYTES_PER_MS);
+    const { cluster, enqueue } = await startWithClient();
+    cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
     await cluster.result(enqueue(Buffer.alloc(400_000)));
-    await cluster.pass(8000);
-    expect(lostLinks(cluster)).to.deep.equal([]);
+    await cluster.advance(8000);
+    expect(findLostLinks(cluster)).to.deep.equal([]);
   });
 
   it("keeps a client's slow connection while it uploads a large frame", async () => {
-    const { cluster, enqueue } = await withClient();
-    for (const id of cluster.ids) cluster.network.clog('a', id, SLOW_BYTES_PER_MS);
-    const began = cluster.time.now();
+    const { cluster, enqueue } = await startWithClient();
+    for (const id of cluster.ids) cluster.network.throttle('a', id, SLOW_BYTES_PER_MS);
+    const startedAt = cluster.time.now();
     await cluster.result(enqueue(Buffer.alloc(400_000)));
-    expect(cluster.time.now() - began).to.be.below(400_000 / SLOW_BYTES_PER_MS + 500);
+    expect(cluster.time.now() - startedAt).to.be.below(400_000 / SLOW_BYTES_PER_MS + 500);
   });
 });
 
@@ -132,7 +134,7 @@ describe('address changes', () => {
   }
 
   /** Waits until all members are connected, and every member and the map have all current addresses. */
-  async function isKnownEverywhere(cluster: SimulatedCluster): Promise<void> {
+  async function waitUntilAddressesKnown(cluster: SimulatedCluster): Promise<void> {
     const isKnown = (id: string) =>
       cluster.map?.member(id)?.address === cluster.address(id) &&
       cluster.ids.every((observer) => {
@@ -140,28 +142,31 @@ describe('address changes', () => {
         return seen?.connected === true && seen.address === cluster.address(id);
       });
     for (let waited_ms = 0; !cluster.ids.every(isKnown); waited_ms += 250) {
-      expect(waited_ms).to.be.below(SOON_MS);
-      await cluster.pass(250);
+      expect(waited_ms).to.be.below(STEP_TIMEOUT_MS);
+      await cluster.advance(250);
     }
   }
 
-  async function grown(): Promise<SimulatedCluster> {
-    const cluster = await running();
+  async function startFiveNodeCluster(): Promise<SimulatedCluster> {
+    const cluster = await startCluster();
     cluster.join('n4');
     cluster.join('n5');
-    await cluster.until(() => membersOf(cluster) === 'n1,n2,n3,n4,n5' && misplaced(cluster, 3) === '', 120_000);
-    await isKnownEverywhere(cluster);
-    await cluster.pass(500);
+    await cluster.until(
+      () => membersOf(cluster) === 'n1,n2,n3,n4,n5' && findPlacementProblem(cluster, 3) === '',
+      120_000,
+    );
+    await waitUntilAddressesKnown(cluster);
+    await cluster.advance(500);
     return cluster;
   }
 
   it("propagates a node's new address to the members, the cluster map and a connected client", async () => {
-    const cluster = await running();
+    const cluster = await startCluster();
     const client = await cluster.result(cluster.client('a'));
     restartAt(cluster, { n3: '127.0.0.1:7203' });
-    await isKnownEverywhere(cluster);
-    await lead(cluster, 'n3', 's0');
-    await cluster.pass(1000);
+    await waitUntilAddressesKnown(cluster);
+    await makeLeader(cluster, 'n3', 's0');
+    await cluster.advance(1000);
     // A relayed connection would be lost with its relay.
     for (const id of ['n1', 'n2']) cluster.network.block('a', id);
     const { value } = await cluster.result(client.admin('status', {}, { node: 'n3', timeout_ms: 1000 }));
@@ -169,19 +174,19 @@ describe('address changes', () => {
   });
 
   it('reconnects two later-joined members that change address together, even without a quorum @long', async () => {
-    const cluster = await grown();
+    const cluster = await startFiveNodeCluster();
     for (const id of ['n2', 'n3']) cluster.kill(id);
     restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });
-    await cluster.pass(500);
+    await cluster.advance(500);
     expect(memberAsSeenBy(cluster, 'n4', 'n5')?.connected).to.equal(true);
     cluster.start('n2', 'n3');
-    await isKnownEverywhere(cluster);
+    await waitUntilAddressesKnown(cluster);
   });
 
   it('reconnects members that swap addresses while all initial members also change address @long', async () => {
-    const cluster = await grown();
+    const cluster = await startFiveNodeCluster();
     const [n4, n5] = [cluster.address('n5'), cluster.address('n4')];
     restartAt(cluster, { n1: '127.0.0.1:7201', n2: '127.0.0.1:7202', n3: '127.0.0.1:7203', n4, n5 });
-    await isKnownEverywhere(cluster);
+    await waitUntilAddressesKnown(cluster);
   });
 });

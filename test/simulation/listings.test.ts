@@ -6,10 +6,10 @@ import { type Permission, parsePermissions } from '../../protocol/rights.js';
 import { generateSecret, hashSecret } from '../../protocol/secret.js';
 import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from './cluster.js';
-import { agreed, lead, led } from './words.js';
+import { makeLeader, waitForConvergence, waitForLeader } from './words.js';
 
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
-const AUTHORITY = Buffer.alloc(16, 7);
+const CA_FINGERPRINT = Buffer.alloc(16, 7);
 const OPTIONS = { timeout_ms: 30_000 };
 
 describe('listings after a failover of all Raft groups', () => {
@@ -33,17 +33,17 @@ describe('listings after a failover of all Raft groups', () => {
     cluster = new SimulatedCluster(1, { shards: 1 });
     cluster.network.hasCertificates = true;
     cluster.start(...cluster.ids);
-    for (const group of cluster.groups) await lead(cluster, 'n1', group);
+    for (const group of cluster.groups) await makeLeader(cluster, 'n1', group);
     operator = await cluster.result(cluster.client('operator', OPTIONS));
     const rights = packPermissions(
       parsePermissions('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Permission[],
     );
     await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(SECRET), 0]));
-    await cluster.result(addSecret(operator, generateSecret('ann', { tls_name: 'sim', authorityId: AUTHORITY })));
+    await cluster.result(addSecret(operator, generateSecret('ann', { tls_name: 'sim', authorityId: CA_FINGERPRINT })));
     for (const name of ['foreign', 'own']) await cluster.result(populate(name));
-    await cluster.pass(200);
+    await cluster.advance(200);
     cluster.kill('n1');
-    for (const group of cluster.groups) await led(cluster, group, 'n1');
+    for (const group of cluster.groups) await waitForLeader(cluster, group, 'n1');
     cluster.start('n1');
     const identity = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
     ann = await cluster.result(cluster.client('ann', OPTIONS, identity));
@@ -73,7 +73,7 @@ describe('listings after a failover of all Raft groups', () => {
 
   it('keeps the certificate authority recorded for a secret, on all replicas', async () => {
     const { users } = await cluster.result(listSecrets(operator));
-    expect(users).to.deep.equal([['ann', [AUTHORITY.toString('hex'), null]]]);
-    expect(await agreed(cluster)).to.equal(true);
+    expect(users).to.deep.equal([['ann', [CA_FINGERPRINT.toString('hex'), null]]]);
+    expect(await waitForConvergence(cluster)).to.equal(true);
   });
 });

@@ -3,29 +3,29 @@ import type { ApplyResult } from '../../node/services/group-machine.js';
 import type { LogPosition } from '../../node/services/machine.js';
 import type { SessionService } from '../../node/services/sessions.js';
 import { isCacheClient } from '../../protocol/services/cache.js';
-import { BrokenPromise } from './promise.js';
+import { InvariantViolation } from './promise.js';
 
 /** Watches a machine of `c` while it applies entries. */
-export class LivingCaches {
+export class CacheSessionChecker {
   readonly #sessions: SessionService;
   /** The client names of all sessions so far. */
-  readonly #clients = new Map<number, string>();
+  readonly #clientNames = new Map<number, string>();
 
   constructor(sessions: SessionService) {
     this.#sessions = sessions;
   }
 
   /** An entry has been applied. @throws BrokenPromise */
-  applied({ index }: LogPosition, { session: by, ended }: ApplyResult): void {
+  onApplied({ index }: LogPosition, { session: sender, ended }: ApplyResult): void {
     const opened = this.#sessions.find(index);
-    if (opened !== undefined) this.#clients.set(index, opened.client);
+    if (opened !== undefined) this.#clientNames.set(index, opened.client);
     // The entry was no command: the session has expired.
-    if (by === 0) return;
+    if (sender === 0) return;
     for (const session of ended) {
-      const client = this.#clients.get(session) ?? '';
-      if (isCacheClient(client) && client !== this.#clients.get(by))
-        throw new BrokenPromise(
-          `session ${session} of ${client} was closed by ${this.#clients.get(by)} although the cache may be alive`,
+      const client = this.#clientNames.get(session) ?? '';
+      if (isCacheClient(client) && client !== this.#clientNames.get(sender))
+        throw new InvariantViolation(
+          `session ${session} of ${client} was closed by ${this.#clientNames.get(sender)} although the cache may be alive`,
         );
     }
   }

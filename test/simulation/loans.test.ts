@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { drained, failure, lead, running, SOON_MS } from './words.js';
+import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 const TTL_MS = 2000;
 
@@ -15,14 +15,14 @@ describe('unconfirmed deliveries', () => {
   let other: Cluster;
 
   beforeEach(async () => {
-    cluster = await running();
+    cluster = await startCluster();
     worker = await cluster.result(cluster.client('worker', { ttl_ms: TTL_MS }));
     other = await cluster.result(cluster.client('other'));
     await cluster.result(worker.queue('warm').enqueue(0));
   });
 
   const backlog = () => cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
-  const lent = () => (backlog()?.size ?? 0) - (backlog()?.readyCount ?? 0);
+  const countUnconfirmed = () => (backlog()?.size ?? 0) - (backlog()?.readyCount ?? 0);
 
   it('never loses a message if its dequeue is aborted, whatever the timing', async () => {
     for (let ms = 0; ms < 8; ms += 0.5) {
@@ -32,30 +32,30 @@ describe('unconfirmed deliveries', () => {
         .queue('jobs')
         .dequeue({ signal: stop.signal })
         .catch(() => undefined);
-      await cluster.pass(ms);
+      await cluster.advance(ms);
       stop.abort();
       const message = await cluster.result(call);
-      const left = await drained(cluster, other.queue('jobs'));
-      await cluster.until(() => lent() === 0, SOON_MS);
-      left.push(...(await drained(cluster, other.queue('jobs'))));
-      expect([...left, ...(message === undefined ? [] : [message.body])], `after ${ms} ms`).to.deep.equal([ms]);
+      const remaining = await drainQueue(cluster, other.queue('jobs'));
+      await cluster.until(() => countUnconfirmed() === 0, STEP_TIMEOUT_MS);
+      remaining.push(...(await drainQueue(cluster, other.queue('jobs'))));
+      expect([...remaining, ...(message === undefined ? [] : [message.body])], `after ${ms} ms`).to.deep.equal([ms]);
     }
   });
 
   it('redelivers a message if the consumer is killed before it receives the response', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     void worker.queue('jobs').dequeue();
-    await cluster.until(() => lent() === 1, SOON_MS);
+    await cluster.until(() => countUnconfirmed() === 1, STEP_TIMEOUT_MS);
     cluster.killClient('worker');
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
   });
 
   it('redelivers a message that was assigned to a waiting consumer which had been killed', async () => {
     void worker.queue('jobs').dequeue({ wait_ms: 60_000 });
-    await cluster.pass(100);
+    await cluster.advance(100);
     cluster.killClient('worker');
     await cluster.result(other.queue('jobs').enqueue('job'));
-    expect(lent()).to.equal(1);
+    expect(countUnconfirmed()).to.equal(1);
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
   });
 
@@ -67,24 +67,24 @@ describe('unconfirmed deliveries', () => {
   });
 
   it("fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client", async () => {
-    const late = worker.queue('jobs').dequeue({ wait_ms: 60_000 });
-    await cluster.pass(100);
+    const pausedDequeue = worker.queue('jobs').dequeue({ wait_ms: 60_000 });
+    await cluster.advance(100);
     cluster.processOf('worker').pause();
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
     cluster.processOf('worker').resume();
-    const error = await failure(cluster, late);
+    const error = await expectFailure(cluster, pausedDequeue);
     expect(error).to.include({ code: 'SESSION_EXPIRED', definite: false });
     expect(error.details).to.deep.equal({ message: { id: 1, body: 'job' } });
   });
 
   it('returns the message to a briefly paused consumer once its session is confirmed to be open', async () => {
     const call = worker.queue('jobs').dequeue({ wait_ms: 60_000 });
-    await cluster.pass(100);
+    await cluster.advance(100);
     cluster.processOf('worker').pause();
     await cluster.result(other.queue('jobs').enqueue('job'));
     // By the client's clock the session may have ended, but the cluster allows for a wrong clock.
-    await cluster.pass(0.95 * TTL_MS);
+    await cluster.advance(0.95 * TTL_MS);
     cluster.processOf('worker').resume();
     expect(await cluster.result(call)).to.have.property('body', 'job');
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * TTL_MS }))).to.equal(undefined);
@@ -93,19 +93,19 @@ describe('unconfirmed deliveries', () => {
   it('does not redeliver a dequeued message if the consumer blocks its event loop before confirming it', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(await cluster.result(worker.queue('jobs').dequeue())).to.have.property('body', 'job');
-    cluster.processOf('worker').compute();
-    expect(lent()).to.equal(1);
+    cluster.processOf('worker').blockEventLoop();
+    expect(countUnconfirmed()).to.equal(1);
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 10 * TTL_MS }))).to.equal(undefined);
     cluster.processOf('worker').resume();
-    await cluster.until(() => backlog()?.size === 0, SOON_MS);
+    await cluster.until(() => backlog()?.size === 0, STEP_TIMEOUT_MS);
   });
 
   it('does not redeliver a consumed message if the worker blocks its event loop right after receiving it', async () => {
     await cluster.result(other.queue('jobs').produce('job'));
     const consumed = worker.queue('jobs').consume({ visibility_ms: 60_000 });
     // Work that was put off until then is not done.
-    const computes = consumed.then(() => cluster.processOf('worker').compute());
-    await cluster.result(computes);
+    const blocked = consumed.then(() => cluster.processOf('worker').blockEventLoop());
+    await cluster.result(blocked);
     const [message] = await consumed;
     expect(await cluster.result(other.queue('jobs').consume({ wait_ms: 20 * TTL_MS }))).to.deep.equal([]);
     cluster.processOf('worker').resume();
@@ -116,23 +116,23 @@ describe('unconfirmed deliveries', () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     for (const id of ['n1', 'n2', 'n3']) cluster.network.block(id, 'worker');
     const call = worker.queue('jobs').dequeue({ timeout_ms: 30_000 });
-    await cluster.until(() => lent() === 1, SOON_MS);
-    await lead(cluster, 'n2', 's0');
+    await cluster.until(() => countUnconfirmed() === 1, STEP_TIMEOUT_MS);
+    await makeLeader(cluster, 'n2', 's0');
     for (const id of cluster.ids) cluster.cutPower(id);
     cluster.start(...cluster.ids);
     for (const id of ['n1', 'n2', 'n3']) cluster.network.unblock(id, 'worker');
     expect(await cluster.result(call)).to.have.property('body', 'job');
-    await cluster.until(() => backlog()?.size === 0, SOON_MS);
+    await cluster.until(() => backlog()?.size === 0, STEP_TIMEOUT_MS);
   });
 
   it('puts the message of an aborted dequeue back in its original position', async () => {
     for (const body of [1, 2, 3]) await cluster.result(other.queue('jobs').enqueue(body));
     const stop = new AbortController();
-    const call = failure(cluster, worker.queue('jobs').dequeue({ signal: stop.signal }));
-    await cluster.until(() => lent() === 1, SOON_MS);
+    const call = expectFailure(cluster, worker.queue('jobs').dequeue({ signal: stop.signal }));
+    await cluster.until(() => countUnconfirmed() === 1, STEP_TIMEOUT_MS);
     stop.abort();
     expect((await call).code).to.equal('CANCELLED');
-    await cluster.until(() => lent() === 0, SOON_MS);
-    expect(await drained(cluster, other.queue('jobs'))).to.deep.equal([1, 2, 3]);
+    await cluster.until(() => countUnconfirmed() === 0, STEP_TIMEOUT_MS);
+    expect(await drainQueue(cluster, other.queue('jobs'))).to.deep.equal([1, 2, 3]);
   });
 });

@@ -15,7 +15,7 @@ const FIRST_APPLICATION_KIND = 16;
 /** Versions that are skipped after a loss, because clients may have seen some of them. */
 export const LOST_VERSIONS = 2 ** 32;
 
-export interface Loss {
+export interface CacheLoss {
   readonly key: string;
   /** Index of the entry that opened the line. */
   readonly index: number;
@@ -28,7 +28,7 @@ export interface Loss {
 }
 
 /** The losses in a shard with these committed `entries`. */
-export function lossesIn(group: string, entries: readonly CommittedEntry[]): Loss[] {
+export function findCacheLosses(group: string, entries: readonly CommittedEntry[]): CacheLoss[] {
   const tables = new Tables();
   const values = new ValueStore();
   const counts = new ServiceCounts();
@@ -36,16 +36,16 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
   const rows = tables.open('cache.keys', stringKey, KEY_ROW);
   const lines = tables.open('cache.lines', stringKey, LINE_ROW);
   const counters = tables.open('cache.versions', numberKey, numberRow);
-  const losses: Loss[] = [];
+  const losses: CacheLoss[] = [];
   for (const { entry, at } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
-    const owned: Loss[] = [];
+    const owned: CacheLoss[] = [];
     // Only the end of sessions can cause a loss.
     if (decodeEntry(entry)?.kind === 'sweep')
       for (const [key, { owner, backup }] of lines.scan()) {
         const { position = 0, version = 0 } = rows.get(key) ?? {};
         if (owner > 0 && backup > 0)
-          owned.push({ key, index: at.index, value: valueAt(values, position), version, owner, backup });
+          owned.push({ key, index: at.index, value: copyValue(values, position), version, owner, backup });
       }
     const before = counts.lines.losses;
     machine.applyEntry(entry, at);
@@ -58,7 +58,7 @@ export function lossesIn(group: string, entries: readonly CommittedEntry[]): Los
 }
 
 /** Copies a value, because the store goes on changing. The body has the key before the value. */
-function valueAt(values: ValueStore, place: number): Buffer | null {
-  const body = place === 0 ? undefined : values.find('')?.findBody(place);
+function copyValue(values: ValueStore, slot: number): Buffer | null {
+  const body = slot === 0 ? undefined : values.find('')?.findBody(slot);
   return body === undefined ? null : Buffer.from(body.subarray(2 + body.readUInt16BE()));
 }

@@ -1,19 +1,19 @@
 /** `npm run simulate`: plays seeds of the simulated cluster, and reports the results. Exits with 1 when a promise was broken. */
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { record, recorded } from './ledger.js';
-import { recordedSeed } from './onlooker.js';
-import { playSeeds } from './pool.js';
-import { Broken, explore } from './scenario.js';
-import { WORK_NAMES, type WorkName } from './swarm.js';
-import { describe, Tally } from './tally.js';
+import { readRecordedTotals, recordRun } from './ledger.js';
+import { recordSeed } from './onlooker.js';
+import { runSeeds } from './pool.js';
+import { runSeed, SeedFailure } from './scenario.js';
+import { WORKLOAD_NAMES, type WorkloadName } from './swarm.js';
+import { formatTotals, SeedTally } from './tally.js';
 
-interface Options {
+interface SimulateOptions {
   readonly first: number;
   readonly seeds: number;
   readonly jobs: number;
   readonly seed?: number;
-  readonly work?: WorkName;
+  readonly work?: WorkloadName;
   readonly trace?: true;
   readonly screen?: true;
   readonly stop?: true;
@@ -23,15 +23,15 @@ interface Options {
 }
 
 /** Seeds between two lines about the progress. */
-const PROGRESS_SEEDS = 100;
+const PROGRESS_INTERVAL_SEEDS = 100;
 
 const program = new Command('simulate')
   .description('Simulate a whole cluster in one process from a seed, with real nodes and clients and injected faults.')
-  .option('--first <seed>', 'first seed to run', wholeNumber, 1)
-  .option('--seeds <n>', 'number of seeds to run', wholeNumber, 100)
-  .option('--jobs <n>', 'number of seeds to run in parallel', wholeNumber, availableParallelism())
-  .option('--seed <seed>', 'run only this seed', wholeNumber)
-  .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORK_NAMES))
+  .option('--first <seed>', 'first seed to run', parsePositiveInteger, 1)
+  .option('--seeds <n>', 'number of seeds to run', parsePositiveInteger, 100)
+  .option('--jobs <n>', 'number of seeds to run in parallel', parsePositiveInteger, availableParallelism())
+  .option('--seed <seed>', 'run only this seed', parsePositiveInteger)
+  .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
   .option('--trace', 'with --seed: print the trace of the run')
   .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
   .option('--stop', 'stop at the first failing seed')
@@ -39,65 +39,66 @@ const program = new Command('simulate')
   .option('--ledger', 'append the totals to test/simulation/ledger.jsonl')
   .option('--total', 'print the totals of all recorded runs, without running any seed');
 
-const options = program.parse().opts<Options>();
-if (options.total) for (const line of describe(recorded())) console.log(line);
-else if (options.seed !== undefined && options.screen) await showOne(options.seed);
-else if (options.seed !== undefined) await playOne(options.seed);
-else await playMany();
+const options = program.parse().opts<SimulateOptions>();
+if (options.total) for (const line of formatTotals(readRecordedTotals())) console.log(line);
+else if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
+else if (options.seed !== undefined) await runSingleSeed(options.seed);
+else await runSeedRange();
 
-async function playOne(seed: number): Promise<void> {
+async function runSingleSeed(seed: number): Promise<void> {
   try {
-    const run = await explore(seed, options.work);
+    const run = await runSeed(seed, options.work);
     if (options.trace) for (const line of run.trace) console.log(line);
-    console.log(`seed ${seed} passed${run.void ? ', but is inconclusive: too few commands succeeded' : ''}`);
+    console.log(`seed ${seed} passed${run.isInconclusive ? ', but is inconclusive: too few commands succeeded' : ''}`);
   } catch (error) {
-    if (!(error instanceof Broken)) throw error;
+    if (!(error instanceof SeedFailure)) throw error;
     if (options.trace) for (const line of error.trace) console.log(line);
-    console.log(options.trace ? `seed ${seed}: ${error.promise}` : error.message);
+    console.log(options.trace ? `seed ${seed}: ${error.violation}` : error.message);
     process.exitCode = 1;
   }
 }
 
-async function showOne(seed: number): Promise<void> {
+async function showSeedInTui(seed: number): Promise<void> {
   if (!process.stdin.isTTY || !process.stdout.isTTY) program.error('error: --screen needs a terminal');
   console.log(`running seed ${seed}`);
-  const recording = await recordedSeed(seed, options.work);
+  const recording = await recordSeed(seed, options.work);
   const { showRecording } = await import('../../tui/shell/replay-mode.js');
   process.exit(await showRecording(recording, false));
 }
 
-async function playMany(): Promise<void> {
+async function runSeedRange(): Promise<void> {
   const { first, jobs } = options;
   const work = options.work === undefined ? '' : ` --work ${options.work}`;
-  const tally = new Tally();
+  const tally = new SeedTally();
   const seeds = Array.from({ length: options.seeds }, (_, i) => first + i);
-  const begun = process.cpuUsage();
-  await playSeeds({
+  const cpuAtStart = process.cpuUsage();
+  await runSeeds({
     seeds,
     jobs,
     work: options.work,
     stop: options.stop ?? false,
-    told: (outcome) => {
+    onOutcome: (outcome) => {
       tally.add(outcome);
       if (outcome.broken !== null) {
         console.log(outcome.broken.story);
         console.log(`to reproduce: npm run simulate -- --seed ${outcome.seed}${work} --trace\n`);
       }
-      const { seeds: played } = tally.totals;
-      if (played % PROGRESS_SEEDS === 0 && !options.json) console.log(`${played} of ${seeds.length} seeds`);
+      const { seeds: completed } = tally.totals;
+      if (completed % PROGRESS_INTERVAL_SEEDS === 0 && !options.json)
+        console.log(`${completed} of ${seeds.length} seeds`);
     },
   });
   const { totals } = tally;
-  const { user, system } = process.cpuUsage(begun);
+  const { user, system } = process.cpuUsage(cpuAtStart);
   const pace = (totals.simulated_hours * 3600) / ((user + system) / 1e6);
-  for (const line of describe(totals)) console.log(line);
+  for (const line of formatTotals(totals)) console.log(line);
   console.log(`${pace.toFixed(0)} simulated seconds per CPU second`);
-  if (options.ledger) record(first, totals, options.work);
+  if (options.ledger) recordRun(first, totals, options.work);
   if (options.json) console.log(JSON.stringify({ first, pace, ...totals }));
   if (totals.failed.length > 0) process.exitCode = 1;
 }
 
-function wholeNumber(text: string): number {
+function parsePositiveInteger(text: string): number {
   const value = Number(text);
   if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Expected an integer of at least 1.');
   return value;

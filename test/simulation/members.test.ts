@@ -2,164 +2,181 @@
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
-import { misplaced, sufficeWithout } from './whereabouts.js';
-import { agreed, drained, Load, lead, membersOf, outrun, running, SMALL, SOON_MS } from './words.js';
+import { findPlacementProblem, hasQuorumAfterLeave } from './whereabouts.js';
+import {
+  drainQueue,
+  EnqueueLoad,
+  makeLeader,
+  membersOf,
+  runUntilCompacted,
+  SMALL_BUDGETS,
+  STEP_TIMEOUT_MS,
+  startCluster,
+  waitForConvergence,
+} from './words.js';
 
-const SHARDS = 4;
-const COPIES = 3;
+const SHARD_COUNT = 4;
+const REPLICA_COUNT = 3;
 /** Longest time until shards have moved, ms: two move at a time, and each replica is caught up first. */
-const MOVED_MS = 120_000;
+const MOVE_TIMEOUT_MS = 120_000;
 
 describe('membership changes', () => {
   /** Waits until these nodes are the members, and all shards are where they should be. */
-  async function settled(cluster: SimulatedCluster, ...ids: readonly string[]): Promise<void> {
-    await cluster.until(() => membersOf(cluster) === ids.join() && misplaced(cluster, COPIES) === '', MOVED_MS);
+  async function waitForPlacement(cluster: SimulatedCluster, ...ids: readonly string[]): Promise<void> {
+    await cluster.until(
+      () => membersOf(cluster) === ids.join() && findPlacementProblem(cluster, REPLICA_COUNT) === '',
+      MOVE_TIMEOUT_MS,
+    );
   }
 
-  async function atWork(options: SimulationOptions = {}) {
-    const cluster = await running({ shards: SHARDS, copies: COPIES, ...options });
+  async function startUnderLoad(options: SimulationOptions = {}) {
+    const cluster = await startCluster({ shards: SHARD_COUNT, copies: REPLICA_COUNT, ...options });
     const client = await cluster.result(cluster.client('a'));
-    const load = new Load(cluster, client, { pause_ms: 20 });
-    await load.flows(20);
+    const load = new EnqueueLoad(cluster, client, { pause_ms: 20 });
+    await load.waitForAcks(20);
     return { cluster, client, load };
   }
 
   it('adds and removes nodes without a failed command', async () => {
-    const { cluster, client, load } = await atWork();
+    const { cluster, client, load } = await startUnderLoad();
     cluster.join('n4');
     cluster.join('n5');
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5');
-    await load.flows(20);
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4', 'n5');
+    await load.waitForAcks(20);
     for (const id of ['n1', 'n5']) await cluster.result(client.command('member.leave', [id], { timeout_ms: 30_000 }));
-    await settled(cluster, 'n2', 'n3', 'n4');
-    await load.flows(20);
+    await waitForPlacement(cluster, 'n2', 'n3', 'n4');
+    await load.waitForAcks(20);
     await load.stop();
     expect(load.failures).to.deep.equal([]);
-    expect(await drained(cluster, client.queue())).to.have.members(load.acknowledged);
-    expect(await agreed(cluster, 'c')).to.equal(true);
+    expect(await drainQueue(cluster, client.queue())).to.have.members(load.acknowledged);
+    expect(await waitForConvergence(cluster, 'c')).to.equal(true);
   });
 
   it('does not permanently reject a new member because a partitioned node does not know it yet', async () => {
-    const { cluster, load } = await atWork();
-    const cut = (id: string) => {
+    const { cluster, load } = await startUnderLoad();
+    const partition = (id: string) => {
       for (const other of ['n1', 'n3']) {
         cluster.network.block(id, other);
         cluster.network.block(other, id);
       }
     };
-    cut('n2');
+    partition('n2');
     cluster.join('n4');
-    await cluster.until(() => cluster.map?.member('n4') !== undefined, SOON_MS);
-    await cluster.until(() => cluster.trace.some((line) => line.includes('n4 has joined')), SOON_MS);
-    cut('n4');
-    await cluster.pass(SOON_MS);
+    await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
+    await cluster.until(() => cluster.trace.some((line) => line.includes('n4 has joined')), STEP_TIMEOUT_MS);
+    partition('n4');
+    await cluster.advance(STEP_TIMEOUT_MS);
     expect(cluster.isUp('n4')).to.equal(true);
     cluster.heal();
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
     await load.stop();
   });
 
   it('notifies a node that was removed while down, even if all nodes restart and have no cluster map yet', async () => {
-    const { cluster, client, load } = await atWork({ shards: 1 });
+    const { cluster, client, load } = await startUnderLoad({ shards: 1 });
     cluster.join('n4');
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
     cluster.kill('n1');
     await cluster.result(client.command('member.leave', ['n1'], { timeout_ms: 30_000 }));
-    await settled(cluster, 'n2', 'n3', 'n4');
+    await waitForPlacement(cluster, 'n2', 'n3', 'n4');
     // By now all nodes have recorded who is left.
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     for (const id of cluster.ids) cluster.kill(id);
     cluster.start(...cluster.ids);
-    await cluster.until(() => !cluster.isUp('n1'), SOON_MS);
-    expect(cluster.machine('n1').end).to.have.property('code', 'REMOVED');
+    await cluster.until(() => !cluster.isUp('n1'), STEP_TIMEOUT_MS);
+    expect(cluster.machine('n1').exitError).to.have.property('code', 'REMOVED');
     await load.stop();
   });
 
   it('lets a node become ready if a shard moved off it while it was down and the log has since been compacted', async () => {
-    const { cluster, load } = await atWork({ ...SMALL, shards: 1, replace_ms: 5000 });
+    const { cluster, load } = await startUnderLoad({ ...SMALL_BUDGETS, shards: 1, replace_ms: 5000 });
     cluster.join('n4');
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
-    const away = cluster.partners('s0').find((id) => id !== 'n1') ?? '';
-    cluster.kill(away);
-    await cluster.until(() => !cluster.partners('s0').includes(away), MOVED_MS);
-    await load.flows(20);
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
+    const downNode = cluster.groupMembers('s0').find((id) => id !== 'n1') ?? '';
+    cluster.kill(downNode);
+    await cluster.until(() => !cluster.groupMembers('s0').includes(downNode), MOVE_TIMEOUT_MS);
+    await load.waitForAcks(20);
     const { raft } = cluster.replica('n1', 's0') ?? {};
-    await outrun(cluster, load, away, raft?.commit ?? 0);
+    await runUntilCompacted(cluster, load, downNode, raft?.commit ?? 0);
     await load.stop();
-    cluster.start(away);
-    await cluster.until(() => cluster.machine(away).node?.notReadyReason() === null, SOON_MS);
-    expect(cluster.replica(away, 's0')?.raft.isMember, 'its own stale log still lists it as a member').to.equal(true);
+    cluster.start(downNode);
+    await cluster.until(() => cluster.machine(downNode).node?.notReadyReason() === null, STEP_TIMEOUT_MS);
+    expect(cluster.replica(downNode, 's0')?.raft.isMember, 'its own stale log still lists it as a member').to.equal(
+      true,
+    );
   });
 
   it("accepts new operations under a leader that learned a down member's supported version from other nodes", async () => {
-    const { cluster, client, load } = await atWork({ shards: 1, copies: 5 });
+    const { cluster, client, load } = await startUnderLoad({ shards: 1, copies: 5 });
     cluster.kill('n3');
     cluster.join('n4');
-    await cluster.until(() => cluster.partners('s0').includes('n4'), MOVED_MS);
-    await lead(cluster, 'n4', 's0');
+    await cluster.until(() => cluster.groupMembers('s0').includes('n4'), MOVE_TIMEOUT_MS);
+    await makeLeader(cluster, 'n4', 's0');
     const written = client.cache().set('city', 'Bern', { durability: 'quorum' });
     expect(await cluster.result(written)).to.have.property('version', 1);
     await load.stop();
   });
 
   it('accepts new operations while the leader has not yet connected to a member that is being added', async () => {
-    const { cluster, client, load } = await atWork({ shards: 1, copies: 5 });
-    await lead(cluster, 'n1', 's0');
+    const { cluster, client, load } = await startUnderLoad({ shards: 1, copies: 5 });
+    await makeLeader(cluster, 'n1', 's0');
     cluster.network.block('n1', 'n4');
     cluster.network.block('n4', 'n1');
     cluster.join('n4');
-    await cluster.until(() => cluster.partners('s0').includes('n4'), MOVED_MS);
+    await cluster.until(() => cluster.groupMembers('s0').includes('n4'), MOVE_TIMEOUT_MS);
     const written = client.cache().set('city', 'Bern', { durability: 'quorum' });
     expect(await cluster.result(written)).to.have.property('version', 1);
     await load.stop();
   });
 
   it('repairs a member without shard replicas while a lost member waits to be replaced by it', async () => {
-    const { cluster, client, load } = await atWork({ shards: 1 });
+    const { cluster, client, load } = await startUnderLoad({ shards: 1 });
     cluster.join('n4');
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
-    expect(cluster.partners('s0')).to.deep.equal(['n1', 'n2', 'n3']);
-    await cluster.pass(1000);
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
+    expect(cluster.groupMembers('s0')).to.deep.equal(['n1', 'n2', 'n3']);
+    await cluster.advance(1000);
     cluster.kill('n4');
-    cluster.machine('n4').damaged();
-    cluster.machine('n4').lose('/n4/log');
+    cluster.machine('n4').recordCorruption();
+    cluster.machine('n4').erase('/n4/log');
     cluster.retire('n3');
     cluster.start('n4');
     await cluster.result(client.command('member.leave', ['n3'], { timeout_ms: 30_000 }));
-    await settled(cluster, 'n1', 'n2', 'n4');
-    expect(cluster.faults.get('repaired')).to.equal(1);
+    await waitForPlacement(cluster, 'n1', 'n2', 'n4');
+    expect(cluster.faultCounts.get('repaired')).to.equal(1);
     await load.stop();
   });
 
   it('replaces a paused node even though its connections stay open', async () => {
-    const { cluster } = await atWork({ ids: ['n1', 'n2', 'n3', 'n4'], replace_ms: 3000 });
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4');
-    const shards = () => cluster.groups.filter((group) => group !== 'c' && cluster.partners(group).includes('n4'));
+    const { cluster } = await startUnderLoad({ ids: ['n1', 'n2', 'n3', 'n4'], replace_ms: 3000 });
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
+    const shards = () => cluster.groups.filter((group) => group !== 'c' && cluster.groupMembers(group).includes('n4'));
     expect(shards()).not.to.deep.equal([]);
     cluster.pause('n4');
-    await cluster.until(() => shards().length === 0, MOVED_MS);
+    await cluster.until(() => shards().length === 0, MOVE_TIMEOUT_MS);
   });
 
   it('considers a removal unsafe if lost and corruptible nodes would then be a majority', async () => {
-    const { cluster, load } = await atWork({ ids: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5', 'n6');
-    const isSound = (id: string) => id !== 'n5' && !cluster.isRetired(id);
-    expect(sufficeWithout(cluster, 'n4', isSound)).to.equal(true);
+    const { cluster, load } = await startUnderLoad({ ids: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4', 'n5', 'n6');
+    const isHealthy = (id: string) => id !== 'n5' && !cluster.isRetired(id);
+    expect(hasQuorumAfterLeave(cluster, 'n4', isHealthy)).to.equal(true);
     cluster.retire('n1');
     cluster.retire('n6');
-    expect(sufficeWithout(cluster, 'n4', isSound)).to.equal(false);
+    expect(hasQuorumAfterLeave(cluster, 'n4', isHealthy)).to.equal(false);
     await load.stop();
   });
 
   it('reassigns a shard if the node that it is moving to is lost', async () => {
-    const { cluster, client, load } = await atWork();
+    const { cluster, client, load } = await startUnderLoad();
     cluster.join('n4');
-    const awaited = () =>
-      [...(cluster.map?.placements() ?? [])].some((one) => !one.settled && one.replicas.includes('n4'));
-    await cluster.until(awaited, SOON_MS);
+    const isMovingToN4 = () =>
+      [...(cluster.map?.placements() ?? [])].some(
+        (placement) => !placement.settled && placement.replicas.includes('n4'),
+      );
+    await cluster.until(isMovingToN4, STEP_TIMEOUT_MS);
     cluster.retire('n4');
     await cluster.result(client.command('member.leave', ['n4'], { timeout_ms: 30_000 }));
-    await settled(cluster, 'n1', 'n2', 'n3');
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3');
     await load.stop();
   });
 });

@@ -1,17 +1,17 @@
 /** Faults of the programs that use a cluster. This kind was added later than the others. */
-import { type Mischief, nothing } from './stage.js';
+import { type FaultInjector, noCleanup } from './stage.js';
 
-export const CLIENT_MISCHIEF = {
+export const CLIENT_FAULTS = {
   // Mostly for longer than its session lasts: the session must go on, with everything that the client has.
-  'client computes': (stage) => {
-    const { cluster, dice, swarm } = stage;
-    const name = dice.one(['', ...stage.clients()]);
-    if (name === '') return nothing;
+  'client computes': (context) => {
+    const { cluster, dice, config } = context;
+    const name = dice.pick(['', ...context.clients()]);
+    if (name === '') return noCleanup;
     const process = cluster.processOf(name);
-    if (process.paused) return nothing;
+    if (process.paused) return noCleanup;
     cluster.note(`${name} blocks its event loop`);
-    process.compute();
-    cluster.time.add(dice.between(swarm.ttl_ms / 2, 4 * swarm.ttl_ms), () => process.resume(), null);
-    return nothing;
+    process.blockEventLoop();
+    cluster.time.schedule(dice.between(config.ttl_ms / 2, 4 * config.ttl_ms), () => process.resume(), null);
+    return noCleanup;
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;

@@ -1,78 +1,78 @@
 /** Faults of clocks, and stops that are long by the calendar. */
-import { type Mischief, node, nothing, type Stage } from './stage.js';
+import { type FaultContext, type FaultInjector, noCleanup, pickNode } from './stage.js';
 import type { Dice } from './swarm.js';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 /** One node is started up to this much later than the others, ms: longer than they wait for its clock. */
-const LATE_MS_MAX = 15_000;
+const RESTART_DELAY_MS_MAX = 15_000;
 
 /** The largest error of a skewed clock, ms. Larger errors are left to the fault 'wrong clock'. */
 export const SKEW_MS_MAX = 60_000;
 
 /** Draws an error of some seconds, in either direction, ms. */
 export function drawSkew(dice: Dice): number {
-  return dice.one([-1, 1]) * (2000 + dice.chance() * (SKEW_MS_MAX - 2000));
+  return dice.pick([-1, 1]) * (2000 + dice.fraction() * (SKEW_MS_MAX - 2000));
 }
 
 /** Faults for seeds in which one clock is wrong by seconds: too little to be obvious, and too much to be harmless. */
-export const SKEW_MISCHIEF = {
-  'clock wrong by seconds': ({ cluster, swarm, dice }) => {
-    const machine = cluster.machine(swarm.astray);
-    machine.wrong_ms = drawSkew(dice);
-    cluster.note(`the clock of ${swarm.astray} is off by ${machine.wrong_ms.toFixed(0)} ms`);
-    return nothing;
+export const SKEW_FAULTS = {
+  'clock wrong by seconds': ({ cluster, config, dice }) => {
+    const machine = cluster.machine(config.astray);
+    machine.clockError_ms = drawSkew(dice);
+    cluster.note(`the clock of ${config.astray} is off by ${machine.clockError_ms.toFixed(0)} ms`);
+    return noCleanup;
   },
 
   // Until the last node is back, the others can have no majority of right clocks.
-  'restart of all, one late': (stage) => {
-    for (const id of stage.cluster.ids) stage.cluster.kill(id);
-    return () => startAgain(stage);
+  'restart of all, one late': (context) => {
+    for (const id of context.cluster.ids) context.cluster.kill(id);
+    return () => restartAll(context);
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;
 
-export const DATE_MISCHIEF = {
-  'wrong clock': ({ cluster, swarm, dice }) => {
-    const { astray } = swarm;
-    if (astray === '') return nothing;
-    const machine = cluster.machine(astray);
-    machine.wrong_ms = dice.one([0, YEAR_MS, -YEAR_MS, HOUR_MS, -HOUR_MS, 60_000 * dice.chance()]);
-    cluster.note(`the clock of ${astray} is off by ${machine.wrong_ms.toFixed(0)} ms`);
-    return nothing;
+export const WALL_CLOCK_FAULTS = {
+  'wrong clock': ({ cluster, config, dice }) => {
+    const { astray: wrongClockNode } = config;
+    if (wrongClockNode === '') return noCleanup;
+    const machine = cluster.machine(wrongClockNode);
+    machine.clockError_ms = dice.pick([0, YEAR_MS, -YEAR_MS, HOUR_MS, -HOUR_MS, 60_000 * dice.fraction()]);
+    cluster.note(`the clock of ${wrongClockNode} is off by ${machine.clockError_ms.toFixed(0)} ms`);
+    return noCleanup;
   },
 
-  'power cut of all, for hours': (stage) => {
-    const { cluster } = stage;
+  'power cut of all, for hours': (context) => {
+    const { cluster } = context;
     for (const id of cluster.ids) cluster.cutPower(id);
-    cluster.leap(hours(stage));
-    return () => startAgain(stage);
+    cluster.skipWallTime(drawOutageMs(context));
+    return () => restartAll(context);
   },
 
-  'stop of all, for hours': (stage) => {
-    const { cluster } = stage;
-    const ms = hours(stage);
+  'stop of all, for hours': (context) => {
+    const { cluster } = context;
+    const ms = drawOutageMs(context);
     let isOver = false;
-    const ended = () => {
+    const onStopped = () => {
       if (isOver || cluster.ids.some((id) => cluster.isUp(id))) return;
       isOver = true;
-      cluster.leap(ms);
+      cluster.skipWallTime(ms);
     };
-    for (const id of cluster.ids) cluster.stop(id, ended);
+    for (const id of cluster.ids) cluster.stop(id, onStopped);
     return () => {
       isOver = true;
-      startAgain(stage);
+      restartAll(context);
     };
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;
 
 /** Starts all nodes again, one of them later than the others. */
-function startAgain(stage: Stage): void {
-  const { cluster, dice, after } = stage;
-  const late = node(stage);
-  cluster.start(...cluster.ids.filter((id) => id !== late));
-  after(dice.between(0, LATE_MS_MAX), () => cluster.start(late));
+function restartAll(context: FaultContext): void {
+  const { cluster, dice, after } = context;
+  const lateNode = pickNode(context);
+  cluster.start(...cluster.ids.filter((id) => id !== lateNode));
+  after(dice.between(0, RESTART_DELAY_MS_MAX), () => cluster.start(lateNode));
 }
 
-function hours({ dice }: Stage): number {
+function drawOutageMs({ dice }: FaultContext): number {
   return Math.floor(dice.between(10_000, 12 * HOUR_MS));
 }

@@ -2,92 +2,94 @@
  * Nodes that stop in good order, or end one after the other, in seeds whose clients use caches: nothing may be lost by that. All other faults are ended before,
  * and a stop counts only if no other fault happened meanwhile.
  */
-import { type Mischief, nothing, type Stage, someOwner } from './stage.js';
+import { type FaultContext, type FaultInjector, noCleanup, pickCacheOwner } from './stage.js';
 
 /** Interval between checks whether all is well, and the longest wait for that, ms. */
-const LOOK_MS = 50;
-const WELL_MS_MAX = 20_000;
+const POLL_INTERVAL_MS = 50;
+const HEALTHY_WAIT_MS_MAX = 20_000;
 /** All nodes that were stopped are started again after this, ms. */
-const RESTART_MS = 5000;
+const RESTART_DELAY_MS = 5000;
 /** Time for a backup to write what it has, once all groups have leaders: between these two, ms. */
-const WRITTEN_MS_MIN = 200;
-const WRITTEN_MS_MAX = 1500;
+const FLUSH_WAIT_MS_MIN = 200;
+const FLUSH_WAIT_MS_MAX = 1500;
 /** One-way delay during the stop, ms: if nodes are far apart, a stop may take too long to end in good order. */
-const NEAR = { min: 0.1, spread: 3 };
+const SHORT_DELAY = { min: 0.1, spread: 3 };
 
-export const END_MISCHIEF = {
-  'all nodes are told to end': (stage) => {
-    const { cluster, dice, after } = stage;
-    whenWell(stage, (ids) => {
+export const SHUTDOWN_FAULTS = {
+  'all nodes are told to end': (context) => {
+    const { cluster, dice, after } = context;
+    whenHealthy(context, (ids) => {
       const caches = ids.map((id) => cluster.node(id).cache.host.session.id);
-      const isUndisturbed = undisturbed(stage);
-      let left = ids.length;
-      const ended = () => {
-        if (--left > 0 || !isUndisturbed()) return;
+      const isUndisturbed = watchForFaults(context);
+      let remaining = ids.length;
+      const onStopped = () => {
+        if (--remaining > 0 || !isUndisturbed()) return;
         cluster.count('all nodes ended in good order');
-        for (const owner of caches) for (const backup of caches) cluster.survivors.add(`${owner}/${backup}`);
+        for (const owner of caches) for (const backup of caches) cluster.losslessCachePairs.add(`${owner}/${backup}`);
       };
-      for (const id of ids) after(dice.between(0, 100), () => cluster.stop(id, ended));
-      after(RESTART_MS, () => cluster.start(...ids));
+      for (const id of ids) after(dice.between(0, 100), () => cluster.stop(id, onStopped));
+      after(RESTART_DELAY_MS, () => cluster.start(...ids));
     });
-    return nothing;
+    return noCleanup;
   },
 
   // The session of the first node lasts longer than that. So its lines are closed, and its last writes were in the memory of the second one.
-  'owner and backup end, one after the other': (stage) => {
-    const { cluster, dice, after } = stage;
-    whenWell(stage, (ids) => {
-      const [owner, backup] = someOwner(stage);
+  'owner and backup end, one after the other': (context) => {
+    const { cluster, dice, after } = context;
+    whenHealthy(context, (ids) => {
+      const [owner, backup] = pickCacheOwner(context);
       if (owner === '') return;
       const caches = [owner, backup].map((id) => cluster.node(id).cache.host.session.id);
-      const isUndisturbed = undisturbed(stage);
+      const isUndisturbed = watchForFaults(context);
       cluster.kill(owner);
-      after(RESTART_MS, () => cluster.start(owner, backup));
+      after(RESTART_DELAY_MS, () => cluster.start(owner, backup));
       const others = ids.filter((id) => id !== owner);
-      const end = () => {
+      const killBackup = () => {
         if (isUndisturbed()) {
           cluster.count('backup ended behind its owner');
-          cluster.survivors.add(caches.join('/'));
+          cluster.losslessCachePairs.add(caches.join('/'));
         }
         cluster.kill(backup);
       };
-      const isLed = (group: string) => others.some((id) => cluster.replica(id, group)?.raft.isEstablishedLeader);
-      const look = () =>
-        cluster.groups.every(isLed) ? after(dice.between(WRITTEN_MS_MIN, WRITTEN_MS_MAX), end) : after(LOOK_MS, look);
-      look();
+      const hasLeader = (group: string) => others.some((id) => cluster.replica(id, group)?.raft.isEstablishedLeader);
+      const poll = () =>
+        cluster.groups.every(hasLeader)
+          ? after(dice.between(FLUSH_WAIT_MS_MIN, FLUSH_WAIT_MS_MAX), killBackup)
+          : after(POLL_INTERVAL_MS, poll);
+      poll();
     });
-    return nothing;
+    return noCleanup;
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;
 
 /** Ends all faults, and calls `act` once all nodes are up and their caches work; never if that takes too long. */
-function whenWell(stage: Stage, act: (ids: readonly string[]) => void): void {
-  const { cluster, swarm, after } = stage;
+function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => void): void {
+  const { cluster, config, after } = context;
   const ids = cluster.ids.filter((id) => !cluster.isRetired(id) && !cluster.isRemoved(id));
   const { network } = cluster;
-  const { delay_ms, frameFaults } = swarm;
-  Object.assign(network, { delay_ms: NEAR, frameFaults: null });
-  after(WELL_MS_MAX + RESTART_MS, () => Object.assign(network, { delay_ms, frameFaults }));
+  const { delay_ms, frameFaults } = config;
+  Object.assign(network, { delay_ms: SHORT_DELAY, frameFaults: null });
+  after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () => Object.assign(network, { delay_ms, frameFaults }));
   cluster.heal();
   for (const id of ids) {
     cluster.disk(id).faults.heal();
     cluster.resume(id);
     cluster.start(id);
   }
-  const until = cluster.time.now() + WELL_MS_MAX;
-  const isWell = (id: string) => {
+  const deadline = cluster.time.now() + HEALTHY_WAIT_MS_MAX;
+  const isHealthy = (id: string) => {
     const cache = cluster.machine(id).node?.cache;
     return cache?.host.hasLease() === true && (cache.backupNode !== '' || ids.length === 1);
   };
-  const look = () => {
-    if (cluster.network.isCalm && ids.every(isWell)) act(ids);
-    else if (cluster.time.now() < until) after(LOOK_MS, look);
+  const poll = () => {
+    if (cluster.network.isUnimpaired && ids.every(isHealthy)) action(ids);
+    else if (cluster.time.now() < deadline) after(POLL_INTERVAL_MS, poll);
   };
-  look();
+  poll();
 }
 
 /** Returns a function that tells whether no fault has begun or ended since. */
-function undisturbed({ cluster, deeds }: Stage): () => boolean {
-  const before = deeds();
-  return () => deeds() === before && cluster.network.isCalm;
+function watchForFaults({ cluster, faultEvents }: FaultContext): () => boolean {
+  const before = faultEvents();
+  return () => faultEvents() === before && cluster.network.isUnimpaired;
 }

@@ -1,14 +1,14 @@
 /** Zones that fail as a whole, nodes that move to another zone, and changes of the replication factor. */
-import type { MischiefName } from './mischief.js';
-import { between, block, type Mischief, node, nothing, type Stage } from './stage.js';
-import type { Dice, Swarm } from './swarm.js';
+import type { FaultName } from './mischief.js';
+import { blockLinks, type FaultContext, type FaultInjector, linksBetween, noCleanup, pickNode } from './stage.js';
+import type { Dice, SeedConfig } from './swarm.js';
 
 /** The share of seeds with zones, among those whose members change. */
-const ZONED = 0.3;
+const ZONE_SEED_SHARE = 0.3;
 /** Faults of this file for each other fault. */
-const HARM = 0.3;
+const ZONE_FAULT_RATIO = 0.3;
 /** Even, uneven, fewer than the replicas, and with nodes that have none. Node `n<i>` is in zone `i - 1`, cyclically. */
-const LAYOUTS: readonly [string[], ...string[][]] = [
+const ZONE_LAYOUTS: readonly [string[], ...string[][]] = [
   ['a', 'b', 'c'],
   ['a', 'b', 'c', 'a', 'a'],
   ['a', 'b'],
@@ -18,54 +18,55 @@ const LAYOUTS: readonly [string[], ...string[][]] = [
 const NODES_MAX = 9;
 
 /** Seeds in failed-seeds.ts that found their bug before seeds had zones. With zones they would no longer replay it. */
-const PREDATE_ZONES: ReadonlySet<number> = new Set([
+const SEEDS_BEFORE_ZONES: ReadonlySet<number> = new Set([
   1101, 1661, 3121, 3785, 17_562, 60_018, 401_307, 402_543, 403_116, 910_069,
 ]);
 
-export const ZONE_MISCHIEF = {
-  'a zone loses power': (stage) => {
-    const ids = someZone(stage);
-    for (const id of ids) stage.cluster.cutPower(id);
-    return () => stage.cluster.start(...ids);
+export const ZONE_FAULTS = {
+  'a zone loses power': (context) => {
+    const ids = pickZone(context);
+    for (const id of ids) context.cluster.cutPower(id);
+    return () => context.cluster.start(...ids);
   },
 
-  'a zone is partitioned': (stage) => {
-    const ids = someZone(stage);
-    const others = stage.cluster.ids.filter((id) => !ids.includes(id));
-    return block(
-      stage.cluster,
-      ids.flatMap((id) => between(id, others)),
+  'a zone is partitioned': (context) => {
+    const ids = pickZone(context);
+    const others = context.cluster.ids.filter((id) => !ids.includes(id));
+    return blockLinks(
+      context.cluster,
+      ids.flatMap((id) => linksBetween(id, others)),
     );
   },
 
-  'a node restarts in another zone': (stage) => {
-    const { cluster, dice } = stage;
-    const id = node(stage);
+  'a node restarts in another zone': (context) => {
+    const { cluster, dice } = context;
+    const id = pickNode(context);
     cluster.kill(id);
-    cluster.zones.set(id, dice.one(['a', 'b', 'c', '']));
+    cluster.zones.set(id, dice.pick(['a', 'b', 'c', '']));
     return () => cluster.start(id);
   },
 
-  'the replication factor changes': (stage) => {
-    if (!stage.isAsked()) stage.ask('shard.replicas', [stage.dice.one([3, 3, 4, 5, 5, 7])]);
-    return nothing;
+  'the replication factor changes': (context) => {
+    if (!context.isOperatorBusy())
+      context.sendOperatorRequest('shard.replicas', [context.dice.pick([3, 3, 4, 5, 5, 7])]);
+    return noCleanup;
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;
 
 /** Draws whether a seed has zones. A frail node is excluded: other faults rely on knowing which groups depend on it. */
-export function drawZones(seed: number, dice: Dice, swarm: Swarm): Swarm {
-  if (PREDATE_ZONES.has(seed)) return swarm;
-  if (swarm.newcomers === 0 || swarm.frail !== '' || !dice.happens(ZONED)) return swarm;
-  const layout = dice.one(LAYOUTS);
+export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
+  if (SEEDS_BEFORE_ZONES.has(seed)) return config;
+  if (config.newcomers === 0 || config.corruptibleNode !== '' || !dice.happens(ZONE_SEED_SHARE)) return config;
+  const layout = dice.pick(ZONE_LAYOUTS);
   const zones = Array.from({ length: NODES_MAX }, (_, i) => [`n${i + 1}`, layout[i % layout.length] ?? '']);
-  const names = Object.keys(ZONE_MISCHIEF) as [MischiefName];
-  const more = Array.from({ length: Math.ceil(swarm.mischief.length * HARM) }, () => dice.one(names));
-  return { ...swarm, zones: Object.fromEntries(zones), mischief: [...swarm.mischief, ...more] };
+  const names = Object.keys(ZONE_FAULTS) as [FaultName];
+  const zoneFaults = Array.from({ length: Math.ceil(config.faults.length * ZONE_FAULT_RATIO) }, () => dice.pick(names));
+  return { ...config, zones: Object.fromEntries(zones), faults: [...config.faults, ...zoneFaults] };
 }
 
 /** The nodes in the zone of a random node. */
-function someZone(stage: Stage): string[] {
-  const { ids, zones } = stage.cluster;
-  const one = node(stage);
-  return ids.filter((id) => id === one || (zones.get(id) && zones.get(id) === zones.get(one)));
+function pickZone(context: FaultContext): string[] {
+  const { ids, zones } = context.cluster;
+  const picked = pickNode(context);
+  return ids.filter((id) => id === picked || (zones.get(id) && zones.get(id) === zones.get(picked)));
 }

@@ -1,69 +1,86 @@
 /** All faults of a simulated cluster by name: how each begins and how it ends. */
 
 import type { SimulatedCluster } from './cluster.js';
-import type { Operation } from './faults.js';
-import { CACHE_MISCHIEF } from './mischief-caches.js';
-import { CLIENT_MISCHIEF } from './mischief-clients.js';
-import { DATE_MISCHIEF, SKEW_MISCHIEF } from './mischief-dates.js';
-import { END_MISCHIEF } from './mischief-ends.js';
-import { MEMBER_MISCHIEF } from './mischief-members.js';
-import { STATE_MISCHIEF } from './mischief-state.js';
-import { ZONE_MISCHIEF } from './mischief-zones.js';
-import { between, block, type Mischief, node, nothing, pair, someLeader, toAll } from './stage.js';
+import type { DiskOperation } from './faults.js';
+import { CACHE_FAULTS } from './mischief-caches.js';
+import { CLIENT_FAULTS } from './mischief-clients.js';
+import { SKEW_FAULTS, WALL_CLOCK_FAULTS } from './mischief-dates.js';
+import { SHUTDOWN_FAULTS } from './mischief-ends.js';
+import { MEMBERSHIP_FAULTS } from './mischief-members.js';
+import { STORAGE_FAULTS } from './mischief-state.js';
+import { ZONE_FAULTS } from './mischief-zones.js';
+import {
+  blockLinks,
+  type FaultInjector,
+  linksBetween,
+  linksTo,
+  noCleanup,
+  pickLeader,
+  pickNode,
+  pickNodePair,
+} from './stage.js';
 
 /** Interval between checks whether a leader that was cut off has a successor, ms. */
-const SUCCESSION_LOOK_MS = 20;
+const SUCCESSOR_POLL_MS = 20;
 /** The last bytes that were written to a file, roughly. */
-const NEWEST_BYTES = 1024;
+const RECENT_BYTES = 1024;
 
 /** Calls that fail, or during which a node ends. A call that is named twice is drawn twice as often. */
-const CALLS: readonly [Operation, ...Operation[]] = ['sync', 'sync', 'write', 'read', 'syncFolder', 'open', 'rename'];
+const FAULTY_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
+  'sync',
+  'sync',
+  'write',
+  'read',
+  'syncFolder',
+  'open',
+  'rename',
+];
 
-const OLD_MISCHIEF = {
-  'kill -9': (stage) => {
-    const id = node(stage);
-    stage.cluster.kill(id);
-    return () => stage.cluster.start(id);
+const BASE_FAULTS = {
+  'kill -9': (context) => {
+    const id = pickNode(context);
+    context.cluster.kill(id);
+    return () => context.cluster.start(id);
   },
 
-  'power cut': (stage) => {
-    const id = node(stage);
-    stage.cluster.cutPower(id);
-    return () => stage.cluster.start(id);
+  'power cut': (context) => {
+    const id = pickNode(context);
+    context.cluster.cutPower(id);
+    return () => context.cluster.start(id);
   },
 
   // Several times, sometimes while the node recovers from the last time.
-  'end in the middle of a call to the disk': (stage) => {
-    const { cluster, dice } = stage;
-    const id = node(stage);
-    let left = 1 + dice.below(4);
-    const lieInWait = () => {
-      const operation = dice.one(CALLS);
+  'end in the middle of a call to the disk': (context) => {
+    const { cluster, dice } = context;
+    const id = pickNode(context);
+    let remaining = 1 + dice.below(4);
+    const scheduleCrash = () => {
+      const operation = dice.pick(FAULTY_OPERATIONS);
       const skip = dice.below(operation === 'sync' || operation === 'write' ? 20 : 2);
-      const power = dice.happens(0.7);
-      cluster.disk(id).faults.ambush({ operation, skip }, () => {
+      const isPowerFailure = dice.happens(0.7);
+      cluster.disk(id).faults.onCall({ operation, skip }, () => {
         cluster.count('node ended in the middle of a call');
-        if (power) cluster.cutPower(id);
+        if (isPowerFailure) cluster.cutPower(id);
         else cluster.kill(id);
-        cluster.time.add(dice.between(20, 3000), () => cluster.start(id), null);
-        if (--left > 0) lieInWait();
+        cluster.time.schedule(dice.between(20, 3000), () => cluster.start(id), null);
+        if (--remaining > 0) scheduleCrash();
       });
     };
-    lieInWait();
-    return nothing;
+    scheduleCrash();
+    return noCleanup;
   },
 
-  'power cut, twice': (stage) => {
-    const { cluster, dice } = stage;
-    const id = node(stage);
+  'power cut, twice': (context) => {
+    const { cluster, dice } = context;
+    const id = pickNode(context);
     cluster.cutPower(id);
     return () => {
       cluster.start(id);
-      const again = () => {
+      const cutPowerAgain = () => {
         cluster.cutPower(id);
         cluster.start(id);
       };
-      cluster.time.add(dice.between(1, 300), again, null);
+      cluster.time.schedule(dice.between(1, 300), cutPowerAgain, null);
     };
   },
 
@@ -72,16 +89,16 @@ const OLD_MISCHIEF = {
     return () => cluster.start(...cluster.ids);
   },
 
-  stop: (stage) => {
-    const id = node(stage);
-    stage.cluster.stop(id);
-    return () => stage.cluster.start(id);
+  stop: (context) => {
+    const id = pickNode(context);
+    context.cluster.stop(id);
+    return () => context.cluster.start(id);
   },
 
-  pause: (stage) => {
-    const id = node(stage);
-    stage.cluster.pause(id);
-    return () => stage.cluster.resume(id);
+  pause: (context) => {
+    const id = pickNode(context);
+    context.cluster.pause(id);
+    return () => context.cluster.resume(id);
   },
 
   'pause of all': ({ cluster }) => {
@@ -91,185 +108,189 @@ const OLD_MISCHIEF = {
     };
   },
 
-  isolation: (stage) => {
-    const id = node(stage);
-    const others = stage.cluster.ids.filter((other) => other !== id);
-    return block(stage.cluster, between(id, others));
+  isolation: (context) => {
+    const id = pickNode(context);
+    const others = context.cluster.ids.filter((other) => other !== id);
+    return blockLinks(context.cluster, linksBetween(id, others));
   },
 
   // The others know at once, and elect a new leader. The old one learns nothing until it notices their silence.
-  'leader cut off unawares': (stage) => {
-    const [leader] = someLeader(stage);
-    return leader === '' ? nothing : cutOffUnawares(stage.cluster, leader);
+  'leader cut off unawares': (context) => {
+    const [leader] = pickLeader(context);
+    return leader === '' ? noCleanup : isolateLeaderSilently(context.cluster, leader);
   },
 
   // The old leader hears nodes that follow the new one, but not the new leader itself.
-  'leader back behind its successor': (stage) => {
-    const { cluster, after } = stage;
-    const [leader, group] = someLeader(stage);
-    if (leader === '') return nothing;
-    const comeBack = cutOffUnawares(cluster, leader);
-    const look = () => {
+  'leader back behind its successor': (context) => {
+    const { cluster, after } = context;
+    const [leader, group] = pickLeader(context);
+    if (leader === '') return noCleanup;
+    const unblock = isolateLeaderSilently(cluster, leader);
+    const poll = () => {
       const leaders = cluster.leaders(group);
       if (!leaders.includes(leader)) return;
       const successor = leaders.find((id) => id !== leader);
-      if (successor === undefined) after(SUCCESSION_LOOK_MS, look);
+      if (successor === undefined) after(SUCCESSOR_POLL_MS, poll);
       else {
-        comeBack();
-        block(cluster, between(leader, [successor]));
+        unblock();
+        blockLinks(cluster, linksBetween(leader, [successor]));
       }
     };
-    look();
-    return comeBack;
+    poll();
+    return unblock;
   },
 
-  'one-way isolation': (stage) => {
-    const id = node(stage);
-    const others = stage.cluster.ids.filter((other) => other !== id);
-    return block(stage.cluster, stage.dice.happens(0.5) ? [[id, others]] : toAll(others, id));
+  'one-way isolation': (context) => {
+    const id = pickNode(context);
+    const others = context.cluster.ids.filter((other) => other !== id);
+    return blockLinks(context.cluster, context.dice.happens(0.5) ? [[id, others]] : linksTo(others, id));
   },
 
-  'cut between two': (stage) => {
-    const [a, b] = pair(stage);
-    return block(stage.cluster, between(a, [b]));
+  'cut between two': (context) => {
+    const [a, b] = pickNodePair(context);
+    return blockLinks(context.cluster, linksBetween(a, [b]));
   },
 
-  'one-way cut between two': (stage) => {
-    const [a, b] = pair(stage);
-    return block(stage.cluster, [[a, [b]]]);
+  'one-way cut between two': (context) => {
+    const [a, b] = pickNodePair(context);
+    return blockLinks(context.cluster, [[a, [b]]]);
   },
 
   // For about as long as its session lasts, and in one direction longer than in the other. The last request may be answered late.
-  'client alone': (stage) => {
-    const { cluster, dice, swarm, after } = stage;
+  'client alone': (context) => {
+    const { cluster, dice, config, after } = context;
     const { ids } = cluster;
-    const { ttl_ms } = swarm;
-    const name = dice.one(['', ...stage.clients()]);
-    if (name === '') return nothing;
+    const { ttl_ms } = config;
+    const name = dice.pick(['', ...context.clients()]);
+    if (name === '') return noCleanup;
     cluster.note(`${name} is isolated`);
-    const unanswered = block(cluster, toAll(ids, name));
-    const mute_ms = dice.happens(0.5) ? 0 : 0.4 * dice.chance() * ttl_ms;
-    const ms = (0.3 + 1.2 * dice.chance()) * ttl_ms;
-    const late_ms = dice.one([ms, dice.chance() * ms, 0.3 * dice.chance() * ttl_ms]);
-    after(mute_ms, () => after(ms, block(cluster, [[name, ids]])));
-    after(mute_ms + late_ms, unanswered);
-    return nothing;
+    const unblockResponses = blockLinks(cluster, linksTo(ids, name));
+    const sendBlockDelay_ms = dice.happens(0.5) ? 0 : 0.4 * dice.fraction() * ttl_ms;
+    const ms = (0.3 + 1.2 * dice.fraction()) * ttl_ms;
+    const late_ms = dice.pick([ms, dice.fraction() * ms, 0.3 * dice.fraction() * ttl_ms]);
+    after(sendBlockDelay_ms, () => after(ms, blockLinks(cluster, [[name, ids]])));
+    after(sendBlockDelay_ms + late_ms, unblockResponses);
+    return noCleanup;
   },
 
-  'client cut off': (stage) => {
-    const client = stage.dice.one(['', ...stage.clients()]);
-    const id = node(stage);
-    return stage.dice.happens(0.5)
-      ? block(stage.cluster, [[client, [id]]])
-      : block(stage.cluster, between(client, [id]));
+  'client cut off': (context) => {
+    const client = context.dice.pick(['', ...context.clients()]);
+    const id = pickNode(context);
+    return context.dice.happens(0.5)
+      ? blockLinks(context.cluster, [[client, [id]]])
+      : blockLinks(context.cluster, linksBetween(client, [id]));
   },
 
-  'clogged link': (stage) => {
-    const [a, b] = stage.dice.happens(0.7) ? pair(stage) : [stage.dice.one(['', ...stage.clients()]), node(stage)];
-    const { network } = stage.cluster;
-    stage.cluster.note(`the link from ${a} to ${b} is congested`);
-    network.clog(a, b, 0.5 + stage.dice.chance() * 5);
-    return () => network.clog(a, b, Number.POSITIVE_INFINITY);
+  'clogged link': (context) => {
+    const [a, b] = context.dice.happens(0.7)
+      ? pickNodePair(context)
+      : [context.dice.pick(['', ...context.clients()]), pickNode(context)];
+    const { network } = context.cluster;
+    context.cluster.note(`the link from ${a} to ${b} is congested`);
+    network.throttle(a, b, 0.5 + context.dice.fraction() * 5);
+    return () => network.throttle(a, b, Number.POSITIVE_INFINITY);
   },
 
-  'reset in mid-frame': (stage) => {
-    const [a, b] = pair(stage);
-    stage.cluster.network.cut(a, b);
-    return nothing;
+  'reset in mid-frame': (context) => {
+    const [a, b] = pickNodePair(context);
+    context.cluster.network.resetMidTransfer(a, b);
+    return noCleanup;
   },
 
-  'reset of a client': (stage) => {
-    stage.cluster.network.cut(stage.dice.one(['', ...stage.clients()]), node(stage));
-    return nothing;
+  'reset of a client': (context) => {
+    context.cluster.network.resetMidTransfer(context.dice.pick(['', ...context.clients()]), pickNode(context));
+    return noCleanup;
   },
 
-  'client stands still': (stage) => {
-    const name = stage.dice.one(['', ...stage.clients()]);
-    if (name === '') return nothing;
-    const process = stage.cluster.processOf(name);
-    stage.cluster.note(`${name} is paused`);
+  'client stands still': (context) => {
+    const name = context.dice.pick(['', ...context.clients()]);
+    if (name === '') return noCleanup;
+    const process = context.cluster.processOf(name);
+    context.cluster.note(`${name} is paused`);
     process.pause();
     // Some clients are paused for longer than their sessions last.
-    const { time } = stage.cluster;
-    time.add(stage.dice.between(100, 3 * stage.swarm.ttl_ms), () => process.resume(), null);
-    return nothing;
+    const { time } = context.cluster;
+    time.schedule(context.dice.between(100, 3 * context.config.ttl_ms), () => process.resume(), null);
+    return noCleanup;
   },
 
-  'slow sync': (stage) => {
-    const id = node(stage);
-    const ms = stage.dice.between(2, 4000);
-    stage.cluster.note(`${id} takes ${ms.toFixed(0)} ms to sync`);
-    const { faults } = stage.cluster.disk(id);
+  'slow sync': (context) => {
+    const id = pickNode(context);
+    const ms = context.dice.between(2, 4000);
+    context.cluster.note(`${id} takes ${ms.toFixed(0)} ms to sync`);
+    const { faults } = context.cluster.disk(id);
     faults.slow({ operation: 'sync', ms });
-    return () => faults.hasten();
+    return () => faults.clearDelays();
   },
 
-  'failing disk': (stage) => {
-    const id = node(stage);
-    const operation = stage.dice.one(CALLS);
-    stage.cluster.note(`a disk ${operation} of ${id} will fail`);
-    stage.cluster.machine(id).mayEnd('EIO');
-    stage.cluster.disk(id).faults.fail({ operation, code: 'EIO', skip: stage.dice.below(20) });
-    return nothing;
+  'failing disk': (context) => {
+    const id = pickNode(context);
+    const operation = context.dice.pick(FAULTY_OPERATIONS);
+    context.cluster.note(`a disk ${operation} of ${id} will fail`);
+    context.cluster.machine(id).allowExit('EIO');
+    context.cluster.disk(id).faults.fail({ operation, code: 'EIO', skip: context.dice.below(20) });
+    return noCleanup;
   },
 
-  'full disk': (stage) => {
-    const id = node(stage);
-    stage.cluster.note(`the disk of ${id} is full`);
-    const { faults } = stage.cluster.disk(id);
-    faults.leave(stage.dice.below(100_000));
-    return () => faults.leave(Number.POSITIVE_INFINITY);
+  'full disk': (context) => {
+    const id = pickNode(context);
+    context.cluster.note(`the disk of ${id} is full`);
+    const { faults } = context.cluster.disk(id);
+    faults.setFreeSpace(context.dice.below(100_000));
+    return () => faults.setFreeSpace(Number.POSITIVE_INFINITY);
   },
 
-  'bit rot': ({ cluster, swarm, dice }) => {
-    const { frail } = swarm;
-    const disk = cluster.disk(frail);
+  'bit rot': ({ cluster, config, dice }) => {
+    const { corruptibleNode } = config;
+    const disk = cluster.disk(corruptibleNode);
     const [first, ...others] = disk.paths().filter((path) => !path.includes('.damaged-'));
-    if (first === undefined) return nothing;
-    const path = dice.one([first, ...others]);
+    if (first === undefined) return noCleanup;
+    const path = dice.pick([first, ...others]);
     const bytes = disk.contents(path);
     // Large parts of a file are zeros, and the bytes that were written last matter most.
     const end = bytes.findLastIndex((byte) => byte !== 0);
-    const from = dice.happens(0.5) ? 0 : Math.max(0, end - NEWEST_BYTES);
+    const from = dice.happens(0.5) ? 0 : Math.max(0, end - RECENT_BYTES);
     const to = dice.happens(0.5) ? bytes.length : end + 1;
     const bit = 8 * from + dice.below(Math.max(1, 8 * (to - from)));
-    cluster.note(`${frail} ${path}: bit ${bit} is flipped`);
-    cluster.machine(frail).damaged();
+    cluster.note(`${corruptibleNode} ${path}: bit ${bit} is flipped`);
+    cluster.machine(corruptibleNode).recordCorruption();
     disk.flip(path, bit);
-    return nothing;
+    return noCleanup;
   },
 
-  'mislaid write': ({ cluster, swarm, dice }) => {
-    const { frail } = swarm;
-    const disk = cluster.disk(frail);
-    const path = disk.paths().findLast((one) => one.endsWith('.log') && hasBatches(disk.contents(one)));
-    if (path === undefined) return nothing;
-    const by = 512 * (1 + dice.below(8)) * (dice.happens(0.5) ? 1 : -1);
-    cluster.note(`${frail} ${path}: the next write will be misdirected by ${by} bytes`);
-    cluster.machine(frail).damaged();
-    disk.faults.misdirect(path, by);
-    return nothing;
+  'mislaid write': ({ cluster, config, dice }) => {
+    const { corruptibleNode } = config;
+    const disk = cluster.disk(corruptibleNode);
+    const path = disk
+      .paths()
+      .findLast((candidate) => candidate.endsWith('.log') && hasBatches(disk.contents(candidate)));
+    if (path === undefined) return noCleanup;
+    const shift_bytes = 512 * (1 + dice.below(8)) * (dice.happens(0.5) ? 1 : -1);
+    cluster.note(`${corruptibleNode} ${path}: the next write will be misdirected by ${shift_bytes} bytes`);
+    cluster.machine(corruptibleNode).recordCorruption();
+    disk.faults.misdirect(path, shift_bytes);
+    return noCleanup;
   },
-} satisfies Record<string, Mischief>;
+} satisfies Record<string, FaultInjector>;
 
 /** All faults. Those that damage a disk happen only to the frail node of the seed. */
-export const MISCHIEF = {
-  ...OLD_MISCHIEF,
-  ...STATE_MISCHIEF,
-  ...MEMBER_MISCHIEF,
-  ...CACHE_MISCHIEF,
-  ...CLIENT_MISCHIEF,
-  ...END_MISCHIEF,
-  ...DATE_MISCHIEF,
-  ...SKEW_MISCHIEF,
-  ...ZONE_MISCHIEF,
+export const CLUSTER_FAULTS = {
+  ...BASE_FAULTS,
+  ...STORAGE_FAULTS,
+  ...MEMBERSHIP_FAULTS,
+  ...CACHE_FAULTS,
+  ...CLIENT_FAULTS,
+  ...SHUTDOWN_FAULTS,
+  ...WALL_CLOCK_FAULTS,
+  ...SKEW_FAULTS,
+  ...ZONE_FAULTS,
 };
 
 /** The name of a kind of mischief. */
-export type MischiefName = keyof typeof MISCHIEF;
+export type FaultName = keyof typeof CLUSTER_FAULTS;
 
 /** Faults that damage the data on a disk: the next start has to repair it. */
-export const DAMAGE: ReadonlySet<string> = new Set<MischiefName>([
+export const CORRUPTING_FAULTS: ReadonlySet<string> = new Set<FaultName>([
   'bit rot',
   'mislaid write',
   'rot of a row',
@@ -282,21 +303,21 @@ export const DAMAGE: ReadonlySet<string> = new Set<MischiefName>([
 ]);
 
 /** Faults that every seed draws from. */
-export const EARLY = Object.keys(OLD_MISCHIEF) as MischiefName[];
+export const BASE_FAULT_NAMES = Object.keys(BASE_FAULTS) as FaultName[];
 
 /** Faults that were added later: a seed draws them last. */
-export const LATER: ReadonlySet<MischiefName> = new Set([
-  ...Object.keys(STATE_MISCHIEF),
-  ...Object.keys(CLIENT_MISCHIEF),
-] as MischiefName[]);
+export const ADDED_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
+  ...Object.keys(STORAGE_FAULTS),
+  ...Object.keys(CLIENT_FAULTS),
+] as FaultName[]);
 
 // A segment starts with a header of one sector, and is filled with zeros.
 function hasBatches(segment: Buffer): boolean {
   return segment.subarray(512, 1024).some((byte) => byte !== 0);
 }
 
-function cutOffUnawares(cluster: SimulatedCluster, leader: string): () => void {
+function isolateLeaderSilently(cluster: SimulatedCluster, leader: string): () => void {
   const others = cluster.ids.filter((id) => id !== leader);
-  for (const other of others) cluster.network.drop(other, leader);
-  return block(cluster, between(leader, others));
+  for (const other of others) cluster.network.resetOneSide(other, leader);
+  return blockLinks(cluster, linksBetween(leader, others));
 }

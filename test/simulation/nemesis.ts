@@ -1,37 +1,38 @@
 /** Begins the faults of a seed at random times and ends each again. Knows what a cluster cannot be expected to survive. */
-import { MISCHIEF } from './mischief.js';
+import { CLUSTER_FAULTS } from './mischief.js';
 import { Operator } from './operator.js';
-import { nothing, type Stage } from './stage.js';
+import { type FaultContext, noCleanup } from './stage.js';
 
 /** Duration of a fault, ms. Most are short. */
-const LASTS_MS_MIN = 20;
-const LASTS_MS_MAX = 8000;
+const FAULT_DURATION_MS_MIN = 20;
+const FAULT_DURATION_MS_MAX = 8000;
 /** A node that has ended by itself is started again within this, ms. */
-const RESTART_MS_MAX = 2000;
+const RESTART_DELAY_MS_MAX = 2000;
 /** Successful syncs after a misdirected write before a gap in the log shows it. */
-const SYNCS_TO_SHOW = 2;
+const SYNCS_UNTIL_DETECTABLE = 2;
 
 export class Nemesis {
-  readonly #stage: Stage;
+  readonly #context: FaultContext;
   #stopped = false;
-  readonly #healed = new Set<string>();
-  #deeds = 0;
+  readonly #healedNodes = new Set<string>();
+  #faultEvents = 0;
 
-  constructor(stage: Omit<Stage, 'after' | 'ask' | 'isAsked' | 'deeds'>) {
-    const { cluster } = stage;
+  constructor(context: Omit<FaultContext, 'after' | 'sendOperatorRequest' | 'isOperatorBusy' | 'faultEvents'>) {
+    const { cluster } = context;
     const operator = new Operator(cluster);
-    this.#stage = {
-      ...stage,
+    this.#context = {
+      ...context,
       after: (ms, task) => this.#after(ms, task),
-      deeds: () => this.#deeds,
-      isAsked: () => operator.waits,
-      ask: (name, argument) => void operator.ask(name, argument).catch((error) => cluster.fail(error)),
+      faultEvents: () => this.#faultEvents,
+      isOperatorBusy: () => operator.isBusy,
+      sendOperatorRequest: (name, argument) =>
+        void operator.request(name, argument).catch((error) => cluster.fail(error)),
     };
-    cluster.died = (id, error) => this.#died(id, error);
+    cluster.onNodeExit = (id, error) => this.#onNodeExit(id, error);
   }
 
   start(): void {
-    if (this.#stage.swarm.mischief.length > 0) this.#next();
+    if (this.#context.config.faults.length > 0) this.#scheduleNextFault();
   }
 
   /** From now on no fault begins or ends. */
@@ -41,51 +42,51 @@ export class Nemesis {
 
   /** Ends all faults of a node, unless it is lost for good. If the node is still going down, it comes back. */
   heal(id: string): void {
-    const { cluster } = this.#stage;
-    this.#healed.add(id);
+    const { cluster } = this.#context;
+    this.#healedNodes.add(id);
     cluster.disk(id).faults.heal();
     cluster.resume(id);
     cluster.start(id);
   }
 
-  #next(): void {
-    const { dice, swarm } = this.#stage;
-    this.#after(-Math.log(1 - dice.chance()) * swarm.mischief_ms, () => {
-      this.#act();
-      this.#next();
+  #scheduleNextFault(): void {
+    const { dice, config } = this.#context;
+    this.#after(-Math.log(1 - dice.fraction()) * config.faultInterval_ms, () => {
+      this.#injectFault();
+      this.#scheduleNextFault();
     });
   }
 
-  #act(): void {
-    const { cluster, dice, swarm } = this.#stage;
-    const name = swarm.mischief[dice.below(swarm.mischief.length)];
+  #injectFault(): void {
+    const { cluster, dice, config } = this.#context;
+    const name = config.faults[dice.below(config.faults.length)];
     if (name === undefined) return;
     cluster.note(`fault: ${name}`);
     cluster.count(name);
-    this.#deeds++;
-    const undo = MISCHIEF[name](this.#stage);
-    this.#after(dice.between(LASTS_MS_MIN, LASTS_MS_MAX), () => {
-      if (undo !== nothing) this.#deeds++;
+    this.#faultEvents++;
+    const undo = CLUSTER_FAULTS[name](this.#context);
+    this.#after(dice.between(FAULT_DURATION_MS_MIN, FAULT_DURATION_MS_MAX), () => {
+      if (undo !== noCleanup) this.#faultEvents++;
       undo();
     });
   }
 
   // A node that finds damage repairs it at its next start, except when its identity is lost. And if a write was misdirected just before the end, nothing shows
   // that: the disk has lost what it had confirmed, so the node must not come back.
-  #died(id: string, error: Error | null): void {
-    const { cluster, dice } = this.#stage;
+  #onNodeExit(id: string, error: Error | null): void {
+    const { cluster, dice } = this.#context;
     const { path = '', code = '' } = (error as { path?: string; code?: string } | null) ?? {};
     // A node that was removed, or that has the name of another one, has nothing to come back to.
     if (code === 'REMOVED' || code === 'NAME_TAKEN') return;
-    const lost = path.includes('/identity');
-    if (lost || cluster.disk(id).faults.syncsSinceStray < SYNCS_TO_SHOW) cluster.retire(id);
-    else if (this.#healed.has(id)) cluster.time.add(0, () => cluster.start(id), null);
-    else if (error !== null) this.#after(dice.chance() * RESTART_MS_MAX, () => cluster.start(id));
+    const isIdentityLost = path.includes('/identity');
+    if (isIdentityLost || cluster.disk(id).faults.syncsSinceMisdirect < SYNCS_UNTIL_DETECTABLE) cluster.retire(id);
+    else if (this.#healedNodes.has(id)) cluster.time.schedule(0, () => cluster.start(id), null);
+    else if (error !== null) this.#after(dice.fraction() * RESTART_DELAY_MS_MAX, () => cluster.start(id));
   }
 
   #after(ms: number, task: () => void): void {
-    const { time } = this.#stage.cluster;
-    time.add(
+    const { time } = this.#context.cluster;
+    time.schedule(
       ms,
       () => {
         if (!this.#stopped) task();

@@ -18,23 +18,23 @@ import type { Scheduler } from '../../protocol/env.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { shardGroupNames } from '../../protocol/shards.js';
 import { decodeMessage } from '../../protocol/wire.js';
-import { FAIR } from './fair.js';
+import { ALLOWED_ERRORS } from './fair.js';
 import { SimulatedDisk } from './files.js';
-import { Judge } from './judge.js';
-import { Machine, type Storage } from './machine.js';
-import { stopsOlderRelease } from './older-release.js';
-import { BrokenPromise } from './promise.js';
-import { SimStores } from './state-stores.js';
-import type { State } from './store-state.js';
-import type { Clock, Process } from './time.js';
-import { SimulatedWorld } from './world.js';
+import { RaftChecker } from './judge.js';
+import { type MachineStorage, SimulatedMachine } from './machine.js';
+import { isRejectedByOlderRelease } from './older-release.js';
+import { InvariantViolation } from './promise.js';
+import { SimulatedStateStores } from './state-stores.js';
+import type { StoreContent } from './store-state.js';
+import type { ProcessClock, SimulatedProcess } from './time.js';
+import { SimulatedEnvironment } from './world.js';
 
 /** The settings of a simulated cluster. */
 export interface SimulationOptions {
   readonly ids?: readonly string[];
   readonly raft?: Partial<RaftSettings>;
   /** For each node, the settings that differ. */
-  readonly own?: Readonly<Record<string, Partial<RaftSettings>>>;
+  readonly raftByNode?: Readonly<Record<string, Partial<RaftSettings>>>;
   /** Length of a log segment. */
   readonly segment_bytes?: number;
   readonly budgets?: StorageBudgets;
@@ -58,64 +58,64 @@ export interface SimulationOptions {
   /** Lower limits for the state machines. Default: those of a real node. */
   readonly limits?: MachineLimits;
   /** Returns the clock of a process that starts. Default: true time. */
-  readonly clock?: () => Clock;
+  readonly clock?: () => ProcessClock;
   /** Returns the error of a machine's wall clock, ms. Default: none. */
   readonly wrong_ms?: () => number;
 }
 
 /** Called when rows of a snapshot are sent. */
-type OnSnapshot = (from: string, to: string, group: string) => void;
+type SnapshotListener = (from: string, to: string, group: string) => void;
 
-export const CLUSTER = 'sim';
+export const CLUSTER_NAME = 'sim';
 /** The date at which every simulation begins, ms since 1970. */
-const BEGINNING = Date.UTC(2030, 0, 1);
+const START_WALL_TIME = Date.UTC(2030, 0, 1);
 /** Default duration of a call to the disk, ms. */
-const DISK_MS = 0.2;
+const DISK_LATENCY_MS = 0.2;
 /** A stop that takes longer than this becomes a kill, as in concord-node. */
-const STOP_MS_MAX = 4500;
+const SHUTDOWN_MS_MAX = 4500;
 
 /** The events by which a node reports a bug that it has contained. */
 const BUG_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
 /** The nodes of a cluster, and the faults that they meet. */
-export class SimulatedNodes extends SimulatedWorld {
+export class SimulatedNodes extends SimulatedEnvironment {
   /** Full cluster names of all nodes that have reported to be members. */
-  readonly bootstraps = new Set<string>();
+  readonly clusterNames = new Set<string>();
   /** `owner/backup`: sessions of caches whose nodes ended in such a way that nothing that they acknowledged may be lost. */
-  readonly survivors = new Set<string>();
+  readonly losslessCachePairs = new Set<string>();
   /** Called when the process of a node has ended: with an error when it ended by itself, with null when it was ended. */
-  died: (id: string, error: Error | null) => void = () => {};
+  onNodeExit: (id: string, error: Error | null) => void = () => {};
   /** Called when a head and its rows have been written, so that they may survive a power cut. */
-  written: (id: string, head: StoredMetadata, state: State) => void = () => {};
+  onCheckpointWritten: (id: string, metadata: StoredMetadata, state: StoreContent) => void = () => {};
   /** The `zone` setting of each node. A change takes effect at the node's next start. */
   readonly zones: Map<string, string>;
   protected readonly options: SimulationOptions;
-  readonly #firstMembers: readonly string[];
-  protected readonly machines = new Map<string, Machine>();
+  readonly #initialMembers: readonly string[];
+  protected readonly machines = new Map<string, SimulatedMachine>();
   readonly #retired = new Set<string>();
-  readonly #snapshots: OnSnapshot[] = [];
-  readonly #leaps: { readonly at: number; readonly ms: number }[] = [];
-  readonly judge: Judge;
+  readonly #snapshotListeners: SnapshotListener[] = [];
+  readonly #wallTimeSkips: { readonly at: number; readonly ms: number }[] = [];
+  readonly raftChecker: RaftChecker;
   protected failure: Error | null = null;
 
   constructor(seed: number, options: SimulationOptions = {}) {
     super(seed);
     this.options = options;
     this.zones = new Map(Object.entries(options.zones ?? {}));
-    this.judge = new Judge({
+    this.raftChecker = new RaftChecker({
       note: (line) => this.note(line),
-      count: (what) => this.count(what),
+      count: (eventName) => this.count(eventName),
       now: () => this.time.now(),
-      date: () => this.date,
+      wallTime: () => this.wallTime,
       clock: (id) => this.machine(id).now,
       election_ms: options.raft?.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms,
-      checkpoint: (id, group) => this.machine(id).checkpoint(group)?.index ?? 0,
-      isDamaged: (id) => this.machine(id).isDamaged,
-      isOlder: (id) => this.machine(id).isOlder,
+      checkpointIndex: (id, group) => this.machine(id).checkpoint(group)?.index ?? 0,
+      isCorrupted: (id) => this.machine(id).isCorrupted,
+      isRolledBack: (id) => this.machine(id).isRolledBack,
     });
-    this.network.tap = (from, to, body) => this.#sent(from, to, body);
-    this.#firstMembers = options.ids ?? ['n1', 'n2', 'n3'];
-    for (const id of this.#firstMembers) this.#newMachine(id, false);
+    this.network.tap = (from, to, body) => this.#onFrameSent(from, to, body);
+    this.#initialMembers = options.ids ?? ['n1', 'n2', 'n3'];
+    for (const id of this.#initialMembers) this.#createMachine(id, false);
   }
 
   get ids(): string[] {
@@ -123,21 +123,21 @@ export class SimulatedNodes extends SimulatedWorld {
   }
 
   /** The true date, ms since 1970. */
-  get date(): number {
-    return this.dateAt(this.time.now());
+  get wallTime(): number {
+    return this.wallTimeAt(this.time.now());
   }
 
   /** The true date at a moment of simulated time. */
-  dateAt(time: number): number {
-    return this.#leaps.reduce((date, { at, ms }) => (at <= time ? date + ms : date), BEGINNING + time);
+  wallTimeAt(time: number): number {
+    return this.#wallTimeSkips.reduce((date, { at, ms }) => (at <= time ? date + ms : date), START_WALL_TIME + time);
   }
 
   /** Lets time pass on the calendar only, while no node is running. */
-  leap(ms: number): void {
+  skipWallTime(ms: number): void {
     const up = this.ids.filter((id) => this.isUp(id));
     if (up.length > 0) throw new Error(`cannot skip wall-clock time while ${up} are running`);
     this.note(`wall-clock time skips ahead by ${ms} ms`);
-    this.#leaps.push({ at: this.time.now(), ms });
+    this.#wallTimeSkips.push({ at: this.time.now(), ms });
   }
 
   get groups(): [string, ...string[]] {
@@ -147,29 +147,29 @@ export class SimulatedNodes extends SimulatedWorld {
   start(...ids: readonly string[]): void {
     for (const id of ids) {
       const machine = this.machine(id);
-      this.#start(machine, machine.joined ? [] : this.#firstMembers);
+      this.#start(machine, machine.isJoiner ? [] : this.#initialMembers);
     }
   }
 
   /** Starts a new node, which asks to join the cluster. It does so at every start until it is a member. */
   join(id: string): void {
-    if (!this.machines.has(id)) this.#newMachine(id, true);
+    if (!this.machines.has(id)) this.#createMachine(id, true);
     this.start(id);
   }
 
   /** Starts a node with a wrong list of members. */
-  startAmong(id: string, members: readonly string[]): void {
+  startWithMembers(id: string, members: readonly string[]): void {
     this.#start(this.machine(id), members);
   }
 
   /** kill -9: the page cache survives. */
   kill(id: string): void {
-    this.#end(id, 'is killed');
+    this.#terminate(id, 'is killed');
   }
 
   /** The power of one machine fails. */
   cutPower(id: string): void {
-    this.#end(id, 'loses power', true);
+    this.#terminate(id, 'loses power', true);
   }
 
   /** Like SIGTERM: the node transfers its leaderships and ends. Then `done` is called. */
@@ -179,10 +179,10 @@ export class SimulatedNodes extends SimulatedWorld {
     this.note(`${id} is shutting down`);
     const end = () => {
       if (!process.alive) return;
-      this.#end(id, 'has stopped');
+      this.#terminate(id, 'has stopped');
       done();
     };
-    process.after(STOP_MS_MAX, end);
+    process.after(SHUTDOWN_MS_MAX, end);
     node.stop(end);
   }
 
@@ -197,8 +197,8 @@ export class SimulatedNodes extends SimulatedWorld {
   }
 
   /** Calls `action` when the next rows of a snapshot are sent. */
-  onSnapshot(action: OnSnapshot): void {
-    this.#snapshots.push(action);
+  onSnapshot(action: SnapshotListener): void {
+    this.#snapshotListeners.push(action);
   }
 
   /** A node ends and does not come back, because its disk cannot be trusted. */
@@ -215,19 +215,19 @@ export class SimulatedNodes extends SimulatedWorld {
   }
 
   /** Starts a node with the name of a lost one, but with an empty disk: the cluster has to refuse it. */
-  replace(id: string): void {
+  startImpostor(id: string): void {
     const machine = this.machine(id);
     // What the lost node has acknowledged still counts: messages of it may be on their way.
-    machine.renew(this.#newDisk(id));
-    machine.joined = true;
-    machine.impostor = true;
-    machine.mayEnd('NAME_TAKEN', ...FAIR);
+    machine.replaceDisk(this.#createStorage(id));
+    machine.isJoiner = true;
+    machine.isImpostor = true;
+    machine.allowExit('NAME_TAKEN', ...ALLOWED_ERRORS);
     this.start(id);
   }
 
   /** True when a committed entry has removed the member. */
   isRemoved(id: string): boolean {
-    return this.judge.entries(COORDINATION_GROUP).some(({ entry }) => {
+    return this.raftChecker.entries(COORDINATION_GROUP).some(({ entry }) => {
       const decoded = decodeEntry(entry);
       return decoded?.kind === 'gone' && decoded.members.some(([member]) => member === id);
     });
@@ -253,7 +253,7 @@ export class SimulatedNodes extends SimulatedWorld {
     return this.machine(id).node?.groups.replica(group);
   }
 
-  machine(id: string): Machine {
+  machine(id: string): SimulatedMachine {
     const machine = this.machines.get(id);
     if (machine === undefined) throw new Error(`no machine ${id}`);
     return machine;
@@ -268,10 +268,10 @@ export class SimulatedNodes extends SimulatedWorld {
   }
 
   /** Replaces the disk of a node that is down by an empty one. */
-  loseDisk(id: string): void {
+  replaceDisk(id: string): void {
     this.note(`${id} loses its disk`);
-    this.machine(id).renew(this.#newDisk(id));
-    this.judge.forget(id);
+    this.machine(id).replaceDisk(this.#createStorage(id));
+    this.raftChecker.forget(id);
   }
 
   /** Blocks all messages between `id` and the other nodes, in both directions. */
@@ -288,18 +288,18 @@ export class SimulatedNodes extends SimulatedWorld {
     this.network.heal();
   }
 
-  #start(machine: Machine, members: readonly string[]): void {
+  #start(machine: SimulatedMachine, members: readonly string[]): void {
     const { id } = machine;
-    if (machine.process !== null || (this.#retired.has(id) && !machine.impostor)) return;
-    const process = this.time.process(id, false, this.options.clock?.());
+    if (machine.process !== null || (this.#retired.has(id) && !machine.isImpostor)) return;
+    const process = this.time.createProcess(id, false, this.options.clock?.());
     machine.process = process;
-    machine.end = null;
+    machine.exitError = null;
     this.note(`${id} starts`);
-    this.network.poweredOn(id);
-    const world = machine.world(process, this.network, this.random);
+    this.network.onPowerOn(id);
+    const env = machine.createEnvironment(process, this.network, this.random);
     const options = {
       id,
-      cluster: CLUSTER,
+      cluster: CLUSTER_NAME,
       listen: machine.address,
       data: `/${id}`,
       members: new Map(members.map((member) => [member, this.address(member)])),
@@ -308,7 +308,7 @@ export class SimulatedNodes extends SimulatedWorld {
       zone: this.zones.get(id) ?? '',
       replace_ms: this.options.replace_ms ?? 300_000,
       compare_ms: this.options.compare_ms ?? 0,
-      raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.own?.[id] },
+      raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.raftByNode?.[id] },
       segment_bytes: this.options.segment_bytes ?? 256 << 10,
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
       ...(this.options.cache && { cache: this.options.cache }),
@@ -318,11 +318,12 @@ export class SimulatedNodes extends SimulatedWorld {
       pid: 1,
     };
     const fatal = (error: Error) => {
-      if (process.alive) this.#endedItself(machine, error);
+      if (process.alive) this.#onFatalError(machine, error);
     };
-    const event = (what: string, facts: Readonly<Record<string, unknown>>) => this.#told(id, what, facts);
+    const event = (eventName: string, fields: Readonly<Record<string, unknown>>) =>
+      this.#onNodeEvent(id, eventName, fields);
     const begin = () =>
-      bootNode(world, options, { fatal, event }, (error, node) => {
+      bootNode(env, options, { fatal, event }, (error, node) => {
         if (!process.alive) return;
         if (error !== null || node === null) {
           fatal(error ?? new Error('boot returned no node'));
@@ -333,113 +334,117 @@ export class SimulatedNodes extends SimulatedWorld {
           if (listenError !== null) fatal(listenError);
         });
       });
-    if (machine.joined) this.#join(machine, process, options, begin, fatal);
+    if (machine.isJoiner) this.#join(machine, process, options, begin, fatal);
     else begin();
   }
 
   /** Joins the cluster, as concord-node does with `--join`. This is the only part of a node that uses promises. */
   #join(
-    machine: Machine,
-    process: Process,
+    machine: SimulatedMachine,
+    process: SimulatedProcess,
     options: Omit<JoinOptions, 'join'>,
-    begin: () => void,
+    bootNode: () => void,
     fatal: (error: Error) => void,
   ): void {
-    const others = [...this.machines.values()].filter((one) => one !== machine).map(({ address }) => address);
-    process.promises = true;
-    join(machine.world(process, this.network, this.random), { ...options, join: others }).then(() => {
-      process.promises = false;
+    const others = [...this.machines.values()].filter((other) => other !== machine).map(({ address }) => address);
+    process.usesPromises = true;
+    join(machine.createEnvironment(process, this.network, this.random), { ...options, join: others }).then(() => {
+      process.usesPromises = false;
       if (!process.alive) return;
       this.note(`${machine.id} has joined`);
-      begin();
+      bootNode();
     }, fatal);
   }
 
-  #newMachine(id: string, joined: boolean): Machine {
+  #createMachine(id: string, isJoiner: boolean): SimulatedMachine {
     const address = `127.0.0.1:${7101 + this.machines.size}`;
-    const machine = new Machine(id, address, joined, this.#newDisk(id), () => this.date);
-    machine.wrong_ms = this.options.wrong_ms?.() ?? 0;
+    const machine = new SimulatedMachine(id, address, isJoiner, this.#createStorage(id), () => this.wallTime);
+    machine.clockError_ms = this.options.wrong_ms?.() ?? 0;
     this.network.members.add(id);
     this.machines.set(id, machine);
     return machine;
   }
 
-  #sent(from: string, to: string, body: Buffer): void {
+  #onFrameSent(from: string, to: string, body: Buffer): void {
     const message = decodeMessage(body);
-    this.judge.sent(from, to, message);
-    const { entries } = this.machine(to);
-    if (entries < ENTRIES_VERSION && stopsOlderRelease(message, entries))
-      this.fail(new BrokenPromise(`${from} sent ${message.kind} to ${to}, whose older release rejects it`));
+    this.raftChecker.checkMessage(from, to, message);
+    const { entriesVersion } = this.machine(to);
+    if (entriesVersion < ENTRIES_VERSION && isRejectedByOlderRelease(message, entriesVersion))
+      this.fail(new InvariantViolation(`${from} sent ${message.kind} to ${to}, whose older release rejects it`));
     if (message.kind === 'digest') this.count('digest sent');
     if (message.kind !== 'snapshot_rows') return;
     this.count('rows of a snapshot sent');
-    for (const action of this.#snapshots.splice(0)) action(from, to, message.group);
+    for (const action of this.#snapshotListeners.splice(0)) action(from, to, message.group);
   }
 
-  #told(id: string, what: string, facts: Readonly<Record<string, unknown>>): void {
-    if (BUG_EVENTS.has(what) && !this.options.injectsBugs) {
-      const { err: cause, ...others } = facts;
+  #onNodeEvent(id: string, eventName: string, fields: Readonly<Record<string, unknown>>): void {
+    if (BUG_EVENTS.has(eventName) && !this.options.injectsBugs) {
+      const { err: cause, ...others } = fields;
       const error = cause === undefined ? '' : ` ${cause}`;
-      this.fail(new BrokenPromise(`${id} reports "${what}": ${JSON.stringify(others)}${error}`, { cause }));
-    } else if (what === 'role')
-      this.note(`${id} ${facts['group']} ${facts['role']} term ${facts['term']} leader ${facts['leader'] || '-'}`);
-    else if (what === 'peer down') this.note(`${id} lost its link to ${facts['peer']}: ${facts['reason']}`);
-    else if (what === 'member') {
-      this.note(`${id} is a member of ${facts['cluster']}`);
-      if (this.machine(id).impostor) throw new BrokenPromise(`${id} lost its data but was accepted as a member again`);
-      this.bootstraps.add(String(facts['cluster']));
-    } else if (what === 'damaged' || what === 'repaired' || what === 'snapshot installed') {
-      this.note(`${id} ${what} ${Object.values(facts).join(' ')}`);
-      this.count(what);
+      this.fail(new InvariantViolation(`${id} reports "${eventName}": ${JSON.stringify(others)}${error}`, { cause }));
+    } else if (eventName === 'role')
+      this.note(`${id} ${fields['group']} ${fields['role']} term ${fields['term']} leader ${fields['leader'] || '-'}`);
+    else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
+    else if (eventName === 'member') {
+      this.note(`${id} is a member of ${fields['cluster']}`);
+      if (this.machine(id).isImpostor)
+        throw new InvariantViolation(`${id} lost its data but was accepted as a member again`);
+      this.clusterNames.add(String(fields['cluster']));
+    } else if (eventName === 'damaged' || eventName === 'repaired' || eventName === 'snapshot installed') {
+      this.note(`${id} ${eventName} ${Object.values(fields).join(' ')}`);
+      this.count(eventName);
       // From its next start on, the node is under repair.
-      if (what === 'damaged') this.machine(id).isOlder = false;
+      if (eventName === 'damaged') this.machine(id).isRolledBack = false;
     }
   }
 
-  #endedItself(machine: Machine, error: Error): void {
+  #onFatalError(machine: SimulatedMachine, error: Error): void {
     const { id } = machine;
     const { code } = error as FileError;
-    const excused = machine.excuses(error);
+    const isExpected = machine.recordExit(error);
     // A member that is reading its log anew knows the other members, but not the former ones yet.
     const removed = (code === 'REMOVED' || code === 'UNKNOWN_MEMBER') && this.isRemoved(id);
     if (removed) this.count('removed node ended');
-    if (!removed && !excused) this.fail(new BrokenPromise(`${id} exited unexpectedly: ${error.message}`));
-    machine.end = error;
-    if (code === 'NAME_TAKEN') machine.impostor = false;
-    this.#end(id, `exits with an error: ${error.message}`);
+    if (!removed && !isExpected) this.fail(new InvariantViolation(`${id} exited unexpectedly: ${error.message}`));
+    machine.exitError = error;
+    if (code === 'NAME_TAKEN') machine.isImpostor = false;
+    this.#terminate(id, `exits with an error: ${error.message}`);
   }
 
-  #end(id: string, how: string, unpowered = false): void {
+  #terminate(id: string, description: string, isPowerFailure = false): void {
     const machine = this.machine(id);
     const { process } = machine;
     if (process === null) return;
-    this.note(`${id} ${how}`);
+    this.note(`${id} ${description}`);
     process.kill();
-    if (unpowered) {
+    if (isPowerFailure) {
       machine.cutPower(this.random);
-      this.network.lostPower(process);
+      this.network.onPowerLoss(process);
     } else {
       machine.kill();
-      this.network.died(process);
+      this.network.onProcessExit(process);
     }
     machine.process = null;
     machine.node = null;
-    this.died(id, machine.end);
+    this.onNodeExit(id, machine.exitError);
   }
 
-  #newDisk(id: string): Storage {
-    const { disk_ms = DISK_MS } = this.options;
+  #createStorage(id: string): MachineStorage {
+    const { disk_ms = DISK_LATENCY_MS } = this.options;
     const scheduler: Scheduler = {
       now: () => this.time.now(),
-      after: (ms, task) => this.time.add(ms, task, null),
-      defer: (task) => void this.time.add(disk_ms * (0.5 + this.network.chance()), task, null),
+      after: (ms, task) => this.time.schedule(ms, task, null),
+      defer: (task) => void this.time.schedule(disk_ms * (0.5 + this.network.randomFraction()), task, null),
     };
     const disk = new SimulatedDisk(scheduler);
-    disk.faults.count = (fault) => this.count(fault);
-    const written = (head: StoredMetadata, state: State) => {
-      this.judge.checkpointed(id, head.group, decodeCheckpointMetadata(head.bytes));
-      this.written(id, head, state);
+    disk.faults.onFault = (fault) => this.count(fault);
+    const onCheckpointWritten = (metadata: StoredMetadata, state: StoreContent) => {
+      this.raftChecker.checkCheckpoint(id, metadata.group, decodeCheckpointMetadata(metadata.bytes));
+      this.onCheckpointWritten(id, metadata, state);
     };
-    return { disk, stores: new SimStores({ scheduler, random: this.random, faults: disk.faults, written }) };
+    return {
+      disk,
+      stores: new SimulatedStateStores({ scheduler, random: this.random, faults: disk.faults, onCheckpointWritten }),
+    };
   }
 }

@@ -12,7 +12,7 @@ const PREFIX_BYTES = 4;
  * Messages between members that need a later version of entries than the first. Answers are not listed, because the simulated member runs the present release,
  * and sends questions that an older one would not.
  */
-const SINCE: Readonly<Record<string, number>> = {
+const MESSAGE_VERSIONS: Readonly<Record<string, number>> = {
   room: 2,
   record: 2,
   clock_ask: 3,
@@ -29,10 +29,10 @@ const SINCE: Readonly<Record<string, number>> = {
 };
 
 /** The network of a member that understands entries up to that version, or that once ran such a release. */
-export function asOlderRelease(network: Network, entries: number): Network {
-  const speaking = (socket: Socket): Socket => {
-    const write = greeting(
-      (feature) => said(feature, entries),
+export function asOlderRelease(network: Network, entriesVersion: number): Network {
+  const wrapSocket = (socket: Socket): Socket => {
+    const write = rewriteHandshake(
+      (feature) => downgradeFeature(feature, entriesVersion),
       (data) => socket.write(data),
     );
     return {
@@ -45,8 +45,8 @@ export function asOlderRelease(network: Network, entries: number): Network {
       destroy: () => socket.destroy(),
     };
   };
-  const hearing = (handlers: SocketHandlers): SocketHandlers => {
-    const data = greeting(heard, (chunk) => handlers.data(chunk));
+  const wrapHandlers = (handlers: SocketHandlers): SocketHandlers => {
+    const data = rewriteHandshake(upgradeFeature, (chunk) => handlers.data(chunk));
     return {
       open: () => handlers.open(),
       data,
@@ -55,47 +55,51 @@ export function asOlderRelease(network: Network, entries: number): Network {
     };
   };
   return {
-    connect: (address, handlers) => speaking(network.connect(address, hearing(handlers))),
-    listen: (address, accept, done) => network.listen(address, (socket) => hearing(accept(speaking(socket))), done),
+    connect: (address, handlers) => wrapSocket(network.connect(address, wrapHandlers(handlers))),
+    listen: (address, accept, done) =>
+      network.listen(address, (socket) => wrapHandlers(accept(wrapSocket(socket))), done),
   };
 }
 
 /** Features in the form of that release. The first release sends none. Names of starts tell the understood version only from version 3 on. */
-function said(feature: string, entries: number): string[] {
-  if (entries === 1) return [];
-  const name = entries < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
-  return [name.replace(/^entries:.*/, `entries:${entries}`)];
+function downgradeFeature(feature: string, entriesVersion: number): string[] {
+  if (entriesVersion === 1) return [];
+  const name = entriesVersion < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
+  return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }
 
 /** In the member's folder, all names of starts have the present form. */
-function heard(feature: string): string[] {
+function upgradeFeature(feature: string): string[] {
   return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${ENTRIES_VERSION}`)];
 }
 
 /** True for a message that such a member would refuse, together with its connection. */
-export function stopsOlderRelease(message: Message, entries: number): boolean {
-  if (message.kind !== 'append') return (SINCE[message.kind] ?? 1) > entries;
+export function isRejectedByOlderRelease(message: Message, entriesVersion: number): boolean {
+  if (message.kind !== 'append') return (MESSAGE_VERSIONS[message.kind] ?? 1) > entriesVersion;
   return message.runs.some((bytes) => {
     const { first } = decodeEntryBatch(bytes);
     let newest = 1;
     forEachEntry(bytes, first, first, (_, __, ___, version) => {
       newest = version;
     });
-    return newest > entries;
+    return newest > entriesVersion;
   });
 }
 
 /** Passes on one direction of a connection, with changed features. The direction begins with a complete hello or welcome. */
-function greeting<T>(change: (feature: string) => string[], pass: (data: Buffer) => T): (data: Buffer) => T {
-  let greeted = false;
+function rewriteHandshake<T>(
+  mapFeature: (feature: string) => string[],
+  forward: (data: Buffer) => T,
+): (data: Buffer) => T {
+  let isHandshakeDone = false;
   return (data) => {
-    if (greeted) return pass(data);
-    greeted = true;
+    if (isHandshakeDone) return forward(data);
+    isHandshakeDone = true;
     const end = PREFIX_BYTES + data.readUInt32BE(0);
     const message = decodeMessage(data.subarray(PREFIX_BYTES, end));
-    if (message.kind !== 'hello' && message.kind !== 'welcome') return pass(data);
+    if (message.kind !== 'hello' && message.kind !== 'welcome') return forward(data);
     const writer = new FrameWriter();
-    addMessage(writer, { ...message, features: message.features.flatMap(change) });
-    return pass(Buffer.concat([writer.take() ?? data, data.subarray(end)]));
+    addMessage(writer, { ...message, features: message.features.flatMap(mapFeature) });
+    return forward(Buffer.concat([writer.take() ?? data, data.subarray(end)]));
   };
 }

@@ -14,77 +14,77 @@ import type { RecordedAction } from '../../tui/session/reducer.js';
 import { createEvent } from '../../tui/session/state.js';
 import type { TimedAction } from '../../tui/session/told-line.js';
 import type { SimulatedCluster } from './cluster.js';
-import { Broken, explore } from './scenario.js';
-import type { WorkName } from './swarm.js';
+import { runSeed, SeedFailure } from './scenario.js';
+import type { WorkloadName } from './swarm.js';
 
 /** Between two looks at the nodes, and two at the log, ms of simulated time. */
-const LOOK_MS = 100;
-const LOG_MS = 1000;
+const STATUS_INTERVAL_MS = 100;
+const LOG_INTERVAL_MS = 1000;
 const LOG_ROWS = 40;
 /** What clients ask, and what each node has of each group, is too much to be told of: the screen shows what follows from it. */
-const DETAIL = /^\S+ (?:\d|c |s\d+ )|^\w+ increments the counter with token/;
+const VERBOSE_TRACE_LINE = /^\S+ (?:\d|c |s\d+ )|^\w+ increments the counter with token/;
 
 /** Plays a seed, and returns what was to be seen. It opens at its beginning, or where a promise was broken. */
-export async function recordedSeed(seed: number, work?: WorkName): Promise<Recording> {
-  const eyes: Onlooker[] = [];
-  const look = (cluster: SimulatedCluster) => void eyes.push(new Onlooker(cluster));
-  const broken = await explore(seed, work, look).then(
+export async function recordSeed(seed: number, work?: WorkloadName): Promise<Recording> {
+  const recorders: TuiRecorder[] = [];
+  const attach = (cluster: SimulatedCluster) => void recorders.push(new TuiRecorder(cluster));
+  const violation = await runSeed(seed, work, attach).then(
     () => null,
     (error: unknown) => {
-      if (error instanceof Broken) return error.promise;
+      if (error instanceof SeedFailure) return error.violation;
       throw error;
     },
   );
-  const [onlooker] = eyes as [Onlooker];
-  return onlooker.recording(`seed ${seed}`, broken);
+  const [recorder] = recorders as [TuiRecorder];
+  return recorder.toRecording(`seed ${seed}`, violation);
 }
 
 /** One who looks on. */
-export class Onlooker {
+export class TuiRecorder {
   readonly #cluster: SimulatedCluster;
-  readonly #told: TimedAction[] = [];
+  readonly #events: TimedAction[] = [];
   /** What each node that runs tells, as it would tell a client. */
   readonly #feeds = new Map<string, { readonly node: Node; readonly feed: StatusFeed }>();
-  #processes = '';
-  #notes = 0;
-  #lookedAt = Number.NEGATIVE_INFINITY;
-  #loggedAt = Number.NEGATIVE_INFINITY;
+  #lastProcessesJson = '';
+  #traceOffset = 0;
+  #statusSampledAt = Number.NEGATIVE_INFINITY;
+  #logSampledAt = Number.NEGATIVE_INFINITY;
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
-    cluster.passed = () => this.#look();
-    cluster.network.travels = (from, to, body, ms) =>
-      this.#tell({ kind: 'message', from, to, text: textOf(decodeMessage(body)), ms });
+    cluster.onEvent = () => this.#sample();
+    cluster.network.onFrameInFlight = (from, to, body, ms) =>
+      this.#record({ kind: 'message', from, to, text: describeMessage(decodeMessage(body)), ms });
   }
 
   /** What was seen. `broken`: the promise that the seed has broken, where the recording opens; null when it kept all. */
-  recording(title: string, broken: string | null = null): Recording {
-    if (broken !== null) this.#tell({ kind: 'event', event: createEvent('down', broken) });
-    const recording = buildRecording(title, this.#told);
-    recording.opensAt = broken === null ? recording.startTime : recording.endTime;
+  toRecording(title: string, violation: string | null = null): Recording {
+    if (violation !== null) this.#record({ kind: 'event', event: createEvent('down', violation) });
+    const recording = buildRecording(title, this.#events);
+    recording.opensAt = violation === null ? recording.startTime : recording.endTime;
     return recording;
   }
 
-  #tell(action: RecordedAction): void {
-    const { time, date } = this.#cluster;
-    this.#told.push({ at: time.now(), wall: date, action });
+  #record(action: RecordedAction): void {
+    const { time, wallTime } = this.#cluster;
+    this.#events.push({ at: time.now(), wall: wallTime, action });
   }
 
-  #look(): void {
+  #sample(): void {
     const { time, trace } = this.#cluster;
-    for (const note of trace.slice(this.#notes)) {
-      const text = note.slice(note.indexOf(' ') + 1);
-      if (!DETAIL.test(text)) this.#tell({ kind: 'event', event: createEvent('process', text) });
+    for (const line of trace.slice(this.#traceOffset)) {
+      const text = line.slice(line.indexOf(' ') + 1);
+      if (!VERBOSE_TRACE_LINE.test(text)) this.#record({ kind: 'event', event: createEvent('process', text) });
     }
-    this.#notes = trace.length;
-    if (time.now() < this.#lookedAt + LOOK_MS) return;
-    this.#lookedAt = time.now();
-    this.#lookAtProcesses();
-    for (const id of this.#cluster.ids) this.#lookAtNode(id);
-    if (time.now() >= this.#loggedAt + LOG_MS) this.#lookAtLog();
+    this.#traceOffset = trace.length;
+    if (time.now() < this.#statusSampledAt + STATUS_INTERVAL_MS) return;
+    this.#statusSampledAt = time.now();
+    this.#sampleProcesses();
+    for (const id of this.#cluster.ids) this.#sampleNode(id);
+    if (time.now() >= this.#logSampledAt + LOG_INTERVAL_MS) this.#sampleLog();
   }
 
-  #lookAtProcesses(): void {
+  #sampleProcesses(): void {
     const nodes = this.#cluster.ids.map((id): LocalNode => {
       const state = this.#stateOf(id);
       return {
@@ -97,8 +97,8 @@ export class Onlooker {
       };
     });
     const text = JSON.stringify(nodes);
-    if (text !== this.#processes) this.#tell({ kind: 'processes', nodes });
-    this.#processes = text;
+    if (text !== this.#lastProcessesJson) this.#record({ kind: 'processes', nodes });
+    this.#lastProcessesJson = text;
   }
 
   #stateOf(id: string): ProcessState {
@@ -108,59 +108,62 @@ export class Onlooker {
     return node === null ? 'starting' : 'running';
   }
 
-  #lookAtNode(id: string): void {
+  #sampleNode(id: string): void {
     const { node, process } = this.#cluster.machine(id);
     const known = this.#feeds.get(id);
     const address = this.#cluster.address(id);
     if (known !== undefined && known.node !== node) {
       this.#feeds.delete(id);
-      this.#tell({ kind: 'observation', news: { kind: 'down', node: id, address, reason: 'its process has exited' } });
+      this.#record({
+        kind: 'observation',
+        news: { kind: 'down', node: id, address, reason: 'its process has exited' },
+      });
     }
     if (node === null || process?.paused) return;
-    const { feed } = this.#feeds.get(id) ?? this.#met(id, node, address);
+    const { feed } = this.#feeds.get(id) ?? this.#subscribe(id, node, address);
     feed.markChanged();
     feed.onIterationEnd(this.#cluster.time.now());
   }
 
-  #met(id: string, node: Node, address: string): { readonly feed: StatusFeed } {
-    this.#tell({ kind: 'observation', news: { kind: 'up', node: id, address } });
+  #subscribe(id: string, node: Node, address: string): { readonly feed: StatusFeed } {
+    this.#record({ kind: 'observation', news: { kind: 'up', node: id, address } });
     const feed = new StatusFeed(() => node.state());
     const watcher: StatusSink = {
       send: (message) => {
         if (message.kind !== 'status') return;
         // As it is now: the node goes on with it.
         const state = structuredClone(message.state) as NodeStateDelta;
-        this.#tell({ kind: 'observation', news: { kind: 'status', node: id, whole: message.whole, state } });
+        this.#record({ kind: 'observation', news: { kind: 'status', node: id, whole: message.whole, state } });
       },
     };
-    feed.subscribe(watcher, LOOK_MS);
+    feed.subscribe(watcher, STATUS_INTERVAL_MS);
     this.#feeds.set(id, { node, feed });
     return { feed };
   }
 
   /** The log of the group that the screen shows while nobody chose another. */
-  #lookAtLog(): void {
+  #sampleLog(): void {
     const cluster = this.#cluster;
-    this.#loggedAt = cluster.time.now();
-    this.#tell({ kind: 'tick' });
+    this.#logSampledAt = cluster.time.now();
+    this.#record({ kind: 'tick' });
     const { group } = routeQueue('', cluster.groups.length - 1);
-    const rows = cluster.judge
+    const rows = cluster.raftChecker
       .entries(group)
       .slice(-LOG_ROWS)
       .map(({ entry, at: { index, term } }) => {
-        const has = (id: string) => (cluster.replica(id, group)?.raft.log.durable ?? 0) >= index;
-        return { index, term, ...explainEntry(entry), on: cluster.ids.filter(has) };
+        const hasEntry = (id: string) => (cluster.replica(id, group)?.raft.log.durable ?? 0) >= index;
+        return { index, term, ...explainEntry(entry), on: cluster.ids.filter(hasEntry) };
       });
-    if (rows.length > 0) this.#tell({ kind: 'log', rows });
+    if (rows.length > 0) this.#record({ kind: 'log', rows });
   }
 }
 
 /** A message between nodes in few words. */
-function textOf(message: Message): string {
+function describeMessage(message: Message): string {
   switch (message.kind) {
     case 'append': {
-      const runs = message.runs.map((run) => decodeEntryBatch(run));
-      const indexes = runs.flatMap((run) => [run.first, lastIndexOf(run)]);
+      const batches = message.runs.map((batch) => decodeEntryBatch(batch));
+      const indexes = batches.flatMap((batch) => [batch.first, lastIndexOf(batch)]);
       const [first, last] = [indexes[0], indexes.at(-1)];
       return `append ${message.group} ${first === last ? (first ?? '') : `${first} to ${last}`}`.trim();
     }

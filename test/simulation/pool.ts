@@ -1,9 +1,9 @@
 /** Plays many seeds in several threads. Each thread takes the next seed when it has finished one. */
 import { Worker } from 'node:worker_threads';
-import type { WorkName } from './swarm.js';
+import type { WorkloadName } from './swarm.js';
 
 /** The result of a seed, in a form that can be passed between threads. */
-export interface Outcome {
+export interface SeedOutcome {
   readonly seed: number;
   /** True when too little happened to prove anything. */
   readonly void: boolean;
@@ -17,42 +17,48 @@ export interface Outcome {
   readonly broken: { readonly promise: string; readonly story: string } | null;
 }
 
-export interface PoolOptions {
+export interface SeedPoolOptions {
   readonly seeds: readonly number[];
   /** What clients do; default: what the seeds choose. */
-  readonly work?: WorkName | undefined;
+  readonly work?: WorkloadName | undefined;
   /** Number of threads, at least 1. */
   readonly jobs: number;
   /** Take no more seeds after a broken promise. */
   readonly stop?: boolean;
-  readonly told: (outcome: Outcome) => void;
+  readonly onOutcome: (outcome: SeedOutcome) => void;
 }
 
 /** Size of the young generation, MB: most objects of a simulated event are garbage right after it, and should not be copied before. */
-const YOUNG_MB = 64;
+const YOUNG_GENERATION_MB = 64;
 
 /** Resolves when all seeds were played, or after the first broken promise. @throws the error with which a thread has ended */
-export async function playSeeds({ seeds, work: workerData, jobs, stop = false, told }: PoolOptions): Promise<void> {
+export async function runSeeds({
+  seeds,
+  work: workerData,
+  jobs,
+  stop = false,
+  onOutcome,
+}: SeedPoolOptions): Promise<void> {
   let next = 0;
-  let over = false;
+  let isStopped = false;
   const work = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL('./worker.js', import.meta.url), {
         workerData,
-        resourceLimits: { maxYoungGenerationSizeMb: YOUNG_MB },
+        resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
       });
-      const give = () => {
-        const seed = over ? undefined : seeds[next++];
+      const sendNextSeed = () => {
+        const seed = isStopped ? undefined : seeds[next++];
         if (seed === undefined) worker.terminate().then(() => resolve(), reject);
         else worker.postMessage(seed);
       };
-      worker.on('message', (outcome: Outcome) => {
-        over ||= stop && outcome.broken !== null;
-        told(outcome);
-        give();
+      worker.on('message', (outcome: SeedOutcome) => {
+        isStopped ||= stop && outcome.broken !== null;
+        onOutcome(outcome);
+        sendNextSeed();
       });
       worker.on('error', reject);
-      give();
+      sendNextSeed();
     });
   await Promise.all(Array.from({ length: Math.min(jobs, seeds.length) }, work));
 }

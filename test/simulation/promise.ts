@@ -1,6 +1,6 @@
 /** The error that all checks throw. */
 
 /** A promise that the cluster broke. */
-export class BrokenPromise extends Error {
+export class InvariantViolation extends Error {
   override readonly name = 'InvariantViolation';
 }

@@ -7,7 +7,7 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { PROTOCOL_VERSION } from '../../protocol/messages.js';
 import { hashSecret } from '../../protocol/secret.js';
 import { SimulatedCluster } from './cluster.js';
-import { lead, leaderOf, running, SOON_MS } from './words.js';
+import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from './words.js';
 
 describe('a client that cannot reach the leader', () => {
   let cluster: SimulatedCluster;
@@ -15,11 +15,11 @@ describe('a client that cannot reach the leader', () => {
   let leader: string;
 
   beforeEach(async () => {
-    cluster = await running();
+    cluster = await startCluster();
     leader = leaderOf(cluster);
   });
 
-  const cutOff = (...ids: readonly string[]) => {
+  const blockClientFrom = (...ids: readonly string[]) => {
     for (const id of ids) {
       cluster.network.block('client', id);
       cluster.network.block(id, 'client');
@@ -27,7 +27,7 @@ describe('a client that cannot reach the leader', () => {
   };
 
   it('is proxied to the leader by another node', async () => {
-    cutOff(...cluster.leaders(COORDINATION_GROUP), leader);
+    blockClientFrom(...cluster.leaders(COORDINATION_GROUP), leader);
     client = await cluster.result(cluster.client('client'));
     await cluster.result(client.queue().enqueue(Buffer.from('x'), { timeout_ms: 20_000 }));
     expect(await cluster.result(client.queue().size())).to.equal(1);
@@ -36,21 +36,21 @@ describe('a client that cannot reach the leader', () => {
 
   it('reconnects to a new leader immediately if its earlier connection attempt was lost', async () => {
     const next = cluster.ids.find((id) => id !== leader) ?? '';
-    cutOff(next);
+    blockClientFrom(next);
     client = await cluster.result(cluster.client('client'));
-    await cluster.pass(200);
+    await cluster.advance(200);
     cluster.heal();
-    await lead(cluster, next, 's0');
-    const since = cluster.time.now();
+    await makeLeader(cluster, next, 's0');
+    const startedAt = cluster.time.now();
     await cluster.result(client.queue().enqueue(Buffer.from('x')));
-    expect(cluster.time.now() - since, 'TCP would retry the connection only after a second').to.be.below(200);
+    expect(cluster.time.now() - startedAt, 'TCP would retry the connection only after a second').to.be.below(200);
   });
 
   /** An address that belongs to no member, but leads to one. */
-  const tunnelTo = (id: string) => {
+  const openTunnel = (id: string) => {
     const address = '127.0.0.1:9000';
-    const network = cluster.network.of(cluster.time.process('tunnel'));
-    const passOn = (to: () => Socket | undefined): SocketHandlers => ({
+    const network = cluster.network.forProcess(cluster.time.createProcess('tunnel'));
+    const forwardTo = (to: () => Socket | undefined): SocketHandlers => ({
       open() {},
       data: (bytes) => void to()?.write(Buffer.from(bytes)),
       drain() {},
@@ -61,9 +61,9 @@ describe('a client that cannot reach the leader', () => {
       (incoming) => {
         const outgoing = network.connect(
           cluster.address(id),
-          passOn(() => incoming),
+          forwardTo(() => incoming),
         );
-        return passOn(() => outgoing);
+        return forwardTo(() => outgoing);
       },
       () => {},
     );
@@ -71,49 +71,50 @@ describe('a client that cannot reach the leader', () => {
   };
 
   it('uses its near cache if it can reach only a tunnel to one node', async () => {
-    cutOff(...cluster.ids);
-    client = await cluster.result(cluster.client('client', { nodes: [tunnelTo('n2')] }));
+    blockClientFrom(...cluster.ids);
+    client = await cluster.result(cluster.client('client', { nodes: [openTunnel('n2')] }));
     await cluster.result(client.cache().set('city', 'Oslo', { timeout_ms: 20_000 }));
     expect(await cluster.result(client.nearCache().get('city', { timeout_ms: 20_000 }))).to.equal('Oslo');
     expect(client.nearCache().peek('city')).to.equal('Oslo');
   });
 
   it('keeps its session through a tunnel while its event loop is blocked, even across a leader change', async () => {
-    cutOff(...cluster.ids);
-    client = await cluster.result(cluster.client('client', { nodes: [tunnelTo('n2')], ttl_ms: 2000 }));
+    blockClientFrom(...cluster.ids);
+    client = await cluster.result(cluster.client('client', { nodes: [openTunnel('n2')], ttl_ms: 2000 }));
     const lock = await cluster.result(client.lock('k').acquire({ timeout_ms: 20_000 }));
-    cluster.processOf('client').compute();
-    await cluster.pass(10_000);
-    await lead(cluster, 'n3', COORDINATION_GROUP);
-    await cluster.pass(10_000);
+    cluster.processOf('client').blockEventLoop();
+    await cluster.advance(10_000);
+    await makeLeader(cluster, 'n3', COORDINATION_GROUP);
+    await cluster.advance(10_000);
     cluster.processOf('client').resume();
     await cluster.result(lock.release());
   });
 
   it('switches to another proxy node if the current one dies', async () => {
     cluster.join('n4');
-    await cluster.until(() => cluster.map?.member('n4')?.state === 'member', SOON_MS);
+    await cluster.until(() => cluster.map?.member('n4')?.state === 'member', STEP_TIMEOUT_MS);
     client = await cluster.result(cluster.client('client'));
     const [first = '', second = ''] = cluster.ids.filter((id) => id !== leader);
-    cutOff(leader);
+    blockClientFrom(leader);
     await cluster.result(client.queue().enqueue(Buffer.from('1'), { timeout_ms: 20_000 }));
     for (const id of [first, second]) {
       cluster.kill(id);
       await cluster.result(client.queue().enqueue(Buffer.from(id), { timeout_ms: 30_000 }));
       cluster.start(id);
       // Without this, the others would be enough as long as the node has no replica.
-      const isBack = (group: string) => cluster.replica(id, group) !== undefined && cluster.converged(group) !== null;
-      await cluster.until(() => cluster.groups.every(isBack), SOON_MS);
+      const isCaughtUp = (group: string) =>
+        cluster.replica(id, group) !== undefined && cluster.convergedIndex(group) !== null;
+      await cluster.until(() => cluster.groups.every(isCaughtUp), STEP_TIMEOUT_MS);
     }
     expect(await cluster.result(client.queue().size())).to.equal(3);
   });
 
   it('reports the leader as disconnected if proxying also fails', async () => {
     client = await cluster.result(cluster.client('client'));
-    cutOff(leader);
+    blockClientFrom(leader);
     cluster.pause(leader);
-    await cluster.until(() => !client.members.find(({ id }) => id === leader)?.connected, SOON_MS);
-    await cluster.pass(10_000);
+    await cluster.until(() => !client.members.find(({ id }) => id === leader)?.connected, STEP_TIMEOUT_MS);
+    await cluster.advance(10_000);
     expect(client.members.find(({ id }) => id === leader)?.connected).to.equal(false);
   });
 });
@@ -123,15 +124,15 @@ describe('a node that proxies a client', () => {
     const cluster = new SimulatedCluster(1);
     cluster.network.hasCertificates = true;
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', COORDINATION_GROUP);
+    await makeLeader(cluster, 'n1', COORDINATION_GROUP);
     const operator = await cluster.result(cluster.client('operator'));
     // n3 does not learn of the new user, so it must ask the leader before it accepts the login.
     cluster.network.block('n1', 'n3');
     const secret = `ann@sim/${'x'.repeat(43)}`;
     await cluster.result(operator.command('user.set', ['ann', [['write', 'all', '*']], 0, hashSecret(secret), 0]));
 
-    const process = cluster.time.process('ann');
-    const network = cluster.network.of(process);
+    const process = cluster.time.createProcess('ann');
+    const network = cluster.network.forProcess(process);
     const withoutCertificate = {
       ...network,
       connect: (address: string, handlers: SocketHandlers) => network.connect(address, handlers, { asNobody: true }),
@@ -144,12 +145,12 @@ describe('a node that proxies a client', () => {
     } as const;
     const env = { scheduler: process, random: cluster.random, network: withoutCertificate };
     const connection = dial(env, cluster.address('n3'), hello, { onReady() {}, onMessage() {}, onClose() {} });
-    await cluster.pass(50);
+    await cluster.advance(50);
     connection.destroy();
-    await cluster.pass(50);
+    await cluster.advance(50);
     cluster.heal();
-    await cluster.pass(500);
-    await lead(cluster, 'n3', COORDINATION_GROUP);
+    await cluster.advance(500);
+    await makeLeader(cluster, 'n3', COORDINATION_GROUP);
     expect(cluster.leaders(COORDINATION_GROUP)).to.deep.equal(['n3']);
   });
 });

@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { ENTRIES_VERSION } from '../../node/raft/run.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
-import { failure, lead, led, SOON_MS } from './words.js';
+import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForLeader } from './words.js';
 
-const HOUR = 3_600_000;
+const HOUR_MS = 3_600_000;
 
 describe('a cluster with one member on the first release', () => {
   let cluster: SimulatedCluster;
@@ -13,53 +13,56 @@ describe('a cluster with one member on the first release', () => {
 
   beforeEach(async () => {
     cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entries = 1;
+    cluster.machine('n3').entriesVersion = 1;
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('worker'));
   });
 
-  const lent = () => {
+  const countUnconfirmed = () => {
     const jobs = cluster.machine('n1').node?.groups.messageStoresOf('s0')[0]?.find('jobs');
     return (jobs?.size ?? 0) - (jobs?.readyCount ?? 0);
   };
   const write = () => client.cache().set('city', 'Bern', { durability: 'quorum' });
 
-  async function update(): Promise<void> {
+  async function upgradeN3(): Promise<void> {
     cluster.kill('n3');
-    cluster.machine('n3').entries = ENTRIES_VERSION;
+    cluster.machine('n3').entriesVersion = ENTRIES_VERSION;
     cluster.start('n3');
     // The others have learned from n3 what it understands, and have recorded its start.
-    const knowsIt = (id: string) => cluster.machine(id).identity()?.met['n3'] !== undefined;
-    await cluster.until(() => knowsIt('n1') && knowsIt('n2'), SOON_MS);
-    await cluster.until(() => cluster.replica('n3', 's0') !== undefined && cluster.converged('s0') !== null, SOON_MS);
+    const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] !== undefined;
+    await cluster.until(() => hasMetN3('n1') && hasMetN3('n2'), STEP_TIMEOUT_MS);
+    await cluster.until(
+      () => cluster.replica('n3', 's0') !== undefined && cluster.convergedIndex('s0') !== null,
+      STEP_TIMEOUT_MS,
+    );
   }
 
   it('serves queues with the old behaviour, and rejects commands that the old member does not support', async () => {
     await cluster.result(client.queue('jobs').enqueue('job'));
     expect(await cluster.result(client.queue('jobs').dequeue())).to.have.property('body', 'job');
-    expect(lent()).to.equal(0);
-    const error = await failure(cluster, write());
+    expect(countUnconfirmed()).to.equal(0);
+    const error = await expectFailure(cluster, write());
     expect([error.code, error.definite]).to.deep.equal(['UNKNOWN_COMMAND', true]);
     expect(error.message).to.contain('n3 is not known to run a release that supports this command');
-    await cluster.pass(1000);
-    expect(cluster.converged('s0'), 'all replicas converged').to.be.a('number');
+    await cluster.advance(1000);
+    expect(cluster.convergedIndex('s0'), 'all replicas converged').to.be.a('number');
   });
 
   it('enables new features once that member is upgraded', async () => {
-    await update();
+    await upgradeN3();
     expect(await cluster.result(write())).to.have.property('version', 1);
     await cluster.result(client.queue('jobs').enqueue('job'));
-    const taken = client.queue('jobs').dequeue();
-    await cluster.until(() => lent() === 1, SOON_MS);
-    expect(await cluster.result(taken)).to.have.property('body', 'job');
+    const dequeued = client.queue('jobs').dequeue();
+    await cluster.until(() => countUnconfirmed() === 1, STEP_TIMEOUT_MS);
+    expect(await cluster.result(dequeued)).to.have.property('body', 'job');
   });
 
   it('remembers the upgrade if the other nodes restart while the upgraded member is down', async () => {
-    await update();
+    await upgradeN3();
     for (const id of cluster.ids) cluster.cutPower(id);
     cluster.start('n1', 'n2');
-    await led(cluster);
+    await waitForLeader(cluster);
     expect(await cluster.result(write())).to.have.property('version', 1);
   });
 });
@@ -70,79 +73,79 @@ describe('a cluster with a member that supports entries up to version 2', () => 
 
   beforeEach(async () => {
     cluster = new SimulatedCluster(1);
-    cluster.machine('n3').entries = 2;
+    cluster.machine('n3').entriesVersion = 2;
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('worker'));
   });
 
-  const isDated = () => cluster.replica('n1', 's0')?.machine.timeline.hasTimestamp;
+  const usesWallTime = () => cluster.replica('n1', 's0')?.machine.timeline.hasTimestamp;
   const jobs = (id = 'n1') => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
-  const wait = (delay_ms: number) => cluster.result(client.queue('jobs').produce('job', { delay_ms }));
-  const update = async () => {
+  const produceDelayed = (delay_ms: number) => cluster.result(client.queue('jobs').produce('job', { delay_ms }));
+  const upgradeN3 = async () => {
     cluster.kill('n3');
-    cluster.machine('n3').entries = ENTRIES_VERSION;
+    cluster.machine('n3').entriesVersion = ENTRIES_VERSION;
     cluster.start('n3');
-    const start = () => cluster.machine('n3').identity()?.starts.at(-1);
-    const knowsIt = (id: string) => cluster.machine(id).identity()?.met['n3'] === start();
-    await cluster.until(() => start() !== undefined && knowsIt('n1') && knowsIt('n2'), SOON_MS);
+    const latestBootId = () => cluster.machine('n3').identity()?.starts.at(-1);
+    const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] === latestBootId();
+    await cluster.until(() => latestBootId() !== undefined && hasMetN3('n1') && hasMetN3('n2'), STEP_TIMEOUT_MS);
     // Changes of a file are durable soon after this.
-    await cluster.pass(100);
+    await cluster.advance(100);
   };
   /** Stops all nodes for hours, then starts the given ones. Returns the leader of the shard. */
-  const sleep = async (...ids: readonly string[]) => {
+  const restartAfterDowntime = async (...ids: readonly string[]) => {
     for (const id of cluster.ids) cluster.cutPower(id);
-    cluster.leap(8 * HOUR);
+    cluster.skipWallTime(8 * HOUR_MS);
     cluster.start(...ids);
-    return await led(cluster);
+    return await waitForLeader(cluster);
   };
 
   it('measures job delays in cluster time instead of wall-clock time', async () => {
-    await wait(3000);
-    await cluster.pass(2900);
-    expect([isDated(), jobs()?.readyCount]).to.deep.equal([false, 0]);
-    await cluster.pass(200);
-    expect([isDated(), jobs()?.readyCount]).to.deep.equal([false, 1]);
-    await cluster.pass(10_000);
-    expect(cluster.converged('s0'), 'all replicas converged').to.be.a('number');
+    await produceDelayed(3000);
+    await cluster.advance(2900);
+    expect([usesWallTime(), jobs()?.readyCount]).to.deep.equal([false, 0]);
+    await cluster.advance(200);
+    expect([usesWallTime(), jobs()?.readyCount]).to.deep.equal([false, 1]);
+    await cluster.advance(10_000);
+    expect(cluster.convergedIndex('s0'), 'all replicas converged').to.be.a('number');
   });
 
   it('switches to wall-clock time after the upgrade without a client write, including for existing delayed jobs', async () => {
-    await wait(HOUR);
-    await update();
-    await cluster.until(() => isDated() === true, SOON_MS);
-    const leader = await sleep(...cluster.ids);
-    await cluster.until(() => jobs(leader)?.readyCount === 1, SOON_MS);
+    await produceDelayed(HOUR_MS);
+    await upgradeN3();
+    await cluster.until(() => usesWallTime() === true, STEP_TIMEOUT_MS);
+    const leader = await restartAfterDowntime(...cluster.ids);
+    await cluster.until(() => jobs(leader)?.readyCount === 1, STEP_TIMEOUT_MS);
   });
 
   it('uses wall-clock time even if the upgraded member is down when the other nodes restart', async () => {
-    await update();
-    await sleep('n1', 'n2');
-    await wait(HOUR);
-    const leader = await sleep('n1', 'n2');
-    await cluster.until(() => jobs(leader)?.readyCount === 1, SOON_MS);
+    await upgradeN3();
+    await restartAfterDowntime('n1', 'n2');
+    await produceDelayed(HOUR_MS);
+    const leader = await restartAfterDowntime('n1', 'n2');
+    await cluster.until(() => jobs(leader)?.readyCount === 1, STEP_TIMEOUT_MS);
   });
 
   it('does not use wall-clock time while a down member may still run the previous release', async () => {
-    await sleep('n1', 'n2');
-    await wait(HOUR);
-    const leader = await sleep('n1', 'n2');
-    await cluster.pass(5000);
+    await restartAfterDowntime('n1', 'n2');
+    await produceDelayed(HOUR_MS);
+    const leader = await restartAfterDowntime('n1', 'n2');
+    await cluster.advance(5000);
     expect(jobs(leader)?.readyCount).to.equal(0);
   });
 
   it('keeps a cache write if its owner dies, and stops gracefully within 500 ms', async () => {
-    await lead(cluster, 'n2', 'c', 's0');
-    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), SOON_MS);
-    await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
+    await makeLeader(cluster, 'n2', 'c', 's0');
+    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
+    await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.result(client.cache().set('city', 'Bern', { node: 'n1' }));
     cluster.kill('n1');
     expect(await cluster.result(client.cache().get('city', { node: 'n2' }))).to.equal('Bern');
     cluster.start('n1');
-    await cluster.until(() => cluster.machine('n1').node?.cache.host.hasLease() === true, SOON_MS);
-    const began = cluster.time.now();
+    await cluster.until(() => cluster.machine('n1').node?.cache.host.hasLease() === true, STEP_TIMEOUT_MS);
+    const startedAt = cluster.time.now();
     for (const id of cluster.ids) cluster.stop(id);
-    await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), SOON_MS);
-    expect(cluster.time.now() - began).to.be.below(500);
+    await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), STEP_TIMEOUT_MS);
+    expect(cluster.time.now() - startedAt).to.be.below(500);
   });
 });

@@ -5,11 +5,11 @@ import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/codec.js';
 import { OPERATIONS } from '../../protocol/operations.js';
 import type { SimulatedCluster } from './cluster.js';
-import { replayAnswers } from './features/answers.js';
-import { CronRuns } from './features/schedule-runs.js';
+import { replayCommands } from './features/answers.js';
+import { CronRunChecker } from './features/schedule-runs.js';
 import { Dice } from './swarm.js';
 import { seededRandom } from './time.js';
-import { failure, led, running } from './words.js';
+import { expectFailure, startCluster, waitForLeader } from './words.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -21,115 +21,117 @@ describe('cron schedules', () => {
   let client: Cluster;
   let jobs: Queue;
 
-  const begin = async (seed = 1) => {
-    cluster = await running({}, seed);
+  const setUp = async (seed = 1) => {
+    cluster = await startCluster({}, seed);
     client = await cluster.result(cluster.client('a', { timeout_ms: 30_000 }));
     jobs = client.queue('jobs');
   };
   const scheduleMany = async (count: number, cron: (i: number) => string) => {
     for (let at = 0; at < count; at += 500) {
-      const some = Array.from({ length: Math.min(500, count - at) }, (_, i) => at + i);
-      await cluster.result(Promise.all(some.map((i) => jobs.schedule(`s${i}`, i, { cron: cron(i) }))));
+      const indexes = Array.from({ length: Math.min(500, count - at) }, (_, i) => at + i);
+      await cluster.result(Promise.all(indexes.map((i) => jobs.schedule(`s${i}`, i, { cron: cron(i) }))));
     }
   };
-  const setClocks = (wrong_ms: number, ids = cluster.ids) => {
-    for (const id of ids) cluster.machine(id).wrong_ms = wrong_ms;
+  const setClocks = (clockError_ms: number, ids = cluster.ids) => {
+    for (const id of ids) cluster.machine(id).clockError_ms = clockError_ms;
   };
   /** The error with which a clock shows that many ms after the next midnight. */
-  const errorFor = (ms: number) => DAY_MS - (cluster.date % DAY_MS) + ms;
+  const clockErrorFor = (ms: number) => DAY_MS - (cluster.wallTime % DAY_MS) + ms;
   const size = () => cluster.result(jobs.size());
   /** Checks the whole log, and returns the number of runs. */
   const checkRuns = () => {
-    const check = new CronRuns('jobs');
+    const check = new CronRunChecker('jobs');
     let before = 0;
-    replayAnswers('s0', cluster.judge.entries('s0'), {}, ({ index }, _, machine) => {
+    replayCommands('s0', cluster.raftChecker.entries('s0'), {}, ({ index }, _, machine) => {
       const outcome = machine.read(OPERATIONS['queue.size'].number, encode([]), 'jobs');
       const after = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
-      check.applied(after - before, index, machine);
+      check.checkEntry(after - before, index, machine);
       before = after;
     });
     return check.runs;
   };
 
   it('produces each run of per-second schedules exactly once across a leader failure', async () => {
-    await begin();
+    await setUp();
     await scheduleMany(20, () => '*/1 * * * * *');
-    await cluster.pass(2500 - (cluster.date % 1000));
-    const [before, began] = [await size(), cluster.date];
-    const leader = await led(cluster);
+    await cluster.advance(2500 - (cluster.wallTime % 1000));
+    const [before, startedAt] = [await size(), cluster.wallTime];
+    const leader = await waitForLeader(cluster);
     cluster.cutPower(leader);
-    await led(cluster, 's0', leader);
-    await cluster.pass(began + 8000 - cluster.date);
-    const machine = cluster.replica(await led(cluster), 's0')?.machine;
+    await waitForLeader(cluster, 's0', leader);
+    await cluster.advance(startedAt + 8000 - cluster.wallTime);
+    const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;
     expect(machine?.service(QueueService)?.recentQueues()[0]?.ready).to.equal(before + 8 * 20);
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 
   it('follows jumps of a majority of clocks in both directions, and ignores a single clock @long', async () => {
-    await begin();
-    setClocks(errorFor(HOUR_MS));
-    await cluster.pass(SETTLE_MS);
+    await setUp();
+    setClocks(clockErrorFor(HOUR_MS));
+    await cluster.advance(SETTLE_MS);
     await cluster.result(jobs.schedule('nightly', 0, { cron: '0 3 * * *' }));
-    const right = cluster.machine('n2').wrong_ms;
-    setClocks(right + 3 * HOUR_MS, [await led(cluster)]);
-    await cluster.pass(SETTLE_MS);
+    const baseError_ms = cluster.machine('n2').clockError_ms;
+    setClocks(baseError_ms + 3 * HOUR_MS, [await waitForLeader(cluster)]);
+    await cluster.advance(SETTLE_MS);
     expect(await size(), "after the leader's clock jumped").to.equal(0);
-    setClocks(right + 1000 * DAY_MS);
-    await cluster.pass(SETTLE_MS);
+    setClocks(baseError_ms + 1000 * DAY_MS);
+    await cluster.advance(SETTLE_MS);
     expect(await size(), 'after all clocks jumped by years').to.equal(1);
-    setClocks(errorFor(3 * HOUR_MS - 2 * SETTLE_MS));
-    await cluster.pass(2 * SETTLE_MS - 200);
+    setClocks(clockErrorFor(3 * HOUR_MS - 2 * SETTLE_MS));
+    await cluster.advance(2 * SETTLE_MS - 200);
     expect(await size(), 'just before 03:00').to.equal(1);
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     expect(await size(), 'just after 03:00').to.equal(2);
   });
 
   it('rejects a cron expression that would be misinterpreted, and accepts the step syntax 0/15', async () => {
-    await begin();
-    expect(await failure(cluster, jobs.schedule('noon', 0, { cron: '0 12 * * ? *' }))).to.include({ code: 'INVALID' });
+    await setUp();
+    expect(await expectFailure(cluster, jobs.schedule('noon', 0, { cron: '0 12 * * ? *' }))).to.include({
+      code: 'INVALID',
+    });
     await cluster.result(jobs.schedule('quarter', 0, { cron: '0/15 * * * *' }));
   });
 
   it('accepts an unchanged schedule whose only run is in the past', async () => {
-    await begin();
-    const cron = new Date(cluster.date + 2000).toISOString();
+    await setUp();
+    const cron = new Date(cluster.wallTime + 2000).toISOString();
     await cluster.result(jobs.schedule('once', 0, { cron }));
-    await cluster.pass(3000);
+    await cluster.advance(3000);
     await cluster.result(jobs.schedule('once', 0, { cron }));
-    expect(await failure(cluster, jobs.schedule('other', 0, { cron }))).to.include({ code: 'INVALID' });
+    expect(await expectFailure(cluster, jobs.schedule('other', 0, { cron }))).to.include({ code: 'INVALID' });
     expect(await size()).to.equal(1);
   });
 
   it('produces 10,000 runs that are due together within a second @long', async () => {
-    await begin();
-    setClocks(errorFor(2 * HOUR_MS));
-    await cluster.pass(SETTLE_MS);
+    await setUp();
+    setClocks(clockErrorFor(2 * HOUR_MS));
+    await cluster.advance(SETTLE_MS);
     await scheduleMany(10_000, () => '0 3 * * *');
-    setClocks(errorFor(3 * HOUR_MS - 2 * SETTLE_MS));
-    await cluster.pass(2 * SETTLE_MS - 200);
+    setClocks(clockErrorFor(3 * HOUR_MS - 2 * SETTLE_MS));
+    await cluster.advance(2 * SETTLE_MS - 200);
     expect(await size()).to.equal(0);
-    await cluster.pass(1100);
+    await cluster.advance(1100);
     expect(await size()).to.equal(10_000);
   });
 
   for (let seed = 1; seed <= 12; seed++)
     it(`loses and repeats no run while clocks jump and nodes are killed (seed ${seed}) @long`, async () => {
-      await begin(seed);
+      await setUp(seed);
       const dice = new Dice(seededRandom(seed));
       await scheduleMany(30, (i) => `*/${[1, 5, 20][i % 3]} * * * * *`);
       for (let step = 0; step < 12; step++) {
-        const jump = dice.one([-1, 1]) * dice.one([300, 3000, 40_000, 100_000, HOUR_MS, 400 * DAY_MS]);
-        if (dice.happens(0.7)) setClocks(cluster.machine('n1').wrong_ms + jump);
-        const victim = dice.one(['n1', 'n2', 'n3']);
-        await cluster.pass(dice.between(0, SETTLE_MS));
+        const jump = dice.pick([-1, 1]) * dice.pick([300, 3000, 40_000, 100_000, HOUR_MS, 400 * DAY_MS]);
+        if (dice.happens(0.7)) setClocks(cluster.machine('n1').clockError_ms + jump);
+        const victim = dice.pick(['n1', 'n2', 'n3']);
+        await cluster.advance(dice.between(0, SETTLE_MS));
         if (dice.happens(0.5)) cluster.kill(victim);
-        await cluster.pass(dice.between(0, SETTLE_MS));
+        await cluster.advance(dice.between(0, SETTLE_MS));
         if (!cluster.isUp(victim)) cluster.start(victim);
       }
       // A small jump back pauses the schedules for up to a minute.
-      await cluster.pass(90_000);
+      await cluster.advance(90_000);
       const before = checkRuns();
-      await cluster.pass(20_000);
+      await cluster.advance(20_000);
       expect(checkRuns() - before).to.be.closeTo(10 * (20 + 4 + 1), 30);
     });
 });

@@ -2,31 +2,32 @@
 import { availableParallelism } from 'node:os';
 import { expect } from 'chai';
 import { FAILED_SEEDS } from './failed-seeds.js';
-import { type Outcome, playSeeds } from './pool.js';
-import { explore, swarmOf } from './scenario.js';
-import { type FeatureName, WORK_NAMES, type WorkName } from './swarm.js';
+import { runSeeds, type SeedOutcome } from './pool.js';
+import { generateSeedConfig, runSeed } from './scenario.js';
+import { type FeatureName, WORKLOAD_NAMES, type WorkloadName } from './swarm.js';
 
 /** Time limit for all seeds, on a machine that is busy with other work. */
-const LIMIT_MS = 900_000;
+const TEST_TIMEOUT_MS = 900_000;
 
 /** A tenth of all seeds is void. Of a few seeds, this many may be void by chance. */
-const VOID_FEW = 4;
+const SMALL_SET_INCONCLUSIVE_LIMIT = 4;
 
 /** A seed of each kind of work, on 3 or 4 nodes: those that take the least time. */
-const FIRST_SEEDS: Readonly<Record<Exclude<WorkName, FeatureName>, number>> = {
+const QUICK_SEEDS: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
   queue: 12,
   locks: 10,
   caches: 16,
   workers: 14,
   files: 21,
 };
-const PLAYED_TWICE: readonly WorkName[] = ['queue', 'locks'];
+const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 const MORE_SEEDS = Array.from({ length: 198 }, (_, i) => i + 1);
 
-const failed = (wanted?: WorkName) => FAILED_SEEDS.filter(({ work }) => work === wanted).map(({ seed }) => seed);
+const failedSeeds = (workload?: WorkloadName) =>
+  FAILED_SEEDS.filter(({ work }) => work === workload).map(({ seed }) => seed);
 
 describe('simulator seeds', function () {
-  this.timeout(LIMIT_MS);
+  this.timeout(TEST_TIMEOUT_MS);
 
   describe('one seed per workload', () => {
     const { stackTraceLimit } = Error;
@@ -38,35 +39,37 @@ describe('simulator seeds', function () {
       Error.stackTraceLimit = stackTraceLimit;
     });
 
-    for (const [work, seed] of Object.entries(FIRST_SEEDS) as [WorkName, number][]) {
-      const isTwice = PLAYED_TWICE.includes(work);
-      it(`holds all invariants${isTwice ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
-        expect(swarmOf(seed).workload).to.equal(work);
-        const { trace, events, void: isVoid } = await explore(seed);
-        expect(isVoid).to.equal(false);
-        if (!isTwice) return;
-        const again = await explore(seed);
-        expect(again.trace).to.deep.equal(trace);
-        expect(again.events).to.equal(events);
+    for (const [work, seed] of Object.entries(QUICK_SEEDS) as [WorkloadName, number][]) {
+      const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
+      it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
+        expect(generateSeedConfig(seed).workload).to.equal(work);
+        const { trace, events, isInconclusive } = await runSeed(seed);
+        expect(isInconclusive).to.equal(false);
+        if (!checksDeterminism) return;
+        const rerun = await runSeed(seed);
+        expect(rerun.trace).to.deep.equal(trace);
+        expect(rerun.events).to.equal(events);
       });
     }
   });
 
   for (const { title, seeds, work } of [
     { title: `${MORE_SEEDS.length} seeds`, seeds: MORE_SEEDS, work: undefined },
-    { title: 'all seeds that have ever failed', seeds: failed(), work: undefined },
-    ...WORK_NAMES.filter((work) => failed(work).length > 0).map((work) => ({
+    { title: 'all seeds that have ever failed', seeds: failedSeeds(), work: undefined },
+    ...WORKLOAD_NAMES.filter((work) => failedSeeds(work).length > 0).map((work) => ({
       title: `all seeds that have failed with the ${work} workload`,
-      seeds: failed(work),
+      seeds: failedSeeds(work),
       work,
     })),
   ])
     it(`holds all invariants in ${title} @long`, async () => {
-      const outcomes: Outcome[] = [];
-      await playSeeds({ seeds, work, jobs: availableParallelism(), told: (outcome) => outcomes.push(outcome) });
+      const outcomes: SeedOutcome[] = [];
+      await runSeeds({ seeds, work, jobs: availableParallelism(), onOutcome: (outcome) => outcomes.push(outcome) });
       expect(outcomes.map(({ broken }) => broken?.story).filter((story) => story !== undefined)).to.deep.equal([]);
       expect(outcomes).to.have.length(seeds.length);
-      const voids = outcomes.filter((outcome) => outcome.void).length;
-      expect(voids, 'inconclusive seeds').to.be.below(Math.max(VOID_FEW, seeds.length / 10));
+      const inconclusiveCount = outcomes.filter((outcome) => outcome.void).length;
+      expect(inconclusiveCount, 'inconclusive seeds').to.be.below(
+        Math.max(SMALL_SET_INCONCLUSIVE_LIMIT, seeds.length / 10),
+      );
     });
 });

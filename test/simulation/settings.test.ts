@@ -1,6 +1,6 @@
 /** Nodes with different settings work together. */
 import { expect } from 'chai';
-import { lead, running } from './words.js';
+import { makeLeader, startCluster } from './words.js';
 
 describe('nodes with different election timeouts', () => {
   for (const [title, election_ms] of [
@@ -9,13 +9,16 @@ describe('nodes with different election timeouts', () => {
   ] as const)
     it(`keeps idle leaders if one node's election timeout is ${title} than the others'`, async () => {
       // The caches of the nodes make their leader send heartbeats now and then, but too seldom for these settings.
-      const cluster = await running({ raft: { election_ms: 300, heartbeat_ms: 30 }, own: { n1: { election_ms } } });
+      const cluster = await startCluster({
+        raft: { election_ms: 300, heartbeat_ms: 30 },
+        raftByNode: { n1: { election_ms } },
+      });
       const terms = () => cluster.groups.map((group) => cluster.replica('n2', group)?.raft.term);
       for (const leader of ['n1', 'n2']) {
-        await lead(cluster, leader, 'c', 's0');
-        await cluster.pass(500);
+        await makeLeader(cluster, leader, 'c', 's0');
+        await cluster.advance(500);
         const before = terms();
-        await cluster.pass(15_000);
+        await cluster.advance(15_000);
         expect(terms(), `${leader} leads`).to.deep.equal(before);
       }
     });

@@ -10,23 +10,23 @@ import { decode, encode } from '../../protocol/codec.js';
 import type { Envelope } from '../../protocol/envelope.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/groups.js';
 import { OPERATIONS } from '../../protocol/operations.js';
-import { DateWatch } from './date-watch.js';
-import { FenceWatch } from './fence-watch.js';
-import { LivingCaches } from './living-caches.js';
-import { LockWatch } from './lock-watch.js';
-import { BrokenPromise } from './promise.js';
-import { Rebuilt } from './rebuilt.js';
-import { SemaphoreWatch } from './semaphore-watch.js';
+import { WallTimeChecker } from './date-watch.js';
+import { FenceChecker } from './fence-watch.js';
+import { CacheSessionChecker } from './living-caches.js';
+import { LockChecker } from './lock-watch.js';
+import { InvariantViolation } from './promise.js';
+import { RebuildChecker } from './rebuilt.js';
+import { SemaphoreChecker } from './semaphore-watch.js';
 
 /** A committed entry. */
 export interface CommittedEntry {
   readonly entry: Buffer;
   readonly at: LogPosition;
   /** The true date at which its leader made the entry, ms since 1970; undefined if that was not seen. */
-  readonly made: number | undefined;
+  readonly createdAt: number | undefined;
 }
 
-type Look = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void;
+type EntryCheck = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void;
 
 /** Entries of lower kinds belong to the core. */
 const FIRST_APPLICATION_KIND = 16;
@@ -38,66 +38,66 @@ const VOID = OPERATIONS['lane.void'].number;
 const CONFIRM = OPERATIONS['lane.confirm'].number;
 
 /** The fingerprint of a group after it has applied `entries`, in a cluster with that many shards. @throws BrokenPromise when a promise was broken on the way */
-export function replay(
+export function replayLog(
   group: string,
   entries: readonly CommittedEntry[],
   shards: number,
   limits: MachineLimits = {},
 ): string {
   const tables = new Tables();
-  const fences = new FenceWatch();
-  const dates = new DateWatch();
-  const over = new Set<number>();
+  const fences = new FenceChecker();
+  const wallTimes = new WallTimeChecker();
+  const endedSessions = new Set<number>();
   let machine: GroupMachine;
-  let look: Look;
-  let end = () => {};
+  let checkEntry: EntryCheck;
+  let checkEnd = () => {};
   if (group === COORDINATION_GROUP) {
     const coordination = createCoordinationMachine(tables, limits);
     const { sessions } = coordination;
     machine = coordination.machine;
-    const locks = new LockWatch(tables, machine, sessions);
-    const semaphores = new SemaphoreWatch(tables, machine, sessions);
-    const living = new LivingCaches(sessions);
-    look = (entry, at, applied) => {
-      living.applied(at, applied);
-      locks.applied(at, applied);
-      semaphores.applied(entry, at, applied);
+    const locks = new LockChecker(tables, machine, sessions);
+    const semaphores = new SemaphoreChecker(tables, machine, sessions);
+    const cacheSessions = new CacheSessionChecker(sessions);
+    checkEntry = (entry, at, applied) => {
+      cacheSessions.onApplied(at, applied);
+      locks.onApplied(at, applied);
+      semaphores.onApplied(entry, at, applied);
     };
   } else {
     machine = createShardMachine(group, tables, limits);
-    const messages = new MessageWatch(tables, machine, (queue) => routeQueue(queue, shards).group === group);
-    look = messages.applied;
-    end = () => messages.end();
+    const messages = new MessageChecker(tables, machine, (queue) => routeQueue(queue, shards).group === group);
+    checkEntry = messages.onApplied;
+    checkEnd = () => messages.checkTotals();
   }
-  const rebuilt = new Rebuilt(machine, () => {
+  const rebuildChecker = new RebuildChecker(machine, () => {
     return group === COORDINATION_GROUP
       ? createCoordinationMachine(undefined, limits).machine
       : createShardMachine(group, undefined, limits);
   });
-  for (const { entry, at, made } of entries) {
+  for (const { entry, at, createdAt } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, at);
     try {
-      look(entry, at, applied);
-      fences.applied(entry, applied);
-      dates.applied(decodeEntry(entry), machine.timeline.dateAt(at.time), made);
-      rebuilt.applied(entry, at);
+      checkEntry(entry, at, applied);
+      fences.onApplied(entry, applied);
+      wallTimes.onApplied(decodeEntry(entry), machine.timeline.dateAt(at.time), createdAt);
+      rebuildChecker.onApplied(entry, at);
       const { session, outcome, ended, settled } = applied;
       for (const served of [{ session, outcome }, ...settled])
-        if (over.has(served.session) && served.outcome?.form !== 'refusal')
-          throw new BrokenPromise(`a command of session ${served.session} was executed after the session ended`);
-      for (const one of ended) over.add(one);
+        if (endedSessions.has(served.session) && served.outcome?.form !== 'refusal')
+          throw new InvariantViolation(`a command of session ${served.session} was executed after the session ended`);
+      for (const id of ended) endedSessions.add(id);
     } catch (error) {
-      if (error instanceof BrokenPromise) error.message = `${error.message} (${group}, entry ${at.index})`;
+      if (error instanceof InvariantViolation) error.message = `${error.message} (${group}, entry ${at.index})`;
       throw error;
     }
   }
-  end();
+  checkEnd();
   return machine.fingerprint();
 }
 
 /** The command that got a message. */
-interface Holder {
+interface MessageRecipient {
   readonly session: number;
   readonly lane: number;
   /** True when the command had to wait: then the message is confirmed by the command's number. */
@@ -106,98 +106,103 @@ interface Holder {
 }
 
 /** Checks that every message is either with one command or still in its queue, and that a confirmed one is never given to another. */
-class MessageWatch {
+class MessageChecker {
   readonly #machine: GroupMachine;
-  readonly #isHere: (queue: string) => boolean;
+  readonly #ownsQueue: (queue: string) => boolean;
   readonly #waiters: WaitQueues;
   /** Ids of messages, by queue. */
   readonly #enqueued = new Map<string, Set<number>>();
   /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
   readonly #purged = new Set<string>();
   /** Messages of two queues may have the same id, but not the same body. */
-  readonly #holders = new Map<string, Holder>();
+  readonly #recipients = new Map<string, MessageRecipient>();
 
   /** `isHere`: true when this is the shard of that queue. */
-  constructor(tables: Tables, machine: GroupMachine, isHere: (queue: string) => boolean) {
+  constructor(tables: Tables, machine: GroupMachine, ownsQueue: (queue: string) => boolean) {
     this.#machine = machine;
-    this.#isHere = isHere;
+    this.#ownsQueue = ownsQueue;
     this.#waiters = openQueueWaiters(tables);
   }
 
-  readonly applied = (
+  readonly onApplied = (
     entry: Buffer,
     _at: LogPosition,
     { session, lane, outcome, settled, ended }: ApplyResult,
   ): void => {
-    const command = commandIn(entry);
+    const command = decodeCommand(entry);
     const { operation, name } = command;
     const isVoid = operation === VOID && outcome?.form === 'refusal' && outcome.code === 'VOID';
-    this.#confirm(command);
-    this.#giveBack((one) => ended.includes(one.session) || (isVoid && one.session === session && one.lane === lane));
-    if (operation === ENQUEUE && outcome?.form === 'result') this.#enqueue(name, Number(decode(outcome.bytes)));
+    this.#recordConfirmations(command);
+    this.#requeueUnconfirmed(
+      (item) => ended.includes(item.session) || (isVoid && item.session === session && item.lane === lane),
+    );
+    if (operation === ENQUEUE && outcome?.form === 'result') this.#recordEnqueue(name, Number(decode(outcome.bytes)));
     if (PURGES.includes(operation) && outcome?.form === 'result') this.#purged.add(name);
-    if (operation === TAKE) this.#give(outcome, { session, lane, waited: false, confirmed: false });
-    for (const one of settled)
-      this.#give(one.outcome, { session: one.session, lane: one.lane, waited: true, confirmed: false });
+    if (operation === TAKE) this.#recordDelivery(outcome, { session, lane, waited: false, confirmed: false });
+    for (const item of settled)
+      this.#recordDelivery(item.outcome, { session: item.session, lane: item.lane, waited: true, confirmed: false });
     if (ended.length === 0) return;
     for (const { session: waiting } of this.#waiters.all())
       if (ended.includes(waiting))
-        throw new BrokenPromise(`session ${waiting} has ended but still waits for a message`);
+        throw new InvariantViolation(`session ${waiting} has ended but still waits for a message`);
   };
 
   /** @throws BrokenPromise */
-  end(): void {
-    let [enqueued, left] = [0, 0];
+  checkTotals(): void {
+    let [enqueued, remaining] = [0, 0];
     for (const [queue, ids] of this.#enqueued) {
       if (this.#purged.has(queue)) continue;
       const size = this.#machine.read(SIZE, encode([]), queue);
       enqueued += ids.size;
-      left += size.form === 'result' ? Number(decode(size.bytes)) : Number.NaN;
+      remaining += size.form === 'result' ? Number(decode(size.bytes)) : Number.NaN;
     }
-    const taken = this.#holders.size;
-    if (enqueued - taken !== left)
-      throw new BrokenPromise(`${enqueued} messages were enqueued, but ${taken} were delivered and ${left} remain`);
+    const delivered = this.#recipients.size;
+    if (enqueued - delivered !== remaining)
+      throw new InvariantViolation(
+        `${enqueued} messages were enqueued, but ${delivered} were delivered and ${remaining} remain`,
+      );
   }
 
-  #enqueue(queue: string, id: number): void {
-    if (!this.#isHere(queue))
-      throw new BrokenPromise(`message ${id} of ${queue || 'default'} was stored in the wrong shard`);
+  #recordEnqueue(queue: string, id: number): void {
+    if (!this.#ownsQueue(queue))
+      throw new InvariantViolation(`message ${id} of ${queue || 'default'} was stored in the wrong shard`);
     const ids = this.#enqueued.get(queue) ?? new Set();
     this.#enqueued.set(queue, ids.add(id));
   }
 
-  #confirm({ session, confirmed, operation, body }: Confirming): void {
+  #recordConfirmations({ session, confirmed, operation, body }: CommandFields): void {
     const named = operation === CONFIRM ? (decode(body) as [number[]])[0] : [];
-    for (const one of this.#holders.values())
-      if (one.session === session && (named.includes(one.lane) || (!one.waited && one.lane <= confirmed)))
-        one.confirmed = true;
+    for (const item of this.#recipients.values())
+      if (item.session === session && (named.includes(item.lane) || (!item.waited && item.lane <= confirmed)))
+        item.confirmed = true;
   }
 
-  #giveBack(goes: (holder: Holder) => boolean): void {
-    for (const [message, holder] of this.#holders) if (!holder.confirmed && goes(holder)) this.#holders.delete(message);
+  #requeueUnconfirmed(shouldRequeue: (recipient: MessageRecipient) => boolean): void {
+    for (const [message, recipient] of this.#recipients)
+      if (!recipient.confirmed && shouldRequeue(recipient)) this.#recipients.delete(message);
   }
 
-  #give(outcome: Outcome | undefined, to: Holder): void {
+  #recordDelivery(outcome: Outcome | undefined, to: MessageRecipient): void {
     const message: unknown = outcome?.form === 'result' ? decode(outcome.bytes) : null;
     if (!Array.isArray(message)) return;
     const [id, body] = message as unknown[];
     // Commands of caches wait in the same shard too, but they get no message.
     if (!Buffer.isBuffer(body)) return;
     const key = `${id} ${body.toString('latin1')}`;
-    const other = this.#holders.get(key);
-    if (other === undefined) this.#holders.set(key, to);
+    const other = this.#recipients.get(key);
+    if (other === undefined) this.#recipients.set(key, to);
     else if (other.session !== to.session || other.lane !== to.lane)
-      throw new BrokenPromise(
+      throw new InvariantViolation(
         `message ${id} was delivered to both ${other.session}/${other.lane} and ${to.session}/${to.lane}`,
       );
   }
 }
 
-type Confirming = Pick<Envelope, 'session' | 'confirmed' | 'operation' | 'body' | 'name'>;
+type CommandFields = Pick<Envelope, 'session' | 'confirmed' | 'operation' | 'body' | 'name'>;
 
-const NO_COMMAND: Confirming = { session: 0, confirmed: 0, operation: 0, body: Buffer.alloc(0), name: '' };
+const NO_COMMAND: CommandFields = { session: 0, confirmed: 0, operation: 0, body: Buffer.alloc(0), name: '' };
 
-function commandIn(entry: Buffer): Confirming {
+function decodeCommand(entry: Buffer): CommandFields {
   const decoded = decodeEntry(entry);
   return decoded !== undefined && 'envelope' in decoded ? decoded.envelope : NO_COMMAND;
 }

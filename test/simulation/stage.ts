@@ -1,78 +1,78 @@
 /** What faults work on, and small helpers for them. */
 import type { ArgumentOf, OperationName } from '../../protocol/operations.js';
 import type { SimulatedCluster } from './cluster.js';
-import type { Dice, Swarm } from './swarm.js';
+import type { Dice, SeedConfig } from './swarm.js';
 
 /** What faults work on. */
-export interface Stage {
+export interface FaultContext {
   readonly cluster: SimulatedCluster;
-  readonly swarm: Swarm;
+  readonly config: SeedConfig;
   readonly dice: Dice;
   /** Names of the clients. */
   readonly clients: () => readonly string[];
   /** How many faults have begun or ended so far. */
-  readonly deeds: () => number;
+  readonly faultEvents: () => number;
   /** Runs a task later, if faults still go on then. */
   readonly after: (ms: number, task: () => void) => void;
   /** The operator makes a request, which may be refused. */
-  readonly ask: <N extends OperationName>(name: N, argument: ArgumentOf<N>) => void;
+  readonly sendOperatorRequest: <N extends OperationName>(name: N, argument: ArgumentOf<N>) => void;
   /** True while the operator waits for an answer. */
-  readonly isAsked: () => boolean;
+  readonly isOperatorBusy: () => boolean;
 }
 
 /** Begins a fault; the returned function ends it. */
-export type Mischief = (stage: Stage) => () => void;
+export type FaultInjector = (context: FaultContext) => () => void;
 
 /** A direction: from one node to others. */
-export type Way = readonly [from: string, to: readonly string[]];
+export type DirectedLinks = readonly [from: string, to: readonly string[]];
 
 /** For a fault that cannot be ended, or that ends by itself. */
-export const nothing = () => {};
+export const noCleanup = () => {};
 
 /** A random node. */
-export function node({ cluster, dice }: Stage): string {
+export function pickNode({ cluster, dice }: FaultContext): string {
   return cluster.ids[dice.below(cluster.ids.length)] ?? '';
 }
 
 /** Two random nodes. */
-export function pair(stage: Stage): [string, string] {
-  const a = node(stage);
-  const others = stage.cluster.ids.filter((id) => id !== a);
-  return [a, others[stage.dice.below(Math.max(1, others.length))] ?? ''];
+export function pickNodePair(context: FaultContext): [string, string] {
+  const a = pickNode(context);
+  const others = context.cluster.ids.filter((id) => id !== a);
+  return [a, others[context.dice.below(Math.max(1, others.length))] ?? ''];
 }
 
 /** A random leader and its group; the leader is '' when there is none. */
-export function someLeader({ cluster, dice }: Stage): [leader: string, group: string] {
+export function pickLeader({ cluster, dice }: FaultContext): [leader: string, group: string] {
   const [c, ...shards] = cluster.groups;
-  const group = dice.one([c, ...shards, ...shards]);
+  const group = dice.pick([c, ...shards, ...shards]);
   const [first = '', ...more] = cluster.leaders(group);
-  return [dice.one([first, ...more]), group];
+  return [dice.pick([first, ...more]), group];
 }
 
 /** A node with values that no row has yet, if there is one, and the node that keeps these; otherwise '' and ''. */
-export function someOwner({ cluster, dice }: Stage): [owner: string, backup: string] {
+export function pickCacheOwner({ cluster, dice }: FaultContext): [owner: string, backup: string] {
   const cacheOf = (id: string) => cluster.machine(id).node?.cache;
   const owners = cluster.ids.filter((id) => (cacheOf(id)?.backupNode ?? '') !== '');
-  const ahead = owners.filter((id) => (cacheOf(id)?.state.modified ?? 0) > 0);
-  const some = ahead.length > 0 ? ahead : owners;
-  const owner = some[dice.below(Math.max(1, some.length))];
+  const dirty = owners.filter((id) => (cacheOf(id)?.state.modified ?? 0) > 0);
+  const candidates = dirty.length > 0 ? dirty : owners;
+  const owner = candidates[dice.below(Math.max(1, candidates.length))];
   return owner === undefined ? ['', ''] : [owner, cacheOf(owner)?.backupNode ?? ''];
 }
 
 /** Both directions between one node and others. */
-export function between(one: string, others: readonly string[]): Way[] {
-  return [[one, others], ...toAll(others, one)];
+export function linksBetween(id: string, others: readonly string[]): DirectedLinks[] {
+  return [[id, others], ...linksTo(others, id)];
 }
 
-export function toAll(froms: readonly string[], to: string): Way[] {
-  return froms.map((from) => [from, [to]]);
+export function linksTo(sources: readonly string[], to: string): DirectedLinks[] {
+  return sources.map((from) => [from, [to]]);
 }
 
 /** Blocks these directions. The returned function ends that. */
-export function block({ network }: SimulatedCluster, ways: readonly Way[]): () => void {
-  const each = (act: (from: string, to: string) => void) => {
-    for (const [from, to] of ways) for (const one of to) act(from, one);
+export function blockLinks({ network }: SimulatedCluster, links: readonly DirectedLinks[]): () => void {
+  const forEachLink = (action: (from: string, to: string) => void) => {
+    for (const [from, to] of links) for (const target of to) action(from, target);
   };
-  each((from, to) => network.block(from, to));
-  return () => each((from, to) => network.unblock(from, to));
+  forEachLink((from, to) => network.block(from, to));
+  return () => forEachLink((from, to) => network.unblock(from, to));
 }

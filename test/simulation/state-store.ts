@@ -11,11 +11,19 @@ import type {
 } from '../../node/world/state-store.js';
 import type { Callback, FileError } from '../../node/world/world.js';
 import type { Random, Scheduler } from '../../protocol/env.js';
-import { Failed, type Faults } from './faults.js';
-import { bytesOf, type Change, changed, checkedValue, firstFrom, type State, type Stored } from './store-state.js';
+import { type DiskFaults, SimulatedFileError } from './faults.js';
+import {
+  applyChanges,
+  bytesOf,
+  lowerBound,
+  type RowChange,
+  type SealedRow,
+  type StoreContent,
+  unsealValue,
+} from './store-state.js';
 
 /** Passes the result of a call to its process: now, later, or not at all. */
-export type Deliver = (task: () => void) => void;
+export type DeliverCallback = (task: () => void) => void;
 
 /** Longest duration of writing a transaction, and of flushing it, ms. */
 const WRITE_MS_MAX = 40;
@@ -28,60 +36,60 @@ const RETRY_MS = 250;
 const DROP_ROWS = 16;
 
 /** What is on the medium in one folder. */
-export interface Medium {
+export interface StoreFile {
   readonly path: string;
   /** `written` is what a new process finds, `flushed` what is left after a power cut. */
-  written: State;
-  flushed: State;
+  written: StoreContent;
+  flushed: StoreContent;
   /** Size of the file. It never shrinks. */
   bytes: number;
 }
 
 /** What an open state store needs from its machine and its process. */
-export interface Machine {
+export interface StoreHost {
   readonly scheduler: Scheduler;
   readonly random: Random;
-  readonly faults: Faults;
-  readonly alive: () => boolean;
-  readonly deliver: Deliver;
+  readonly faults: DiskFaults;
+  readonly isAlive: () => boolean;
+  readonly deliver: DeliverCallback;
   /** Called when a head was written, and everything that was committed before it: from now on it may survive a power cut. */
-  readonly written?: (head: StoredMetadata, state: State) => void;
+  readonly onCheckpointWritten?: (metadata: StoredMetadata, state: StoreContent) => void;
 }
 
 /** Runs a task after a random time plus `ms_more`, unless the process has ended by then. */
-export function later(machine: Machine, ms_max: number, task: () => void, ms_more = 0): void {
-  const ms = 1 + (machine.random.uint32() % ms_max) + ms_more;
-  machine.scheduler.after(ms, () => {
-    if (machine.alive()) task();
+export function runAfterRandomDelay(host: StoreHost, ms_max: number, task: () => void, extra_ms = 0): void {
+  const ms = 1 + (host.random.uint32() % ms_max) + extra_ms;
+  host.scheduler.after(ms, () => {
+    if (host.isAlive()) task();
   });
 }
 
 /** A transaction that waits for its turn, or for room. */
-interface Job {
+interface QueuedTransaction {
   /** Returns the state after the transaction. `over` is false when another transaction has to follow. */
-  apply(state: State): { readonly next: State; readonly over: boolean };
+  apply(state: StoreContent): { readonly next: StoreContent; readonly isComplete: boolean };
   readonly bytes: number;
-  readonly head: StoredMetadata | null;
+  readonly metadata: StoredMetadata | null;
   readonly done: Callback;
 }
 
-export class SimStore implements StateStore {
-  readonly #machine: Machine;
-  readonly #medium: Medium;
+export class SimulatedStateStore implements StateStore {
+  readonly #host: StoreHost;
+  readonly #file: StoreFile;
   readonly #spaces: readonly number[];
-  readonly #readers = new Set<SimReader>();
-  readonly #jobs: Job[] = [];
+  readonly #readers = new Set<SimulatedRowReader>();
+  readonly #jobs: QueuedTransaction[] = [];
   /** The state that reads return. */
-  #state: State;
-  #working = false;
-  #dead: FileError | null = null;
-  #closing: (() => void) | null = null;
+  #state: StoreContent;
+  #isWorking = false;
+  #fatalError: FileError | null = null;
+  #closeCallback: (() => void) | null = null;
   isDiskFull = false;
 
-  constructor(machine: Machine, medium: Medium) {
-    this.#machine = machine;
-    this.#medium = medium;
-    this.#state = medium.flushed;
+  constructor(host: StoreHost, file: StoreFile) {
+    this.#host = host;
+    this.#file = file;
+    this.#state = file.flushed;
     this.#spaces = [...this.#state.spaces.keys()].sort((a, b) => a - b);
   }
 
@@ -94,195 +102,200 @@ export class SimStore implements StateStore {
   }
 
   bytes(): number {
-    return this.#medium.bytes;
+    return this.#file.bytes;
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
     const rows = this.#state.spaces.get(space) ?? [];
-    const row = rows[firstFrom(rows, key)];
-    return row?.key.equals(key) ? checkedValue(space, row, this.#medium.path) : undefined;
+    const row = rows[lowerBound(rows, key)];
+    return row?.key.equals(key) ? unsealValue(space, row, this.#file.path) : undefined;
   }
 
   read(space: number, after: Buffer | null): RowReader {
     const rows = this.#state.spaces.get(space) ?? [];
-    const from = after === null ? 0 : firstFrom(rows, Buffer.concat([after, Buffer.alloc(1)]));
-    const reader = new SimReader(space, rows.slice(from), this.#medium.path, () => this.#readers.delete(reader));
+    const from = after === null ? 0 : lowerBound(rows, Buffer.concat([after, Buffer.alloc(1)]));
+    const reader = new SimulatedRowReader(space, rows.slice(from), this.#file.path, () => this.#readers.delete(reader));
     this.#readers.add(reader);
     return reader;
   }
 
   begin(): StoreTransaction {
-    const spaces = new Map<number, Map<string, Change>>();
+    const spaces = new Map<number, Map<string, RowChange>>();
     let bytes = 0;
     return {
       add: (space, packed) => {
         bytes += packed.length;
-        const changes = spaces.get(space) ?? new Map<string, Change>();
+        const changes = spaces.get(space) ?? new Map<string, RowChange>();
         spaces.set(space, changes);
-        forEachPackedRow(handedOver(packed), (key, value) => {
+        forEachPackedRow(detachBuffer(packed), (key, value) => {
           const sealed = value && addChecksum(rowKey(space, key), value);
           changes.set(key.toString('latin1'), { key: Buffer.from(key), sealed });
         });
       },
-      commit: (head, done) => {
+      commit: (metadata, done) => {
         const all = new Map(spaces);
-        const apply = (state: State) => ({ next: changed(state, all, head), over: true });
-        this.#take({ apply, bytes: bytes + (head?.bytes.length ?? 0), head, done });
+        const apply = (state: StoreContent) => ({ next: applyChanges(state, all, metadata), isComplete: true });
+        this.#enqueue({ apply, bytes: bytes + (metadata?.bytes.length ?? 0), metadata, done });
       },
       abort: () => spaces.clear(),
     };
   }
 
   drop(space: number, done: Callback): void {
-    const apply = (state: State) => {
+    const apply = (state: StoreContent) => {
       const rows = state.spaces.get(space) ?? [];
-      const gone = rows.slice(0, DROP_ROWS).map(({ key }) => [key.toString('latin1'), { key, sealed: null }] as const);
-      return { next: changed(state, new Map([[space, new Map(gone)]]), null), over: gone.length < DROP_ROWS };
+      const deletions = rows
+        .slice(0, DROP_ROWS)
+        .map(({ key }) => [key.toString('latin1'), { key, sealed: null }] as const);
+      return {
+        next: applyChanges(state, new Map([[space, new Map(deletions)]]), null),
+        isComplete: deletions.length < DROP_ROWS,
+      };
     };
-    this.#take({ apply, bytes: 0, head: null, done });
+    this.#enqueue({ apply, bytes: 0, metadata: null, done });
   }
 
   close(done: () => void): void {
-    this.#closing = done;
-    if (this.isDiskFull) this.#giveUp();
-    if (!this.#working) this.#closed();
+    this.#closeCallback = done;
+    if (this.isDiskFull) this.#abortQueued();
+    if (!this.#isWorking) this.#finishClose();
   }
 
-  #take(job: Job): void {
-    const error = this.#closing ? new Failed('EBADF', this.#medium.path) : this.#dead;
+  #enqueue(job: QueuedTransaction): void {
+    const error = this.#closeCallback ? new SimulatedFileError('EBADF', this.#file.path) : this.#fatalError;
     if (error !== null) {
-      this.#machine.scheduler.defer(() => this.#deliver(() => job.done(error)));
+      this.#host.scheduler.defer(() => this.#deliver(() => job.done(error)));
       return;
     }
     this.#jobs.push(job);
-    if (!this.#working) this.#work();
+    if (!this.#isWorking) this.#processNext();
   }
 
   /** Works on the first job: it is written, then flushed, then reported. */
-  #work(): void {
+  #processNext(): void {
     const [job] = this.#jobs;
-    this.#working = job !== undefined;
+    this.#isWorking = job !== undefined;
     if (job === undefined) {
-      if (this.#closing !== null) this.#closed();
+      if (this.#closeCallback !== null) this.#finishClose();
       return;
     }
-    later(this.#machine, WRITE_MS_MAX, () => {
+    runAfterRandomDelay(this.#host, WRITE_MS_MAX, () => {
       // The job may have been given up.
-      if (this.#jobs[0] !== job) this.#work();
-      else if (this.#dead !== null) this.#end(job, this.#dead);
-      else if (!this.#makeRoom(job)) this.#waitForRoom();
+      if (this.#jobs[0] !== job) this.#processNext();
+      else if (this.#fatalError !== null) this.#finish(job, this.#fatalError);
+      else if (!this.#allocateSpace(job)) this.#waitForSpace();
       else this.#write(job);
     });
   }
 
-  #write(job: Job): void {
-    const { faults, scheduler } = this.#machine;
-    const call = { operation: 'sync', path: this.#medium.path } as const;
+  #write(job: QueuedTransaction): void {
+    const { faults, scheduler } = this.#host;
+    const call = { operation: 'sync', path: this.#file.path } as const;
     const failure = faults.failureOf(call);
     if (failure !== null) {
-      this.#dead = failure;
-      this.#end(job, failure);
+      this.#fatalError = failure;
+      this.#finish(job, failure);
       return;
     }
-    const { next, over } = job.apply(this.#medium.written);
-    this.#medium.written = next;
-    if (job.head !== null) this.#machine.written?.(job.head, next);
+    const { next, isComplete } = job.apply(this.#file.written);
+    this.#file.written = next;
+    if (job.metadata !== null) this.#host.onCheckpointWritten?.(job.metadata, next);
     const flush = () => {
-      this.#medium.flushed = next;
+      this.#file.flushed = next;
       this.#deliver(() => {
         this.#state = next;
       });
-      if (over) this.#end(job, null);
-      else this.#work();
+      if (isComplete) this.#finish(job, null);
+      else this.#processNext();
     };
-    later(this.#machine, FLUSH_MS_MAX, flush, faults.delayOf(call));
-    const surprise = faults.surprise(call);
-    if (surprise !== null) scheduler.after(0, surprise);
+    runAfterRandomDelay(this.#host, FLUSH_MS_MAX, flush, faults.delayOf(call));
+    const hook = faults.takeHook(call);
+    if (hook !== null) scheduler.after(0, hook);
   }
 
   /** The room of overwritten rows is free only after the transaction. */
-  #makeRoom({ bytes }: Job): boolean {
-    const { faults } = this.#machine;
-    const growth = Math.max(0, bytesOf(this.#medium.written) + bytes - this.#medium.bytes);
+  #allocateSpace({ bytes }: QueuedTransaction): boolean {
+    const { faults } = this.#host;
+    const growth = Math.max(0, bytesOf(this.#file.written) + bytes - this.#file.bytes);
     if (growth > faults.free_bytes) {
-      faults.count('ENOSPC on commit');
+      faults.onFault('ENOSPC on commit');
       return false;
     }
     this.isDiskFull = false;
-    this.#medium.bytes += faults.grow(growth);
+    this.#file.bytes += faults.allocate(growth);
     return true;
   }
 
-  #waitForRoom(): void {
+  #waitForSpace(): void {
     this.isDiskFull = true;
-    if (this.#closing !== null) {
-      this.#giveUp();
-      this.#work();
+    if (this.#closeCallback !== null) {
+      this.#abortQueued();
+      this.#processNext();
       return;
     }
-    this.#machine.scheduler.after(RETRY_MS, () => {
-      if (this.#machine.alive() && this.#working) this.#work();
+    this.#host.scheduler.after(RETRY_MS, () => {
+      if (this.#host.isAlive() && this.#isWorking) this.#processNext();
     });
   }
 
-  #giveUp(): void {
-    const error = new Failed('ENOSPC', this.#medium.path);
-    for (const job of this.#jobs.splice(0)) this.#machine.scheduler.defer(() => this.#deliver(() => job.done(error)));
+  #abortQueued(): void {
+    const error = new SimulatedFileError('ENOSPC', this.#file.path);
+    for (const job of this.#jobs.splice(0)) this.#host.scheduler.defer(() => this.#deliver(() => job.done(error)));
   }
 
-  #end(job: Job, error: FileError | null): void {
+  #finish(job: QueuedTransaction, error: FileError | null): void {
     this.#jobs.shift();
     this.#deliver(() => job.done(error));
-    this.#work();
+    this.#processNext();
   }
 
-  #closed(): void {
-    const closing = this.#closing;
+  #finishClose(): void {
+    const closing = this.#closeCallback;
     for (const reader of this.#readers) reader.close();
-    this.#machine.scheduler.defer(() => this.#deliver(() => closing?.()));
+    this.#host.scheduler.defer(() => this.#deliver(() => closing?.()));
   }
 
   #deliver(task: () => void): void {
-    if (this.#machine.alive()) this.#machine.deliver(task);
+    if (this.#host.isAlive()) this.#host.deliver(task);
   }
 }
 
-class SimReader implements RowReader {
+class SimulatedRowReader implements RowReader {
   readonly #space: number;
-  readonly #rows: readonly Stored[];
+  readonly #rows: readonly SealedRow[];
   readonly #path: string;
-  readonly #closed: () => void;
-  #at = 0;
-  #open = true;
+  readonly #onClose: () => void;
+  #position = 0;
+  #isOpen = true;
 
-  constructor(space: number, rows: readonly Stored[], path: string, closed: () => void) {
+  constructor(space: number, rows: readonly SealedRow[], path: string, closed: () => void) {
     this.#space = space;
     this.#rows = rows;
     this.#path = path;
-    this.#closed = closed;
+    this.#onClose = closed;
   }
 
   next(bytes_max: number): StoredRow[] {
     const rows: StoredRow[] = [];
     let bytes = 0;
-    let at = this.#at;
-    for (let row = this.#rows[at]; this.#open && row !== undefined && bytes < bytes_max; row = this.#rows[at]) {
-      rows.push({ key: Buffer.from(row.key), value: checkedValue(this.#space, row, this.#path) });
+    let at = this.#position;
+    for (let row = this.#rows[at]; this.#isOpen && row !== undefined && bytes < bytes_max; row = this.#rows[at]) {
+      rows.push({ key: Buffer.from(row.key), value: unsealValue(this.#space, row, this.#path) });
       bytes += row.key.length + row.sealed.length - 4;
       at++;
     }
-    this.#at = at;
+    this.#position = at;
     return rows;
   }
 
   close(): void {
-    this.#open = false;
-    this.#closed();
+    this.#isOpen = false;
+    this.#onClose();
   }
 }
 
 /** Takes the buffer away from the caller, like a transfer to another thread: code that goes on using it will notice. */
-function handedOver(packed: Buffer): Buffer {
+function detachBuffer(packed: Buffer): Buffer {
   if (packed.buffer.byteLength <= Buffer.poolSize) return Buffer.from(packed);
   const { byteOffset, length } = packed;
   const memory = packed.buffer as ArrayBuffer;

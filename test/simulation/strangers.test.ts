@@ -4,20 +4,20 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { Socket } from '../../protocol/env.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { SimulatedCluster } from './cluster.js';
-import { type AtWork, atWork, SOON_MS, Stranger } from './words.js';
+import { type LoadedCluster, RawClient, STEP_TIMEOUT_MS, startClusterUnderLoad } from './words.js';
 
 describe('misbehaving connections to a node', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
-  let load: AtWork['load'];
+  let load: LoadedCluster['load'];
   let term: number | undefined;
 
   beforeEach(async () => {
-    ({ cluster, client, load, term } = await atWork());
+    ({ cluster, client, load, term } = await startClusterUnderLoad());
   });
 
   afterEach(async () => {
-    await load.flows(20);
+    await load.waitForAcks(20);
     await load.stop();
     expect(load.failures, 'no command failed').to.deep.equal([]);
     expect(cluster.replica('n1', 's0')?.raft.term, 'no election took place').to.equal(term);
@@ -25,11 +25,11 @@ describe('misbehaving connections to a node', () => {
   });
 
   /** Sends bytes to every node. Returns the connections, and a function that counts the closed ones. */
-  function send(bytes: Buffer): { sockets: Socket[]; closed: () => number } {
+  function sendToAllNodes(bytes: Buffer): { sockets: Socket[]; closed: () => number } {
     let closed = 0;
     const sockets = cluster.ids.map((id) => {
-      const process = cluster.time.process('stranger');
-      const socket = cluster.network.of(process).connect(cluster.address(id), {
+      const process = cluster.time.createProcess('stranger');
+      const socket = cluster.network.forProcess(process).connect(cluster.address(id), {
         open: () => void socket.write(bytes),
         data() {},
         drain() {},
@@ -44,53 +44,53 @@ describe('misbehaving connections to a node', () => {
 
   it('closes a connection that sends random bytes', async () => {
     for (let round = 0; round < 50; round++) {
-      const bytes = Buffer.from(Array.from({ length: 1 + cluster.pick(300) }, () => cluster.pick(256)));
-      const { closed } = send(bytes);
-      await cluster.until(() => closed() === 3, LIMITS.hello_ms_max + LIMITS.linger_ms_max + SOON_MS);
+      const bytes = Buffer.from(Array.from({ length: 1 + cluster.randomBelow(300) }, () => cluster.randomBelow(256)));
+      const { closed } = sendToAllNodes(bytes);
+      await cluster.until(() => closed() === 3, LIMITS.hello_ms_max + LIMITS.linger_ms_max + STEP_TIMEOUT_MS);
     }
   });
 
   it('closes a connection with an incomplete hello after the handshake timeout', async () => {
-    const { closed } = send(Buffer.from([0, 0, 0, 27, 0x9b, 1]));
-    await cluster.pass(LIMITS.hello_ms_max - 100);
+    const { closed } = sendToAllNodes(Buffer.from([0, 0, 0, 27, 0x9b, 1]));
+    await cluster.advance(LIMITS.hello_ms_max - 100);
     expect(closed()).to.equal(0);
-    await cluster.pass(LIMITS.linger_ms_max + 200);
+    await cluster.advance(LIMITS.linger_ms_max + 200);
     expect(closed()).to.equal(3);
   });
 
   it('immediately closes a connection that announces an oversized frame', async () => {
-    const { closed } = send(Buffer.from([0x7f, 0xff, 0xff, 0xff, 1, 2, 3]));
+    const { closed } = sendToAllNodes(Buffer.from([0x7f, 0xff, 0xff, 0xff, 1, 2, 3]));
     await cluster.until(() => closed() === 3, LIMITS.linger_ms_max + 100);
   });
 
   it('admits members and clients despite 1,500 idle connections to each node', async () => {
-    const all = Array.from({ length: 1500 }, () => send(Buffer.alloc(0)));
-    await cluster.pass(100);
-    const closed = all.reduce((sum, one) => sum + one.closed(), 0);
+    const floods = Array.from({ length: 1500 }, () => sendToAllNodes(Buffer.alloc(0)));
+    await cluster.advance(100);
+    const closed = floods.reduce((sum, flood) => sum + flood.closed(), 0);
     expect(3 * 1500 - closed, 'idle connections that are still open').to.be.at.most(3 * 256);
     cluster.network.reset('n2', 'n3');
-    const late = cluster.result(cluster.client('late'));
-    const began = cluster.time.now();
-    expect(await cluster.result((await late).queue().size())).to.be.above(0);
-    await linked('n2', 'n3');
-    expect(cluster.time.now() - began, 'no wait for the idle connections to time out').to.be.below(1000);
+    const lateClient = cluster.result(cluster.client('late'));
+    const startedAt = cluster.time.now();
+    expect(await cluster.result((await lateClient).queue().size())).to.be.above(0);
+    await waitForLink('n2', 'n3');
+    expect(cluster.time.now() - startedAt, 'no wait for the idle connections to time out').to.be.below(1000);
   });
 
   it('lets a member reconnect while clients use up the connection limit', async () => {
-    const many = (count: number) => Array.from({ length: count }, () => new Stranger(cluster, 'n3'));
+    const openClients = (count: number) => Array.from({ length: count }, () => new RawClient(cluster, 'n3'));
     // Not all at once, because a connection that has not sent a hello for long makes room for others.
-    const strangers: Stranger[] = [];
-    while (!strangers.some(({ closed }) => closed === 'TOO_MANY_CONNECTIONS')) {
-      strangers.push(...many(100));
-      await cluster.pass(10);
-      expect(strangers.length).to.be.below(2 * LIMITS.connections_max);
+    const rawClients: RawClient[] = [];
+    while (!rawClients.some(({ closeReason }) => closeReason === 'TOO_MANY_CONNECTIONS')) {
+      rawClients.push(...openClients(100));
+      await cluster.advance(10);
+      expect(rawClients.length).to.be.below(2 * LIMITS.connections_max);
     }
     // A link that is lost now has to come back, although others wait for every free place.
     cluster.network.reset('n3', 'n2');
-    many(20);
-    await cluster.pass(5);
+    openClients(20);
+    await cluster.advance(5);
     expect(await isLinked('n2', 'n3')).to.equal(false);
-    await linked('n2', 'n3');
+    await waitForLink('n2', 'n3');
   });
 
   async function isLinked(from: string, to: string): Promise<boolean> {
@@ -100,21 +100,21 @@ describe('misbehaving connections to a node', () => {
   }
 
   /** Waits until the two nodes have a link. */
-  async function linked(from: string, to: string): Promise<void> {
-    for (const until = cluster.time.now() + 1000; !(await isLinked(from, to)); await cluster.pass(10))
-      expect(cluster.time.now(), `${from} and ${to}`).to.be.below(until);
+  async function waitForLink(from: string, to: string): Promise<void> {
+    for (const deadline = cluster.time.now() + 1000; !(await isLinked(from, to)); await cluster.advance(10))
+      expect(cluster.time.now(), `${from} and ${to}`).to.be.below(deadline);
   }
 
   it("rejects a peer with a wrong incarnation, ID or cluster name, and keeps the real member's link", async () => {
-    const impostor = new Stranger(cluster, 'n1', { role: 'peer', id: 'n2', cluster: 'sim', incarnation: 'other' });
-    await cluster.until(() => impostor.closed !== '', SOON_MS);
-    expect(impostor.closed).to.equal('UNKNOWN_MEMBER');
-    const unknown = new Stranger(cluster, 'n1', { role: 'peer', id: 'n9', cluster: 'sim', incarnation: 'x' });
-    await cluster.until(() => unknown.closed !== '', SOON_MS);
-    expect(unknown.closed).to.equal('UNKNOWN_MEMBER');
-    const elsewhere = new Stranger(cluster, 'n1', { role: 'peer', id: 'n2', cluster: 'else', incarnation: 'x' });
-    await cluster.until(() => elsewhere.closed !== '', SOON_MS);
-    expect(elsewhere.closed).to.equal('WRONG_CLUSTER');
+    const impostor = new RawClient(cluster, 'n1', { role: 'peer', id: 'n2', cluster: 'sim', incarnation: 'other' });
+    await cluster.until(() => impostor.closeReason !== '', STEP_TIMEOUT_MS);
+    expect(impostor.closeReason).to.equal('UNKNOWN_MEMBER');
+    const unknown = new RawClient(cluster, 'n1', { role: 'peer', id: 'n9', cluster: 'sim', incarnation: 'x' });
+    await cluster.until(() => unknown.closeReason !== '', STEP_TIMEOUT_MS);
+    expect(unknown.closeReason).to.equal('UNKNOWN_MEMBER');
+    const wrongCluster = new RawClient(cluster, 'n1', { role: 'peer', id: 'n2', cluster: 'else', incarnation: 'x' });
+    await cluster.until(() => wrongCluster.closeReason !== '', STEP_TIMEOUT_MS);
+    expect(wrongCluster.closeReason).to.equal('WRONG_CLUSTER');
     expect(await isLinked('n1', 'n2')).to.equal(true);
   });
 
@@ -123,26 +123,26 @@ describe('misbehaving connections to a node', () => {
     const { cluster: name, incarnation } = identity('n2');
     const recorded = identity('n1').incarnation;
     const hello = { role: 'peer', id: 'n2', cluster: name, incarnation, bootstrapped: true, recorded };
-    const impostor = await new Stranger(cluster, 'n1', hello).connected();
-    const place = { group: 's0', term: (term ?? 0) + 1, previousIndex: 0, previousTerm: 0, commit: 0 };
-    impostor.send({ kind: 'append', ...place, runs: [Buffer.from('this is no run')] });
-    await cluster.until(() => impostor.closed !== '', SOON_MS);
-    expect(impostor.closed).to.equal('BAD_MESSAGE');
-    await linked('n1', 'n2');
+    const impostor = await new RawClient(cluster, 'n1', hello).waitUntilConnected();
+    const header = { group: 's0', term: (term ?? 0) + 1, previousIndex: 0, previousTerm: 0, commit: 0 };
+    impostor.send({ kind: 'append', ...header, runs: [Buffer.from('this is no run')] });
+    await cluster.until(() => impostor.closeReason !== '', STEP_TIMEOUT_MS);
+    expect(impostor.closeReason).to.equal('BAD_MESSAGE');
+    await waitForLink('n1', 'n2');
   });
 
   it('disconnects a client that sends a peer-only message, which has no effect', async () => {
-    const stranger = await new Stranger(cluster, 'n1').connected();
-    stranger.send({ kind: 'timeout_now', group: 's0', term: term ?? 0 });
-    await cluster.until(() => stranger.closed !== '', SOON_MS);
-    expect(stranger.closed).to.equal('NOT_ALLOWED');
+    const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();
+    rawClient.send({ kind: 'timeout_now', group: 's0', term: term ?? 0 });
+    await cluster.until(() => rawClient.closeReason !== '', STEP_TIMEOUT_MS);
+    expect(rawClient.closeReason).to.equal('NOT_ALLOWED');
   });
 
   it('responds to 20,000 pipelined requests without disturbing other clients', async () => {
-    const stranger = await new Stranger(cluster, 'n1').connected();
+    const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();
     for (let correlation = 1; correlation <= 20_000; correlation++)
-      stranger.send({ kind: 'keepalive', correlation, session: 1 });
-    await load.flows(50);
-    await cluster.until(() => stranger.received.length >= 20_000, SOON_MS);
+      rawClient.send({ kind: 'keepalive', correlation, session: 1 });
+    await load.waitForAcks(50);
+    await cluster.until(() => rawClient.received.length >= 20_000, STEP_TIMEOUT_MS);
   });
 });

@@ -5,20 +5,20 @@ import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { MachineLimits } from '../../node/services/machines.js';
 import type { Random } from '../../protocol/env.js';
-import type { Changes } from './changes.js';
-import { DAMAGE, EARLY, LATER, type MischiefName } from './mischief.js';
-import { CACHE_MISCHIEF } from './mischief-caches.js';
-import { DATE_MISCHIEF } from './mischief-dates.js';
-import { END_MISCHIEF } from './mischief-ends.js';
+import type { MembershipConfig } from './changes.js';
+import { ADDED_FAULT_NAMES, BASE_FAULT_NAMES, CORRUPTING_FAULTS, type FaultName } from './mischief.js';
+import { CACHE_FAULTS } from './mischief-caches.js';
+import { WALL_CLOCK_FAULTS } from './mischief-dates.js';
+import { SHUTDOWN_FAULTS } from './mischief-ends.js';
 import type { FrameFaults } from './network.js';
-import type { Clock } from './time.js';
+import type { ProcessClock } from './time.js';
 
 /** Most that the rate of a clock may be wrong: the cluster relies on that. */
 const CLOCK_DRIFT_MAX = 0.05;
 /** When nodes are this far from each other, ms, small appends would transfer hardly anything if sent one at a time. */
-const FAR_MS = 100;
+const SLOW_NETWORK_MS = 100;
 /** With fewer runs a second between two nodes, a backlog of commands would never shrink, even without faults. */
-const RUNS_PER_S_MIN = 150;
+const BATCHES_PER_S_MIN = 150;
 /** The greatest share of frames between members that are lost, doubled or overtaken. */
 const FRAME_FAULT_MAX = 0.3;
 
@@ -26,27 +26,27 @@ const FRAME_FAULT_MAX = 0.3;
 export const FEATURE_NAMES = ['jobs', 'schedules', 'batches', 'users', 'backups'] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
-export const WORK_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;
-export type WorkName = (typeof WORK_NAMES)[number];
+export const WORKLOAD_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;
+export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
 /** All properties of a seed, drawn before it begins. */
-export interface Swarm extends Changes, DateSwarm {
+export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly ids: readonly string[];
   readonly raft: Partial<RaftSettings>;
   readonly segment_bytes: number;
   /** Rough duration of a call to a disk, ms. */
   readonly disk_ms: number;
-  readonly clock: () => Clock;
+  readonly clock: () => ProcessClock;
   readonly delay_ms: { readonly min: number; readonly spread: number };
   /** How often a write arrives in two pieces. */
-  readonly split: number;
+  readonly splitProbability: number;
   readonly frameFaults: FrameFaults | null;
   /** The faults of this seed. One that is named more often is drawn more often. Empty: a calm seed. */
-  readonly mischief: readonly MischiefName[];
+  readonly faults: readonly FaultName[];
   /** Mean time between two faults, ms. */
-  readonly mischief_ms: number;
+  readonly faultInterval_ms: number;
   /** The only node whose disk may rot, misdirect writes or lose files; '' when there would be no majority without it. */
-  readonly frail: string;
+  readonly corruptibleNode: string;
   readonly clients: number;
   /** TTL of the clients' sessions, ms. */
   readonly ttl_ms: number;
@@ -55,14 +55,14 @@ export interface Swarm extends Changes, DateSwarm {
   /** Most bytes of a message. */
   readonly body_bytes: number;
   /** What clients do. */
-  readonly workload: WorkName;
-  readonly locks: LockSwarm;
+  readonly workload: WorkloadName;
+  readonly locks: LockWorkloadConfig;
   readonly budgets: StorageBudgets;
   /** The queues that clients use, if they use any. */
   readonly queues: readonly [string, ...string[]];
   /** Settings of the nodes' caches. */
   readonly cache: CacheSettings;
-  readonly caches: CacheSwarm;
+  readonly caches: CacheWorkloadConfig;
   /** How long nodes keep chunks that belong to no file. */
   readonly files?: FileSettings;
   /** Interval between comparisons of each Raft group's replicas, ms; 0: never. */
@@ -74,7 +74,7 @@ export interface Swarm extends Changes, DateSwarm {
 }
 
 /** The clocks of a seed. */
-export interface DateSwarm {
+export interface WallClockConfig {
   /** Returns the error of a machine's clock while all is well, ms. */
   readonly wrong_ms: () => number;
   /** The only node whose clock may be wrong by any time, or ''. */
@@ -82,24 +82,24 @@ export interface DateSwarm {
 }
 
 /** Properties of a seed whose clients use caches. */
-export interface CacheSwarm {
+export interface CacheWorkloadConfig {
   readonly keys: readonly [string, ...string[]];
   /** Most lines that a client itself holds. */
   readonly near_lines: number;
   /** The share of writes among all actions. */
-  readonly writes: number;
+  readonly writeShare: number;
   /** True when sessions of living caches are ended. */
-  readonly killed: boolean;
+  readonly closesSessions: boolean;
 }
 
 /** Properties of a seed whose clients use locks. */
-export interface LockSwarm {
+export interface LockWorkloadConfig {
   /** The first lock protects what clients read, change and write back. */
   readonly names: readonly [NamedLock, ...NamedLock[]];
   /** True when locks are also taken from their holders: revoked, or held only for a limited time. */
-  readonly taken: boolean;
+  readonly hasRevocations: boolean;
   /** True when clients use the tokens of so many locks that a shard cannot remember all. */
-  readonly piles: boolean;
+  readonly hasTokenFloods: boolean;
   /** Rough duration of a hold, ms. */
   readonly held_ms: number;
 }
@@ -122,37 +122,39 @@ export class Dice {
   }
 
   /** From 0 to 1. */
-  chance(): number {
+  fraction(): number {
     return this.random.uint32() / 0x1_0000_0000;
   }
 
   /** True with that probability. */
   happens(probability: number): boolean {
-    return this.chance() < probability;
+    return this.fraction() < probability;
   }
 
   /** An integer from 0 to `below` - 1. */
-  below(below: number): number {
-    return this.random.uint32() % below;
+  below(limit: number): number {
+    return this.random.uint32() % limit;
   }
 
   /** A number from `min` to `max`; small ones are more frequent. */
   between(min: number, max: number): number {
-    return min + this.chance() ** 3 * (max - min);
+    return min + this.fraction() ** 3 * (max - min);
   }
 
-  one<T>(of: readonly [T, ...T[]]): T {
-    return of[this.below(of.length)] ?? of[0];
+  pick<T>(items: readonly [T, ...T[]]): T {
+    return items[this.below(items.length)] ?? items[0];
   }
 }
 
 /**
  * Draws the properties of a seed. Every kind of fault is absent from half of the seeds: a fault that always happens would hide bugs that show only without it.
  */
-export function drawSwarm(dice: Dice): Omit<Swarm, 'queues' | 'cache' | 'caches' | keyof Changes | keyof DateSwarm> {
-  const size = dice.one([3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 1]);
+export function drawBaseConfig(
+  dice: Dice,
+): Omit<SeedConfig, 'queues' | 'cache' | 'caches' | keyof MembershipConfig | keyof WallClockConfig> {
+  const size = dice.pick([3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 1]);
   const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
-  const delay_ms = dice.one([
+  const delay_ms = dice.pick([
     { min: 0.1, spread: 0.4 },
     { min: 0.1, spread: 0.4 },
     { min: 0.1, spread: 3 },
@@ -161,140 +163,143 @@ export function drawSwarm(dice: Dice): Omit<Swarm, 'queues' | 'cache' | 'caches'
     { min: 2, spread: 20 },
     { min: 1, spread: 150 },
   ]);
-  const frail = size >= 3 && dice.happens(0.3) ? `n${1 + dice.below(size)}` : '';
-  const swarm = {
+  const corruptibleNode = size >= 3 && dice.happens(0.3) ? `n${1 + dice.below(size)}` : '';
+  const config = {
     ids,
-    raft: { ...drawTimes(dice), ...(delay_ms.spread < FAR_MS && drawSizes(dice)) },
-    segment_bytes: dice.one([16, 32, 64, 256]) << 10,
-    disk_ms: dice.one([0.2, 0.2, 2, 10]),
+    raft: { ...drawRaftTimeouts(dice), ...(delay_ms.spread < SLOW_NETWORK_MS && drawRaftLimits(dice)) },
+    segment_bytes: dice.pick([16, 32, 64, 256]) << 10,
+    disk_ms: dice.pick([0.2, 0.2, 2, 10]),
     clock: () => ({
       // Half of the clocks are as wrong as allowed.
-      rate: 1 + dice.one([-1, 1, 2 * dice.chance() - 1, 2 * dice.chance() - 1]) * CLOCK_DRIFT_MAX,
+      rate: 1 + dice.pick([-1, 1, 2 * dice.fraction() - 1, 2 * dice.fraction() - 1]) * CLOCK_DRIFT_MAX,
       offset: dice.below(1_000_000),
     }),
     delay_ms,
-    split: dice.happens(0.5) ? 0 : dice.chance() * 0.1,
+    splitProbability: dice.happens(0.5) ? 0 : dice.fraction() * 0.1,
     frameFaults: dice.happens(0.5) ? null : drawFrameFaults(dice),
-    mischief: drawMischief(dice, frail),
-    mischief_ms: dice.one([300, 700, 1500, 3000]),
-    frail,
+    faults: drawBaseFaults(dice, corruptibleNode),
+    faultInterval_ms: dice.pick([300, 700, 1500, 3000]),
+    corruptibleNode,
     clients: 2 + dice.below(3),
-    ttl_ms: dice.one([2000, 5000, 10_000]),
-    burst: dice.one([1, 2, 8]),
-    body_bytes: delay_ms.spread < FAR_MS ? dice.one([0, 0, 300, 3000]) : 0,
+    ttl_ms: dice.pick([2000, 5000, 10_000]),
+    burst: dice.pick([1, 2, 8]),
+    body_bytes: delay_ms.spread < SLOW_NETWORK_MS ? dice.pick([0, 0, 300, 3000]) : 0,
     // Properties that were added later are drawn later, so that older ones do not depend on them.
     workload: dice.happens(0.6) ? ('queue' as const) : ('locks' as const),
     locks: drawLocks(dice),
   };
-  if (runsPerSecond(swarm) < RUNS_PER_S_MIN) delete swarm.raft.append_runs_max;
+  if (estimateBatchesPerSecond(config) < BATCHES_PER_S_MIN) delete config.raft.append_runs_max;
   // Simulated clients ask seldom. With the default, hardly any member would ever be spared its entries.
-  swarm.raft.thrift_ms = (swarm.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
-  const budgets = drawBudgets(dice, swarm.segment_bytes);
-  return { ...swarm, budgets, mischief: [...swarm.mischief, ...drawLater(dice, swarm)] };
+  config.raft.thrift_ms = (config.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
+  const budgets = drawBudgets(dice, config.segment_bytes);
+  return { ...config, budgets, faults: [...config.faults, ...drawAddedFaults(dice, config)] };
 }
 
 // Mostly so small that there are many checkpoints and snapshots, and that bodies leave memory.
 function drawBudgets(dice: Dice, segment_bytes: number): StorageBudgets {
   if (dice.happens(0.15)) return { memory_budget: 256 << 20, log_budget: 512 << 20 };
-  return { memory_budget: (16 << 10) * dice.one([1, 2, 4, 16]), log_budget: segment_bytes * dice.one([4, 4, 8, 16]) };
+  return { memory_budget: (16 << 10) * dice.pick([1, 2, 4, 16]), log_budget: segment_bytes * dice.pick([4, 4, 8, 16]) };
 }
 
 /** The share of seeds with work queues; of the others, the share with caches; and of the rest, the share with files. These replace what was drawn before. */
-const WORKING = 0.15;
-const CACHING = 0.2;
-const FILING = 0.1;
+const WORKER_SEED_SHARE = 0.15;
+const CACHE_SEED_SHARE = 0.2;
+const FILE_SEED_SHARE = 0.1;
 
 /** The lines of a lost node are closed for some seconds. With more faults, clients would never reach any key. */
-const CACHE_MISCHIEF_MS_MIN = 1500;
+const CACHE_FAULT_INTERVAL_MS_MIN = 1500;
 /** For each other fault, this much of each kind that only concerns caches. */
-const CACHE_HARM = 0.1;
+const CACHE_FAULT_RATIO = 0.1;
 
 /** Draws what clients do, from a source of its own. `drawn`: the choice among the older workloads. */
-export function drawWork(dice: Dice, drawn: WorkName): WorkName {
-  if (dice.happens(WORKING)) return 'workers';
-  if (dice.happens(CACHING)) return 'caches';
-  return dice.happens(FILING) ? 'files' : drawn;
+export function drawWorkload(dice: Dice, fallback: WorkloadName): WorkloadName {
+  if (dice.happens(WORKER_SEED_SHARE)) return 'workers';
+  if (dice.happens(CACHE_SEED_SHARE)) return 'caches';
+  return dice.happens(FILE_SEED_SHARE) ? 'files' : fallback;
 }
 
 /** Draws the queues of a seed, from a source of their own. Half of the seeds have only one, and so are the same as before there were more. */
-export function drawQueues(dice: Dice): Swarm['queues'] {
+export function drawQueues(dice: Dice): SeedConfig['queues'] {
   // The ids of each queue rise without gaps, because no two of these names share a counter.
-  return ['default', ...['a', 'b', 'c'].slice(0, dice.one([0, 0, 1, 3]))];
+  return ['default', ...['a', 'b', 'c'].slice(0, dice.pick([0, 0, 1, 3]))];
 }
 
 /** Draws the caches of a seed, from a source of their own. */
-export function drawCaches(dice: Dice): Pick<Swarm, 'cache' | 'caches'> {
+export function drawCaches(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
   // So few lines that some have to be evicted, and so few keys that all clients want the same ones.
-  const lines_max = dice.one([1, 2, 50_000]);
-  const flush_ms = dice.one([20, 300, 1000, 5000]);
+  const lines_max = dice.pick([1, 2, 50_000]);
+  const flush_ms = dice.pick([20, 300, 1000, 5000]);
   return {
-    cache: { lines_max, bytes_max: 64 << 20, policy: dice.one(['lru', 'sieve']), flush_ms },
+    cache: { lines_max, bytes_max: 64 << 20, policy: dice.pick(['lru', 'sieve']), flush_ms },
     caches: {
       keys: ['a', ...['b', 'c', 'd'].slice(0, dice.below(4))],
-      near_lines: dice.one([1, 100]),
-      writes: dice.one([0.1, 0.3, 0.6]),
-      killed: dice.happens(0.3),
+      near_lines: dice.pick([1, 100]),
+      writeShare: dice.pick([0.1, 0.3, 0.6]),
+      closesSessions: dice.happens(0.3),
     },
   };
 }
 
 /** Adds faults for seeds whose clients use caches. */
-export function harmToCaches({ mischief, mischief_ms }: Pick<Swarm, 'mischief' | 'mischief_ms'>) {
-  const times = Math.floor(mischief.length * CACHE_HARM);
-  const more = Object.keys({ ...CACHE_MISCHIEF, ...END_MISCHIEF }).flatMap((name) =>
-    Array.from({ length: times }, () => name as MischiefName),
+export function addCacheFaults({ faults, faultInterval_ms }: Pick<SeedConfig, 'faults' | 'faultInterval_ms'>) {
+  const weight = Math.floor(faults.length * CACHE_FAULT_RATIO);
+  const extraFaults = Object.keys({ ...CACHE_FAULTS, ...SHUTDOWN_FAULTS }).flatMap((name) =>
+    Array.from({ length: weight }, () => name as FaultName),
   );
-  return { mischief: [...mischief, ...more], mischief_ms: Math.max(CACHE_MISCHIEF_MS_MIN, mischief_ms) };
+  return {
+    faults: [...faults, ...extraFaults],
+    faultInterval_ms: Math.max(CACHE_FAULT_INTERVAL_MS_MIN, faultInterval_ms),
+  };
 }
 
 /** Range of the errors of right clocks, ms: they are wrong by at most half of this. */
-const TRUE_MS = 100;
+const HEALTHY_CLOCK_RANGE_MS = 100;
 /** The share of seeds in which clocks are set and all nodes are stopped for hours; and how many such faults there are for each other one. */
-const DATING = 0.25;
-const DATE_HARM = 0.3;
+const CLOCK_FAULT_SEED_SHARE = 0.25;
+const CLOCK_FAULT_RATIO = 0.3;
 
 /** Draws the clocks of a seed, from a source of their own. */
-export function drawDates(dice: Dice, swarm: Omit<Swarm, keyof DateSwarm>): Swarm {
-  const { ids, copies, mischief } = swarm;
+export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallClockConfig>): SeedConfig {
+  const { ids, copies, faults } = config;
   // With two replicas nobody could tell which clock is wrong.
-  const astray = ids.length >= 3 && copies >= 3 && dice.happens(0.5) ? `n${1 + dice.below(ids.length)}` : '';
-  const names = Object.keys(DATE_MISCHIEF) as [keyof typeof DATE_MISCHIEF];
-  const more = Array.from({ length: Math.ceil(mischief.length * DATE_HARM) }, () => dice.one(names));
+  const wrongClockNode = ids.length >= 3 && copies >= 3 && dice.happens(0.5) ? `n${1 + dice.below(ids.length)}` : '';
+  const names = Object.keys(WALL_CLOCK_FAULTS) as [keyof typeof WALL_CLOCK_FAULTS];
+  const extraFaults = Array.from({ length: Math.ceil(faults.length * CLOCK_FAULT_RATIO) }, () => dice.pick(names));
   return {
-    ...swarm,
-    astray,
+    ...config,
+    astray: wrongClockNode,
     // While a member is away, its clock goes on by the clock of the node that has read it. If that one were fast by 5 %, two clocks would soon be wrong.
-    clock: astray === '' ? swarm.clock : () => ({ ...swarm.clock(), rate: 1 }),
-    wrong_ms: () => (dice.chance() - 0.5) * TRUE_MS,
-    mischief: new Set(mischief).size < 2 || !dice.happens(DATING) ? mischief : [...mischief, ...more],
+    clock: wrongClockNode === '' ? config.clock : () => ({ ...config.clock(), rate: 1 }),
+    wrong_ms: () => (dice.fraction() - 0.5) * HEALTHY_CLOCK_RANGE_MS,
+    faults: new Set(faults).size < 2 || !dice.happens(CLOCK_FAULT_SEED_SHARE) ? faults : [...faults, ...extraFaults],
   };
 }
 
 /** The share of seeds that compare replicas. In the others, no digest entry hides that an idle leader misses a timer. */
-const COMPARING = 0.6;
+const COMPARISON_SEED_SHARE = 0.6;
 
 /** Draws the interval between comparisons of replicas, ms, from a source of its own. */
-export function drawComparisons(dice: Dice): number {
-  return dice.happens(COMPARING) ? dice.one([2000, 5000, 10_000]) : 0;
+export function drawComparisonInterval(dice: Dice): number {
+  return dice.happens(COMPARISON_SEED_SHARE) ? dice.pick([2000, 5000, 10_000]) : 0;
 }
 
-function drawLocks(dice: Dice): LockSwarm {
-  const guard: NamedLock = { name: 'guard', kind: dice.one(['plain', 'nested']) };
+function drawLocks(dice: Dice): LockWorkloadConfig {
+  const guard: NamedLock = { name: 'guard', kind: dice.pick(['plain', 'nested']) };
   const others = ['a', 'b', 'c'].slice(0, 1 + dice.below(3));
   const kinds: [LockKind, ...LockKind[]] = ['plain', 'nested', 'mixed', 'mixed'];
   return {
-    names: [guard, ...others.map((name): NamedLock => ({ name, kind: dice.one(kinds) }))],
-    taken: dice.happens(0.4),
-    piles: dice.happens(0.1),
-    held_ms: dice.one([5, 50, 300]),
+    names: [guard, ...others.map((name): NamedLock => ({ name, kind: dice.pick(kinds) }))],
+    hasRevocations: dice.happens(0.4),
+    hasTokenFloods: dice.happens(0.1),
+    held_ms: dice.pick([5, 50, 300]),
   };
 }
 
 /** Settings that are being drawn. */
-type Drawn = { -readonly [Name in keyof RaftSettings]?: RaftSettings[Name] };
+type RaftOverrides = { -readonly [Name in keyof RaftSettings]?: RaftSettings[Name] };
 
-function drawTimes(dice: Dice): Drawn {
-  return dice.one([
+function drawRaftTimeouts(dice: Dice): RaftOverrides {
+  return dice.pick([
     {},
     {},
     { election_ms: 400, heartbeat_ms: 60 },
@@ -304,7 +309,7 @@ function drawTimes(dice: Dice): Drawn {
 }
 
 // Low limits, so that they are reached.
-function drawSizes(dice: Dice): Drawn {
+function drawRaftLimits(dice: Dice): RaftOverrides {
   return {
     ...(dice.happens(0.3) && { appends_in_flight_max: 1 + dice.below(2) }),
     ...(dice.happens(0.3) && { append_runs_max: 1 + dice.below(3) }),
@@ -315,32 +320,39 @@ function drawSizes(dice: Dice): Drawn {
 }
 
 // Runs a second when each append waits for the answer to the last one: there and back, and a sync.
-function runsPerSecond({ raft, delay_ms, disk_ms }: Pick<Swarm, 'raft' | 'delay_ms' | 'disk_ms'>): number {
+function estimateBatchesPerSecond({
+  raft,
+  delay_ms,
+  disk_ms,
+}: Pick<SeedConfig, 'raft' | 'delay_ms' | 'disk_ms'>): number {
   const { appends_in_flight_max, append_runs_max } = { ...DEFAULT_RAFT_SETTINGS, ...raft };
-  const answer_ms = 2 * delay_ms.min + delay_ms.spread + disk_ms;
-  return (1000 * appends_in_flight_max * append_runs_max) / answer_ms;
+  const response_ms = 2 * delay_ms.min + delay_ms.spread + disk_ms;
+  return (1000 * appends_in_flight_max * append_runs_max) / response_ms;
 }
 
 function drawFrameFaults(dice: Dice): FrameFaults {
-  const share = () => (dice.happens(0.5) ? 0 : dice.chance() ** 2 * FRAME_FAULT_MAX);
+  const share = () => (dice.happens(0.5) ? 0 : dice.fraction() ** 2 * FRAME_FAULT_MAX);
   return { lose: share(), duplicate: share(), reorder: share() };
 }
 
-function drawMischief(dice: Dice, frail: string): MischiefName[] {
+function drawBaseFaults(dice: Dice, corruptibleNode: string): FaultName[] {
   // Some seeds have only one kind of fault. There, hardly any call is left without an answer, so no unknown call can explain away what is missing.
   if (dice.happens(0.12))
-    return [dice.one(['kill -9', 'stop', 'pause', 'client stands still', 'client alone', 'client alone'])];
-  return drawWeights(dice, EARLY, frail);
+    return [dice.pick(['kill -9', 'stop', 'pause', 'client stands still', 'client alone', 'client alone'])];
+  return drawWeightedFaults(dice, BASE_FAULT_NAMES, corruptibleNode);
 }
 
 // Seeds with few faults, or with only one kind, get none of the later ones.
-function drawLater(dice: Dice, { mischief, frail }: Pick<Swarm, 'mischief' | 'frail'>): MischiefName[] {
-  return new Set(mischief).size < 2 ? [] : drawWeights(dice, [...LATER], frail);
+function drawAddedFaults(
+  dice: Dice,
+  { faults, corruptibleNode }: Pick<SeedConfig, 'faults' | 'corruptibleNode'>,
+): FaultName[] {
+  return new Set(faults).size < 2 ? [] : drawWeightedFaults(dice, [...ADDED_FAULT_NAMES], corruptibleNode);
 }
 
-function drawWeights(dice: Dice, names: readonly MischiefName[], frail: string): MischiefName[] {
+function drawWeightedFaults(dice: Dice, names: readonly FaultName[], corruptibleNode: string): FaultName[] {
   return names.flatMap((name) => {
     const weight = dice.happens(0.5) ? 0 : 1 + dice.below(4);
-    return frail === '' && DAMAGE.has(name) ? [] : Array.from({ length: weight }, () => name);
+    return corruptibleNode === '' && CORRUPTING_FAULTS.has(name) ? [] : Array.from({ length: weight }, () => name);
   });
 }

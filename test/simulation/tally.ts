@@ -1,10 +1,10 @@
 /** Adds up the results of seeds, and reports them. */
-import type { Outcome } from './pool.js';
+import type { SeedOutcome } from './pool.js';
 
 const MS_PER_HOUR = 3_600_000;
 
 /** Sums over all seeds that kept every promise. Void ones, and those that broke a promise, are only counted. */
-export interface Totals {
+export interface SeedTotals {
   readonly seeds: number;
   readonly void: number;
   readonly failed: readonly { readonly seed: number; readonly promise: string }[];
@@ -14,30 +14,30 @@ export interface Totals {
   readonly faults: Readonly<Record<string, number>>;
 }
 
-export class Tally {
+export class SeedTally {
   readonly #failed: { seed: number; promise: string }[] = [];
   readonly #faults = new Map<string, number>();
   #seeds = 0;
-  #void = 0;
+  #inconclusive = 0;
   #simulated_ms = 0;
   #commands = 0;
   #succeeded = 0;
 
-  add(outcome: Outcome): void {
+  add(outcome: SeedOutcome): void {
     this.#seeds++;
     if (outcome.broken !== null) this.#failed.push({ seed: outcome.seed, promise: outcome.broken.promise });
-    if (outcome.void) this.#void++;
+    if (outcome.void) this.#inconclusive++;
     if (outcome.broken !== null || outcome.void) return;
     this.#simulated_ms += outcome.simulated_ms;
     this.#commands += outcome.commands;
     this.#succeeded += outcome.succeeded;
-    for (const [fault, times] of outcome.faults) this.#faults.set(fault, (this.#faults.get(fault) ?? 0) + times);
+    for (const [fault, count] of outcome.faults) this.#faults.set(fault, (this.#faults.get(fault) ?? 0) + count);
   }
 
-  get totals(): Totals {
+  get totals(): SeedTotals {
     return {
       seeds: this.#seeds,
-      void: this.#void,
+      void: this.#inconclusive,
       failed: [...this.#failed].sort((a, b) => a.seed - b.seed),
       simulated_hours: this.#simulated_ms / MS_PER_HOUR,
       commands: this.#commands,
@@ -48,11 +48,11 @@ export class Tally {
 }
 
 /** The totals of several runs together. */
-export function sum(all: readonly Totals[]): Totals {
+export function sumTotals(all: readonly SeedTotals[]): SeedTotals {
   const faults: Record<string, number> = {};
   for (const totals of all)
-    for (const [fault, times] of Object.entries(totals.faults)) faults[fault] = (faults[fault] ?? 0) + times;
-  const add = (of: (totals: Totals) => number) => all.reduce((total, totals) => total + of(totals), 0);
+    for (const [fault, count] of Object.entries(totals.faults)) faults[fault] = (faults[fault] ?? 0) + count;
+  const add = (select: (totals: SeedTotals) => number) => all.reduce((total, totals) => total + select(totals), 0);
   return {
     seeds: add(({ seeds }) => seeds),
     void: add((totals) => totals.void),
@@ -65,17 +65,17 @@ export function sum(all: readonly Totals[]): Totals {
 }
 
 /** The totals as lines for people. */
-export function describe(totals: Totals): string[] {
+export function formatTotals(totals: SeedTotals): string[] {
   const { seeds, failed, simulated_hours, commands, succeeded, faults } = totals;
   const width = Math.max(0, ...Object.keys(faults).map((name) => name.length));
   return [
-    `${number(seeds)} seeds, ${totals.void} inconclusive, ${failed.length} failed`,
-    `${simulated_hours.toFixed(1)} simulated hours, ${number(commands)} commands checked, ${number(succeeded)} succeeded`,
+    `${formatNumber(seeds)} seeds, ${totals.void} inconclusive, ${failed.length} failed`,
+    `${simulated_hours.toFixed(1)} simulated hours, ${formatNumber(commands)} commands checked, ${formatNumber(succeeded)} succeeded`,
     'faults and events:',
-    ...Object.entries(faults).map(([name, times]) => `  ${name.padEnd(width)} ${number(times).padStart(12)}`),
+    ...Object.entries(faults).map(([name, count]) => `  ${name.padEnd(width)} ${formatNumber(count).padStart(12)}`),
   ];
 }
 
-function number(value: number): string {
+function formatNumber(value: number): string {
   return value.toLocaleString('en');
 }

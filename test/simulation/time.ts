@@ -2,51 +2,51 @@
 import type { Random, Scheduler, Timer } from '../../protocol/env.js';
 
 /** What wakes a process: one of its timers, or something from outside. */
-type Kind = 'timer' | 'input';
+type EventKind = 'timer' | 'input';
 
 /** A process's clock compared with true time: it begins at `offset` ms, and advances by `rate` ms each millisecond. */
-export interface Clock {
+export interface ProcessClock {
   readonly rate: number;
   readonly offset: number;
 }
 
 /** Faster than any clock of a process, with a little reserve: clocks may be wrong by 5 %. */
-export const FASTEST_CLOCK = 1.06;
+export const FASTEST_CLOCK_RATE = 1.06;
 
-const TRUE_CLOCK: Clock = { rate: 1, offset: 0 };
+const TRUE_CLOCK: ProcessClock = { rate: 1, offset: 0 };
 
-interface Event {
+interface ScheduledEvent {
   readonly due: number;
-  readonly order: number;
+  readonly sequence: number;
   task: (() => void) | null;
-  readonly process: Process | null;
-  readonly kind: Kind;
+  readonly process: SimulatedProcess | null;
+  readonly kind: EventKind;
 }
 
 /** A process. When it is killed, its events vanish; when it is paused, they wait. While it computes, only the events of its other threads happen. */
-export class Process implements Scheduler {
+export class SimulatedProcess implements Scheduler {
   readonly name: string;
   /** True when the process uses promises: their reactions have to run before time goes on. */
-  promises: boolean;
+  usesPromises: boolean;
   readonly #time: SimulatedTime;
   /** The rate and the first time of its clock. No two clocks need agree. */
-  readonly #clock: Clock;
+  readonly #clock: ProcessClock;
   alive = true;
   /** True when its event loop does not run, because the process computes or is stopped. */
   paused = false;
   /** True when the whole process is stopped. */
   stopped = false;
   /** How often its event loop was paused. */
-  pauses = 0;
+  pauseCount = 0;
   /** True time at which it last went on after a pause. */
   resumedAt = Number.NEGATIVE_INFINITY;
-  readonly #threads: Process[] = [];
-  #waiting: { readonly task: () => void; readonly kind: Kind; readonly source: object | null }[] = [];
+  readonly #threads: SimulatedProcess[] = [];
+  #queuedTasks: { readonly task: () => void; readonly kind: EventKind; readonly source: object | null }[] = [];
 
-  constructor(time: SimulatedTime, name: string, promises: boolean, clock: Clock) {
+  constructor(time: SimulatedTime, name: string, usesPromises: boolean, clock: ProcessClock) {
     this.#time = time;
     this.name = name;
-    this.promises = promises;
+    this.usesPromises = usesPromises;
     this.#clock = clock;
   }
 
@@ -55,42 +55,42 @@ export class Process implements Scheduler {
   }
 
   after(delay_ms: number, task: () => void): Timer {
-    return this.#time.add(delay_ms / this.#clock.rate, task, this, 'timer');
+    return this.#time.schedule(delay_ms / this.#clock.rate, task, this, 'timer');
   }
 
   defer(task: () => void): void {
-    this.#time.add(0, task, this);
+    this.#time.schedule(0, task, this);
   }
 
   /** Adds a thread beside the event loop, with the same clock. */
-  thread(): Process {
-    const thread = new Process(this.#time, this.name, false, this.#clock);
+  addThread(): SimulatedProcess {
+    const thread = new SimulatedProcess(this.#time, this.name, false, this.#clock);
     this.#threads.push(thread);
     return thread;
   }
 
   /** The process and its threads. */
-  get all(): readonly Process[] {
+  get allThreads(): readonly SimulatedProcess[] {
     return [this, ...this.#threads];
   }
 
   kill(): void {
     this.alive = false;
-    this.#waiting = [];
+    this.#queuedTasks = [];
     for (const thread of this.#threads) thread.kill();
   }
 
   /** Stops the whole process, like SIGSTOP. */
   pause(): void {
-    this.compute();
+    this.blockEventLoop();
     this.stopped = true;
     for (const thread of this.#threads) thread.pause();
   }
 
   /** Keeps its event loop busy. */
-  compute(): void {
+  blockEventLoop(): void {
     this.paused = true;
-    this.pauses++;
+    this.pauseCount++;
   }
 
   /** Goes on. What became due meanwhile happens now: expired timers before waiting input, as in a real event loop after a stall. */
@@ -100,24 +100,24 @@ export class Process implements Scheduler {
     this.stopped = false;
     for (const thread of this.#threads) thread.resume();
     this.resumedAt = this.#time.now();
-    const waiting = this.#waiting.splice(0);
+    const waiting = this.#queuedTasks.splice(0);
     // Sockets are read one after the other, in an order that nobody can rely on.
     const sources: (object | null)[] = [...new Set(waiting.map(({ source }) => source))];
-    if (this.pauses % 2 === 0) sources.reverse();
+    if (this.pauseCount % 2 === 0) sources.reverse();
     for (const { task, kind } of waiting) if (kind === 'timer') this.defer(task);
     for (const socket of sources)
       for (const { task, kind, source } of waiting) if (kind === 'input' && source === socket) this.defer(task);
   }
 
   /** Runs a task now, keeps it for later, or drops it. Tasks of one `source` stay in order. */
-  run(task: () => void, kind: Kind = 'input', source: object | null = null): void {
+  run(task: () => void, kind: EventKind = 'input', source: object | null = null): void {
     if (!this.alive) return;
     if (this.paused) {
-      this.#waiting.push({ task, kind, source });
+      this.#queuedTasks.push({ task, kind, source });
       return;
     }
-    this.#time.promised ||= this.promises;
-    if (!this.#time.ran.includes(this)) this.#time.ran.push(this);
+    this.#time.hasPendingPromises ||= this.usesPromises;
+    if (!this.#time.activeProcesses.includes(this)) this.#time.activeProcesses.push(this);
     task();
   }
 }
@@ -125,31 +125,37 @@ export class Process implements Scheduler {
 /** The queue of all future events. The same seed gives the same order. */
 export class SimulatedTime {
   #now = 0;
-  #order = 0;
-  readonly #heap: Event[] = [];
+  #sequence = 0;
+  readonly #heap: ScheduledEvent[] = [];
   /** Events that have happened. */
   events = 0;
   /** True when something has run that may have settled promises. */
-  promised = false;
+  hasPendingPromises = false;
   /** Processes that have run since this list was last emptied. */
-  readonly ran: Process[] = [];
+  readonly activeProcesses: SimulatedProcess[] = [];
 
   now(): number {
     return this.#now;
   }
 
   /** When the next event is due, or Infinity. */
-  get next(): number {
+  get nextDue(): number {
     return this.#heap[0]?.due ?? Number.POSITIVE_INFINITY;
   }
 
-  process(name: string, promises = false, clock = TRUE_CLOCK): Process {
-    return new Process(this, name, promises, clock);
+  createProcess(name: string, usesPromises = false, clock = TRUE_CLOCK): SimulatedProcess {
+    return new SimulatedProcess(this, name, usesPromises, clock);
   }
 
   /** Adds an event. `process` null: it concerns the world, whichever processes are alive. */
-  add(delay_ms: number, task: () => void, process: Process | null, kind: Kind = 'input'): Timer {
-    const event: Event = { due: this.#now + Math.max(0, delay_ms), order: this.#order++, task, process, kind };
+  schedule(delay_ms: number, task: () => void, process: SimulatedProcess | null, kind: EventKind = 'input'): Timer {
+    const event: ScheduledEvent = {
+      due: this.#now + Math.max(0, delay_ms),
+      sequence: this.#sequence++,
+      task,
+      process,
+      kind,
+    };
     this.#push(event);
     return {
       cancel() {
@@ -174,13 +180,13 @@ export class SimulatedTime {
     return false;
   }
 
-  #push(event: Event): void {
+  #push(event: ScheduledEvent): void {
     const heap = this.#heap;
     let at = heap.push(event) - 1;
     while (at > 0) {
       const parent = (at - 1) >> 1;
       const above = heap[parent];
-      if (above === undefined || !before(event, above)) break;
+      if (above === undefined || !isEarlier(event, above)) break;
       heap[at] = above;
       at = parent;
     }
@@ -197,9 +203,9 @@ export class SimulatedTime {
       const left = heap[child];
       if (left === undefined) break;
       const right = heap[child + 1];
-      if (right !== undefined && before(right, left)) child++;
+      if (right !== undefined && isEarlier(right, left)) child++;
       const smaller = heap[child];
-      if (smaller === undefined || !before(smaller, last)) break;
+      if (smaller === undefined || !isEarlier(smaller, last)) break;
       heap[at] = smaller;
       at = child;
     }
@@ -222,6 +228,6 @@ export function seededRandom(seed: number): Random {
   };
 }
 
-function before(a: Event, b: Event): boolean {
-  return a.due < b.due || (a.due === b.due && a.order < b.order);
+function isEarlier(a: ScheduledEvent, b: ScheduledEvent): boolean {
+  return a.due < b.due || (a.due === b.due && a.sequence < b.sequence);
 }

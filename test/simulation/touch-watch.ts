@@ -6,38 +6,38 @@
 import type { Node } from '../../node/node.js';
 import { isVoter } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
-import { BrokenPromise } from './promise.js';
+import { InvariantViolation } from './promise.js';
 
 /** Longest time that a leader may be out of touch, in election timeouts: it has to be sure, and to find a transfer target. */
-const ELECTIONS_MAX = 10;
+const ISOLATED_ELECTION_TIMEOUTS_MAX = 10;
 
-export class TouchWatch {
+export class IsolationChecker {
   readonly #election_ms: number;
   readonly #nodes = new Map<string, Node>();
   /** "n1/s0": since when n1 should have transferred the shard, and when that was last checked, true ms. */
-  readonly #since = new Map<string, { readonly from: number; readonly seen: number }>();
+  readonly #isolatedSince = new Map<string, { readonly from: number; readonly checkedAt: number }>();
 
   constructor(election_ms: number) {
     this.#election_ms = election_ms;
   }
 
   /** Checks a node that has done something. `now`: true time; `clock`: that of the node, ms. @throws BrokenPromise */
-  look(id: string, node: Node, now: number, clock: number): void {
+  checkNode(id: string, node: Node, now: number, clock: number): void {
     this.#nodes.set(id, node);
     const { coordination } = node.groups;
-    const isAlone = coordination.raft.leader === '' && isVoter(coordination.raft.view().configuration, id);
+    const isIsolated = coordination.raft.leader === '' && isVoter(coordination.raft.view().configuration, id);
     for (const shard of node.groups.shards()) {
       const key = `${id}/${shard.raft.id}`;
-      const known = this.#since.get(key);
-      if (!isAlone || !shard.raft.isLeader || !this.#hasTransferTarget(shard, coordination, clock)) {
-        if (known !== undefined) this.#since.delete(key);
+      const known = this.#isolatedSince.get(key);
+      if (!isIsolated || !shard.raft.isLeader || !this.#hasTransferTarget(shard, coordination, clock)) {
+        if (known !== undefined) this.#isolatedSince.delete(key);
         continue;
       }
       // After a pause, a node gets the whole time again.
-      const from = known !== undefined && now - known.seen < this.#election_ms / 2 ? known.from : now;
-      this.#since.set(key, { from, seen: now });
-      if (now - from > ELECTIONS_MAX * this.#election_ms)
-        throw new BrokenPromise(
+      const from = known !== undefined && now - known.checkedAt < this.#election_ms / 2 ? known.from : now;
+      this.#isolatedSince.set(key, { from, checkedAt: now });
+      if (now - from > ISOLATED_ELECTION_TIMEOUTS_MAX * this.#election_ms)
+        throw new InvariantViolation(
           `${id} still leads ${shard.raft.id} after ${(now - from).toFixed(0)} ms without contact to the leader of c, although another member could take over`,
         );
     }
@@ -50,8 +50,8 @@ export class TouchWatch {
     return voters.some((id) => {
       const c = this.#nodes.get(id)?.groups.coordination.raft;
       if (c === undefined || c.leader === '' || c.leader === id) return false;
-      const isFit = (matches[id] ?? 0) >= raft.commit && clock - (raft.contactAt(id) ?? 0) < this.#election_ms / 4;
-      return isFit && isVoter(coordination.raft.view().configuration, id);
+      const isCaughtUp = (matches[id] ?? 0) >= raft.commit && clock - (raft.contactAt(id) ?? 0) < this.#election_ms / 4;
+      return isCaughtUp && isVoter(coordination.raft.view().configuration, id);
     });
   }
 }

@@ -8,19 +8,19 @@ import { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
 
 /** Longest time that a healthy cluster may take for anything, ms. */
-export const SOON_MS = 10_000;
+export const STEP_TIMEOUT_MS = 10_000;
 
 /** Segments and budgets so small that old log is removed every few seconds. */
-export const SMALL = {
+export const SMALL_BUDGETS = {
   segment_bytes: 16 << 10,
   budgets: { memory_budget: 64 << 10, log_budget: 64 << 10 },
 } satisfies SimulationOptions;
 
 /** A cluster that was just bootstrapped, with n1 as the leader of both groups. */
-export async function running(options: SimulationOptions = {}, seed = 1): Promise<SimulatedCluster> {
+export async function startCluster(options: SimulationOptions = {}, seed = 1): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster(seed, options);
   cluster.start(...cluster.ids);
-  await lead(cluster, cluster.ids[0] ?? '', 'c', 's0');
+  await makeLeader(cluster, cluster.ids[0] ?? '', 'c', 's0');
   return cluster;
 }
 
@@ -37,44 +37,44 @@ export function leaderOf(cluster: SimulatedCluster, group = 's0'): string {
 }
 
 /** Waits for a leader of the group other than `not`, and returns it. */
-export async function led(cluster: SimulatedCluster, group = 's0', not = ''): Promise<string> {
-  await cluster.until(() => ![not, ''].includes(leaderOf(cluster, group)), SOON_MS);
+export async function waitForLeader(cluster: SimulatedCluster, group = 's0', excluded = ''): Promise<string> {
+  await cluster.until(() => ![excluded, ''].includes(leaderOf(cluster, group)), STEP_TIMEOUT_MS);
   return leaderOf(cluster, group);
 }
 
 /** Makes `id` the leader of these groups. */
-export async function lead(cluster: SimulatedCluster, id: string, ...groups: readonly string[]): Promise<void> {
+export async function makeLeader(cluster: SimulatedCluster, id: string, ...groups: readonly string[]): Promise<void> {
   for (const group of groups) {
-    const leader = await led(cluster, group);
+    const leader = await waitForLeader(cluster, group);
     if (leader === id) continue;
     await cluster.until(() => {
       cluster.replica(leader, group)?.raft.transferLeadership(id, cluster.machine(leader).now);
       return leaderOf(cluster, group) === id;
-    }, SOON_MS);
+    }, STEP_TIMEOUT_MS);
   }
 }
 
 /** Waits until every node has applied the same entries of `group`; true when they have the same state. */
-export async function agreed(cluster: SimulatedCluster, group = 's0'): Promise<boolean> {
-  await cluster.until(() => cluster.converged(group) !== null, SOON_MS);
+export async function waitForConvergence(cluster: SimulatedCluster, group = 's0'): Promise<boolean> {
+  await cluster.until(() => cluster.convergedIndex(group) !== null, STEP_TIMEOUT_MS);
   return new Set(cluster.fingerprints(group)).size === 1;
 }
 
 /** Produces load until all running nodes have removed the log that `id`, which is away, would need. */
-export async function outrun(
+export async function runUntilCompacted(
   cluster: SimulatedCluster,
-  load: Load,
+  load: EnqueueLoad,
   id: string,
   last: number,
   group = 's0',
 ): Promise<void> {
   const others = cluster.ids.filter((other) => other !== id && cluster.isUp(other));
   while (others.some((other) => (cluster.replica(other, group)?.raft.log.start.index ?? 0) <= last))
-    await load.flows(20);
+    await load.waitForAcks(20);
 }
 
 /** The error with which a call ends. */
-export async function failure(cluster: SimulatedCluster, call: Promise<unknown>): Promise<ConcordError> {
+export async function expectFailure(cluster: SimulatedCluster, call: Promise<unknown>): Promise<ConcordError> {
   try {
     await cluster.result(call);
   } catch (error) {
@@ -85,7 +85,7 @@ export async function failure(cluster: SimulatedCluster, call: Promise<unknown>)
 }
 
 /** Takes all messages out of the queue. */
-export async function drained(cluster: SimulatedCluster, queue: Queue): Promise<unknown[]> {
+export async function drainQueue(cluster: SimulatedCluster, queue: Queue): Promise<unknown[]> {
   const bodies: unknown[] = [];
   for (;;) {
     const message = await cluster.result(queue.dequeue({ timeout_ms: 20_000 }));
@@ -95,13 +95,13 @@ export async function drained(cluster: SimulatedCluster, queue: Queue): Promise<
 }
 
 /** Enqueues numbers, a few at a time, until it is stopped. */
-export class Load {
+export class EnqueueLoad {
   readonly acknowledged: number[] = [];
   readonly failures: ConcordError[] = [];
   readonly #cluster: SimulatedCluster;
   readonly #queue: Queue;
-  #next = 0;
-  #running = 0;
+  #nextNumber = 0;
+  #activeWriters = 0;
   #stopped = false;
 
   constructor(cluster: SimulatedCluster, client: Cluster, options: { depth?: number; pause_ms?: number } = {}) {
@@ -113,24 +113,24 @@ export class Load {
 
   /** How many numbers were sent, answered or not. */
   get sent(): number {
-    return this.#next;
+    return this.#nextNumber;
   }
 
   /** Waits until `count` more commands are acknowledged. */
-  async flows(count = 50): Promise<void> {
-    const until = this.acknowledged.length + count;
-    await this.#cluster.until(() => this.acknowledged.length >= until, SOON_MS);
+  async waitForAcks(count = 50): Promise<void> {
+    const target = this.acknowledged.length + count;
+    await this.#cluster.until(() => this.acknowledged.length >= target, STEP_TIMEOUT_MS);
   }
 
   async stop(): Promise<void> {
     this.#stopped = true;
-    await this.#cluster.until(() => this.#running === 0, SOON_MS);
+    await this.#cluster.until(() => this.#activeWriters === 0, STEP_TIMEOUT_MS);
   }
 
   async #write(pause_ms: number): Promise<void> {
-    this.#running++;
+    this.#activeWriters++;
     while (!this.#stopped) {
-      const number = this.#next++;
+      const number = this.#nextNumber++;
       try {
         await this.#queue.enqueue(number);
         this.acknowledged.push(number);
@@ -139,52 +139,52 @@ export class Load {
         this.failures.push(error);
       }
       await new Promise<void>((resolve) => {
-        this.#cluster.time.add(pause_ms, resolve, this.#cluster.tester);
+        this.#cluster.time.schedule(pause_ms, resolve, this.#cluster.testProcess);
       });
     }
-    this.#running--;
+    this.#activeWriters--;
   }
 }
 
 /** A cluster at work under n1: a client that keeps enqueuing numbers, and the present term. */
-export interface AtWork {
+export interface LoadedCluster {
   readonly cluster: SimulatedCluster;
   readonly client: Cluster;
-  readonly load: Load;
+  readonly load: EnqueueLoad;
   readonly term: number | undefined;
 }
 
 /** A running cluster, once its load flows. */
-export async function atWork(): Promise<AtWork> {
-  const cluster = await running();
+export async function startClusterUnderLoad(): Promise<LoadedCluster> {
+  const cluster = await startCluster();
   const client = await cluster.result(cluster.client('a'));
-  const load = new Load(cluster, client, { pause_ms: 20 });
-  await load.flows(20);
+  const load = new EnqueueLoad(cluster, client, { pause_ms: 20 });
+  await load.waitForAcks(20);
   return { cluster, client, load, term: cluster.replica('n1', 's0')?.raft.term };
 }
 
 /** A program that speaks the protocol by hand: it can send any message, and keeps everything that it receives. */
-export class Stranger {
+export class RawClient {
   readonly received: Message[] = [];
-  closed = '';
+  closeReason = '';
   readonly #cluster: SimulatedCluster;
   readonly #connection: Connection;
 
-  constructor(cluster: SimulatedCluster, node: string, greeting: Partial<MessageOf<'hello'>> = {}) {
-    const process = cluster.time.process(`raw client of ${node}`);
-    const env = { scheduler: process, network: cluster.network.of(process), random: cluster.random };
+  constructor(cluster: SimulatedCluster, node: string, helloFields: Partial<MessageOf<'hello'>> = {}) {
+    const process = cluster.time.createProcess(`raw client of ${node}`);
+    const env = { scheduler: process, network: cluster.network.forProcess(process), random: cluster.random };
     this.#cluster = cluster;
-    this.#connection = dial(env, cluster.address(node), hello({ id: 'stranger', ...greeting }), {
+    this.#connection = dial(env, cluster.address(node), hello({ id: 'stranger', ...helloFields }), {
       onReady() {},
       onMessage: (_, message) => this.received.push(message),
       onClose: (_, reason) => {
-        this.closed = reason.error?.code ?? reason.message;
+        this.closeReason = reason.error?.code ?? reason.message;
       },
     });
   }
 
-  async connected(): Promise<this> {
-    await this.#cluster.until(() => this.#connection.isOpen, SOON_MS);
+  async waitUntilConnected(): Promise<this> {
+    await this.#cluster.until(() => this.#connection.isOpen, STEP_TIMEOUT_MS);
     return this;
   }
 
@@ -193,11 +193,12 @@ export class Stranger {
   }
 
   /** Sends a request, and waits for its answer. */
-  async ask(message: Message & { readonly correlation: number }): Promise<Message> {
+  async request(message: Message & { readonly correlation: number }): Promise<Message> {
     this.send(message);
     const { correlation } = message;
-    const answer = () => this.received.find((one) => 'correlation' in one && one.correlation === correlation);
-    await this.#cluster.until(() => answer() !== undefined, SOON_MS);
-    return answer() as Message;
+    const findResponse = () =>
+      this.received.find((received) => 'correlation' in received && received.correlation === correlation);
+    await this.#cluster.until(() => findResponse() !== undefined, STEP_TIMEOUT_MS);
+    return findResponse() as Message;
   }
 }

@@ -4,17 +4,17 @@
  */
 
 /** How a request ended. Unknown: it may have been done, or may still be. */
-export type Ending = 'ok' | 'refused' | 'unknown';
+export type RequestOutcome = 'ok' | 'refused' | 'unknown';
 
 /** A request, with the times at which it was made and answered, ms. No two times are the same. Infinity: there was no answer. */
-interface Asked {
+interface TimedRequest {
   readonly asked: number;
   told: number;
-  ending: Ending;
+  ending: RequestOutcome;
 }
 
 /** A message that a producer wanted to produce. */
-export interface Product extends Asked {
+export interface ProduceRecord extends TimedRequest {
   readonly queue: string;
   /** Every body is unique. */
   readonly body: string;
@@ -30,7 +30,7 @@ export interface Product extends Asked {
 }
 
 /** A message, as a worker got it. */
-export interface Delivery {
+export interface DeliveryRecord {
   readonly queue: string;
   readonly id: number;
   readonly body: string;
@@ -46,9 +46,9 @@ export interface Delivery {
 }
 
 /** What a worker did with a message. */
-export interface Word extends Asked {
+export interface WorkerAction extends TimedRequest {
   readonly what: 'ack' | 'nack' | 'release' | 'extend' | 'reject';
-  readonly of: Delivery;
+  readonly of: DeliveryRecord;
   /** For `extend`, how much longer the message belongs to the worker; for `nack` and `release`, the delay until it is ready again, null when none was given. */
   readonly ms: number | null;
   /** The code of a refusal. */
@@ -60,10 +60,10 @@ export interface Word extends Asked {
 }
 
 /** Everything that is known of a run. */
-export interface Facts {
-  readonly products: readonly Product[];
-  readonly deliveries: readonly Delivery[];
-  readonly words: readonly Word[];
+export interface JobHistory {
+  readonly produces: readonly ProduceRecord[];
+  readonly deliveries: readonly DeliveryRecord[];
+  readonly actions: readonly WorkerAction[];
   /** When dead messages were to be tried again. */
   readonly redrives: readonly { readonly queue: string; readonly asked: number }[];
   /** True when the session of a worker may have ended by that time, by itself or with its process. */
@@ -71,139 +71,153 @@ export interface Facts {
   /** Limits of messages that may be taken at once, with the time from which each holds. */
   readonly limits: readonly { readonly queue: string; readonly most: number; readonly since: number }[];
   /** Since when the shard of a queue has dates. With them came the rule that only a message which is to blame fails. Infinity: it has none. */
-  readonly datedSince: (queue: string) => number;
+  readonly hasWallTimeSince: (queue: string) => number;
   /** When all queues were empty, at the end. */
-  readonly emptied: number;
+  readonly drainedAt: number;
   /** The date at a moment, which goes on while all nodes are stopped. Default: they never were. */
-  readonly dateAt?: (time: number) => number;
+  readonly wallTimeAt?: (time: number) => number;
 }
 
 /** Why a message was given out again. */
-export type Cause = 'timeout' | 'nack' | 'release' | 'redriven' | 'session';
+export type RedeliveryCause = 'timeout' | 'nack' | 'release' | 'redriven' | 'session';
 
 /** The result. */
-export interface Verdict {
+export interface JobCheckResult {
   /** Empty when all is well. */
-  readonly broken: readonly string[];
+  readonly violations: readonly string[];
   readonly lost: number;
   readonly unexpected: number;
   /** Messages that came to more than one worker, by the reason. */
-  readonly again: Readonly<Record<Cause, number>>;
+  readonly redeliveries: Readonly<Record<RedeliveryCause, number>>;
 }
 
 /** Unconfirmed deliveries do not count as failures, except when there are this many. */
-const UNCONFIRMED_MAX = 20;
+const UNCONFIRMED_DELIVERIES_MAX = 20;
 
 /** Clocks may be wrong by 5 %, and cluster time is never ahead of them. */
-const SHORTEST = 0.94;
+const SHORTEST_DURATION_RATIO = 0.94;
 /** Dates are right to a second: what is due at a date may happen this much too early, ms. */
 const EARLY_MS_MAX = 1000;
 
-export function judgeWork(facts: Facts): Verdict {
-  return new Judge(facts).verdict();
+export function checkJobHistory(history: JobHistory): JobCheckResult {
+  return new JobChecker(history).check();
 }
 
-class Judge {
-  readonly #facts: Facts;
-  readonly #broken: string[] = [];
-  readonly #productsByBody: ReadonlyMap<string, Product>;
+class JobChecker {
+  readonly #history: JobHistory;
+  readonly #violations: string[] = [];
+  readonly #producesByBody: ReadonlyMap<string, ProduceRecord>;
   /** The deliveries of each message, by their numbers. */
-  readonly #deliveries: ReadonlyMap<string, Delivery[]>;
-  readonly #words: ReadonlyMap<string, Word[]>;
-  readonly #again: Record<Cause, number> = { timeout: 0, nack: 0, release: 0, redriven: 0, session: 0 };
+  readonly #deliveries: ReadonlyMap<string, DeliveryRecord[]>;
+  readonly #actionsByMessage: ReadonlyMap<string, WorkerAction[]>;
+  readonly #redeliveries: Record<RedeliveryCause, number> = {
+    timeout: 0,
+    nack: 0,
+    release: 0,
+    redriven: 0,
+    session: 0,
+  };
   #lost = 0;
   #unexpected = 0;
 
-  constructor(facts: Facts) {
-    this.#facts = facts;
-    this.#productsByBody = new Map(facts.products.map((product) => [product.body, product]));
-    this.#deliveries = grouped(facts.deliveries, nameOf);
+  constructor(history: JobHistory) {
+    this.#history = history;
+    this.#producesByBody = new Map(history.produces.map((produced) => [produced.body, produced]));
+    this.#deliveries = groupBy(history.deliveries, nameOf);
     for (const all of this.#deliveries.values()) all.sort((a, b) => a.delivery - b.delivery || a.told - b.told);
-    this.#words = grouped(facts.words, ({ of }) => nameOf(of));
+    this.#actionsByMessage = groupBy(history.actions, ({ of }) => nameOf(of));
   }
 
-  verdict(): Verdict {
-    for (const [name, deliveries] of this.#deliveries) this.#life(name, deliveries);
-    this.#expected();
-    this.#nothingLost();
-    this.#once();
-    this.#inOrder();
-    this.#atOnce();
-    this.#blamed();
-    return { broken: this.#broken, lost: this.#lost, unexpected: this.#unexpected, again: this.#again };
+  check(): JobCheckResult {
+    for (const [name, deliveries] of this.#deliveries) this.#checkLifecycle(name, deliveries);
+    this.#checkProduced();
+    this.#checkNothingLost();
+    this.#checkDeduplication();
+    this.#checkDeliveryOrder();
+    this.#checkConcurrencyLimits();
+    this.#checkFailureCounts();
+    return {
+      violations: this.#violations,
+      lost: this.#lost,
+      unexpected: this.#unexpected,
+      redeliveries: this.#redeliveries,
+    };
   }
 
   /** Checks that workers got only messages that were produced, unchanged, and not before they were due. */
-  #expected(): void {
+  #checkProduced(): void {
     const ids = new Map<string, string>();
-    for (const one of this.#facts.deliveries) {
-      const product = this.#productsByBody.get(one.body);
-      if (product === undefined || product.ending === 'refused' || product.queue !== one.queue) {
+    for (const item of this.#history.deliveries) {
+      const produced = this.#producesByBody.get(item.body);
+      if (produced === undefined || produced.ending === 'refused' || produced.queue !== item.queue) {
         this.#unexpected++;
-        this.#breaks(
-          `${nameOf(one)} (${one.body}) was delivered to ${one.worker}, but was never produced to that queue`,
+        this.#reportViolation(
+          `${nameOf(item)} (${item.body}) was delivered to ${item.worker}, but was never produced to that queue`,
         );
         continue;
       }
-      const before = ids.get(one.body);
-      const name = nameOf(one);
-      ids.set(one.body, name);
-      if ((before ?? name) !== name) this.#breaks(`${one.body} was produced twice: as ${before} and as ${name}`);
-      if (product.duplicate === true)
-        this.#breaks(`${name} was delivered although it was reported to its producer as a duplicate`);
-      else if (product.id !== undefined && product.id !== one.id)
-        this.#breaks(`${name} has body ${one.body}, whose producer received the ID ${product.id}`);
-      if (!this.#isDue(product.asked, product.delay_ms, one.told))
-        this.#breaks(
-          `${name} was produced with a delay, but was delivered after only ${Math.round(one.told - product.asked)} ms`,
+      const before = ids.get(item.body);
+      const name = nameOf(item);
+      ids.set(item.body, name);
+      if ((before ?? name) !== name)
+        this.#reportViolation(`${item.body} was produced twice: as ${before} and as ${name}`);
+      if (produced.duplicate === true)
+        this.#reportViolation(`${name} was delivered although it was reported to its producer as a duplicate`);
+      else if (produced.id !== undefined && produced.id !== item.id)
+        this.#reportViolation(`${name} has body ${item.body}, whose producer received the ID ${produced.id}`);
+      if (!this.#isDue(produced.asked, produced.delay_ms, item.told))
+        this.#reportViolation(
+          `${name} was produced with a delay, but was delivered after only ${Math.round(item.told - produced.asked)} ms`,
         );
     }
   }
 
   /** Checks that a message belongs to one worker at a time, and to none after it was acknowledged. */
-  #life(name: string, deliveries: readonly Delivery[]): void {
-    const words = this.#words.get(name) ?? [];
-    for (const [i, one] of deliveries.entries()) {
+  #checkLifecycle(name: string, deliveries: readonly DeliveryRecord[]): void {
+    const actions = this.#actionsByMessage.get(name) ?? [];
+    for (const [i, item] of deliveries.entries()) {
       const before = deliveries[i - 1];
       if (before === undefined) continue;
-      if (before.delivery === one.delivery)
-        this.#breaks(`delivery ${one.delivery} of ${name} went to both ${before.worker} and ${one.worker}`);
-      const cause = this.#whyBack(before, one.told);
-      if (cause === undefined) this.#breaks(`${name} was delivered to ${one.worker} while ${before.worker} had it`);
-      else this.#again[cause]++;
+      if (before.delivery === item.delivery)
+        this.#reportViolation(`delivery ${item.delivery} of ${name} went to both ${before.worker} and ${item.worker}`);
+      const cause = this.#findRedeliveryCause(before, item.told);
+      if (cause === undefined)
+        this.#reportViolation(`${name} was delivered to ${item.worker} while ${before.worker} had it`);
+      else this.#redeliveries[cause]++;
     }
-    const done = words.filter((word) => word.what === 'ack' && this.#doneBy(word) < Number.POSITIVE_INFINITY);
-    const over = Math.min(...done.map((word) => this.#doneBy(word)));
-    for (const one of deliveries)
-      if (one.asked > over) this.#breaks(`${name} was delivered to ${one.worker} after it had been acknowledged`);
+    const done = actions.filter((action) => action.what === 'ack' && this.#ackedAt(action) < Number.POSITIVE_INFINITY);
+    const ackedBy = Math.min(...done.map((action) => this.#ackedAt(action)));
+    for (const item of deliveries)
+      if (item.asked > ackedBy)
+        this.#reportViolation(`${name} was delivered to ${item.worker} after it had been acknowledged`);
     if (done.filter(({ ending, late }) => ending === 'ok' && late === false).length > 1)
-      this.#breaks(`${name} was acknowledged twice, and neither ack was reported as late`);
+      this.#reportViolation(`${name} was acknowledged twice, and neither ack was reported as late`);
     if (done.filter(({ ending, effects }) => ending === 'ok' && effects.length > 0).length > 1)
-      this.#breaks(`${name} was acknowledged twice, and produced follow-up messages both times`);
-    for (const word of done) this.#hadIt(name, word, deliveries);
-    for (const { code, of, told, what } of words)
-      if (code === 'STALE_RECEIPT' && this.#whyBack(of, told) === undefined)
-        this.#breaks(`${of.worker} could not ${what} ${name}, which it had`);
+      this.#reportViolation(`${name} was acknowledged twice, and produced follow-up messages both times`);
+    for (const action of done) this.#checkAckOwner(name, action, deliveries);
+    for (const { code, of, told, what } of actions)
+      if (code === 'STALE_RECEIPT' && this.#findRedeliveryCause(of, told) === undefined)
+        this.#reportViolation(`${of.worker} could not ${what} ${name}, which it had`);
   }
 
   /**
    * An acknowledgement counts when the worker still has the message, or when nobody has. Once the message is gone, every worker that had it may acknowledge it.
    */
-  #hadIt(name: string, word: Word, deliveries: readonly Delivery[]): void {
-    if (word.ending !== 'ok' || (this.#productsByBody.get(word.of.body)?.expire_ms ?? 0) > 0) return;
-    const next = deliveries.find(({ delivery, told }) => delivery > word.of.delivery && told < word.asked);
-    const isGone = this.#words
+  #checkAckOwner(name: string, action: WorkerAction, deliveries: readonly DeliveryRecord[]): void {
+    if (action.ending !== 'ok' || (this.#producesByBody.get(action.of.body)?.expire_ms ?? 0) > 0) return;
+    const next = deliveries.find(({ delivery, told }) => delivery > action.of.delivery && told < action.asked);
+    const isGone = this.#actionsByMessage
       .get(name)
-      ?.some((one) => one !== word && one.what === 'ack' && one.ending !== 'refused' && one.asked < word.told);
+      ?.some((item) => item !== action && item.what === 'ack' && item.ending !== 'refused' && item.asked < action.told);
     if (next !== undefined && isGone !== true)
-      this.#breaks(`${name} was acknowledged by ${word.of.worker} while ${next.worker} had it`);
+      this.#reportViolation(`${name} was acknowledged by ${action.of.worker} while ${next.worker} had it`);
   }
 
   /** The latest time at which an acknowledgement took effect; Infinity when nobody can know. Messages that it produces show it too. */
-  #doneBy({ ending, told, effects }: Word): number {
+  #ackedAt({ ending, told, effects }: WorkerAction): number {
     if (ending === 'ok') return told;
     if (ending === 'refused' || effects.length === 0) return Number.POSITIVE_INFINITY;
-    const seen = this.#facts.deliveries.filter(({ body }) => effects.includes(body)).map((one) => one.told);
+    const seen = this.#history.deliveries.filter(({ body }) => effects.includes(body)).map((item) => item.told);
     return Math.min(Number.POSITIVE_INFINITY, ...seen);
   }
 
@@ -211,134 +225,148 @@ class Judge {
    * Checks that no message has failed which nobody had received, or whose worker died while it had other messages too: only a message that kills its workers
    * may fail in this way.
    */
-  #blamed(): void {
-    const hands = grouped(this.#facts.deliveries, ({ queue, session }) => `${session} ${shardOf(queue)}`);
+  #checkFailureCounts(): void {
+    const deliveriesBySession = groupBy(
+      this.#history.deliveries,
+      ({ queue, session }) => `${session} ${shardTagOf(queue)}`,
+    );
     for (const [name, deliveries] of this.#deliveries) {
-      let before: Delivery | undefined;
-      for (const one of deliveries) {
-        const produced = this.#productsByBody.get(one.body)?.asked ?? 0;
-        const isOld = produced < this.#facts.datedSince(one.queue);
-        const failures = one.failures - (before?.failures ?? 0);
+      let before: DeliveryRecord | undefined;
+      for (const item of deliveries) {
+        const produced = this.#producesByBody.get(item.body)?.asked ?? 0;
+        const isOld = produced < this.#history.hasWallTimeSince(item.queue);
+        const failures = item.failures - (before?.failures ?? 0);
         // A redriven message begins anew. After very many unconfirmed deliveries, a message counts as received.
-        if (!isOld && failures > 0 && one.delivery < UNCONFIRMED_MAX) {
+        if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_DELIVERIES_MAX) {
           if (before === undefined || failures > this.#failuresMax(before))
-            this.#breaks(`${name} has a failure although no worker received it`);
-          else if (!this.#mayHaveFailed(before, one.told, hands))
-            this.#breaks(`${name} was blamed for the death of ${before.worker}, which had other messages in flight`);
+            this.#reportViolation(`${name} has a failure although no worker received it`);
+          else if (!this.#mayHaveFailed(before, item.told, deliveriesBySession))
+            this.#reportViolation(
+              `${name} was blamed for the death of ${before.worker}, which had other messages in flight`,
+            );
         }
-        before = one;
+        before = item;
       }
     }
   }
 
   /** How often a message can fail with one worker: when its time is over, and again after each extension. */
-  #failuresMax(one: Delivery): number {
-    return 1 + this.#wordsOf(one).filter(({ what, ending }) => what === 'extend' && ending !== 'refused').length;
+  #failuresMax(item: DeliveryRecord): number {
+    return 1 + this.#actionsOf(item).filter(({ what, ending }) => what === 'extend' && ending !== 'refused').length;
   }
 
   /** True when something may have counted as a failure of the message by that time. */
-  #mayHaveFailed(one: Delivery, time: number, hands: ReadonlyMap<string, readonly Delivery[]>): boolean {
-    const words = this.#wordsOf(one);
-    if (words.some(({ what, ending, asked }) => what === 'nack' && ending !== 'refused' && asked < time)) return true;
-    if (this.#isTimeUp(one, words, time)) return true;
-    const hand = hands.get(`${one.session} ${shardOf(one.queue)}`) ?? [];
-    return !hand.some((other) => {
-      if (other === one) return false;
-      const said = this.#wordsOf(other);
-      return said.every(({ what, asked }) => what === 'extend' || asked > time) && !this.#isTimeUp(other, said, time);
+  #mayHaveFailed(
+    item: DeliveryRecord,
+    time: number,
+    deliveriesBySession: ReadonlyMap<string, readonly DeliveryRecord[]>,
+  ): boolean {
+    const actions = this.#actionsOf(item);
+    if (actions.some(({ what, ending, asked }) => what === 'nack' && ending !== 'refused' && asked < time)) return true;
+    if (this.#mayHaveTimedOut(item, actions, time)) return true;
+    const sessionDeliveries = deliveriesBySession.get(`${item.session} ${shardTagOf(item.queue)}`) ?? [];
+    return !sessionDeliveries.some((other) => {
+      if (other === item) return false;
+      const otherActions = this.#actionsOf(other);
+      return (
+        otherActions.every(({ what, asked }) => what === 'extend' || asked > time) &&
+        !this.#mayHaveTimedOut(other, otherActions, time)
+      );
     });
   }
 
-  #wordsOf(one: Delivery): Word[] {
-    return (this.#words.get(nameOf(one)) ?? []).filter(({ of }) => of === one);
+  #actionsOf(item: DeliveryRecord): WorkerAction[] {
+    return (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
   }
 
   /** The reason why a message may have been back in its queue by that time; undefined when there is none. */
-  #whyBack(one: Delivery, time: number): Cause | undefined {
-    const words = (this.#words.get(nameOf(one)) ?? []).filter(({ of }) => of === one);
-    const back = words.find(
+  #findRedeliveryCause(item: DeliveryRecord, time: number): RedeliveryCause | undefined {
+    const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
+    const requeue = actions.find(
       ({ what, ms, asked, ending }) =>
         (what === 'nack' || what === 'release') && ending !== 'refused' && this.#isDue(asked, ms ?? 0, time),
     );
-    if (back !== undefined) return back.what === 'nack' ? 'nack' : 'release';
-    if (this.#isTimeUp(one, words, time)) return 'timeout';
-    if (this.#facts.hasEnded(one.session, time)) return 'session';
+    if (requeue !== undefined) return requeue.what === 'nack' ? 'nack' : 'release';
+    if (this.#mayHaveTimedOut(item, actions, time)) return 'timeout';
+    if (this.#history.hasEnded(item.session, time)) return 'session';
     // The last failure that a message may have makes it dead, like a rejection.
-    const isRedriven = words.some(
+    const isRedriven = actions.some(
       ({ what, ending, asked }) =>
         (what === 'reject' || what === 'nack') &&
         ending !== 'refused' &&
-        this.#facts.redrives.some((redrive) => redrive.queue === one.queue && redrive.asked < time && asked < time),
+        this.#history.redrives.some((redrive) => redrive.queue === item.queue && redrive.asked < time && asked < time),
     );
     return isRedriven ? 'redriven' : undefined;
   }
 
   /** True when the time of the worker may have been over, before it certainly got more. */
-  #isTimeUp({ asked, visibility_ms }: Delivery, words: readonly Word[], time: number): boolean {
-    const extensions = words.filter(({ what, ending }) => what === 'extend' && ending !== 'refused');
+  #mayHaveTimedOut({ asked, visibility_ms }: DeliveryRecord, actions: readonly WorkerAction[], time: number): boolean {
+    const extensions = actions.filter(({ what, ending }) => what === 'extend' && ending !== 'refused');
     const spans = [
       { asked, ms: visibility_ms },
-      ...extensions.map((word) => ({ asked: word.asked, ms: word.ms ?? 0 })),
+      ...extensions.map((action) => ({ asked: action.asked, ms: action.ms ?? 0 })),
     ];
     return spans.some((span) => {
-      const end = span.asked + span.ms * SHORTEST;
+      const end = span.asked + span.ms * SHORTEST_DURATION_RATIO;
       const isExtended = extensions.some(
-        (word) => word.ending === 'ok' && word.asked > span.asked && word.told < end && word.told < time,
+        (action) => action.ending === 'ok' && action.asked > span.asked && action.told < end && action.told < time,
       );
       return end < time && !isExtended;
     });
   }
 
   /** Checks that every message which was acknowledged to its producer was handled by a worker, or has expired as intended. */
-  #nothingLost(): void {
+  #checkNothingLost(): void {
     const done = new Set<string>();
-    for (const { what, ending, of } of this.#facts.words)
+    for (const { what, ending, of } of this.#history.actions)
       if (what === 'ack' && ending !== 'refused') done.add(nameOf(of)).add(of.body);
-    for (const { queue, body, id, ending, duplicate, asked, expire_ms } of this.#facts.products) {
+    for (const { queue, body, id, ending, duplicate, asked, expire_ms } of this.#history.produces) {
       if (ending !== 'ok' || done.has(duplicate === true ? `${queue} ${id}` : body)) continue;
-      if (expire_ms > 0 && this.#isDue(asked, expire_ms, this.#facts.emptied)) continue;
+      if (expire_ms > 0 && this.#isDue(asked, expire_ms, this.#history.drainedAt)) continue;
       this.#lost++;
-      this.#breaks(`${body} was acknowledged to its producer as message ${id ?? '?'} of ${queue}, and is lost`);
+      this.#reportViolation(
+        `${body} was acknowledged to its producer as message ${id ?? '?'} of ${queue}, and is lost`,
+      );
     }
   }
 
   /** Checks that messages with the same dedup id are one message. */
-  #once(): void {
-    const named = this.#facts.products.filter(({ dedup, ending }) => dedup !== '' && ending === 'ok');
-    for (const [name, products] of grouped(named, ({ queue, dedup }) => `${queue} ${dedup}`)) {
+  #checkDeduplication(): void {
+    const deduplicated = this.#history.produces.filter(({ dedup, ending }) => dedup !== '' && ending === 'ok');
+    for (const [name, products] of groupBy(deduplicated, ({ queue, dedup }) => `${queue} ${dedup}`)) {
       const ids = new Set(products.map(({ id }) => id));
       const first = products.filter(({ duplicate }) => duplicate === false);
       if (ids.size > 1 || first.length > 1)
-        this.#breaks(`${name} was not deduplicated: it has the IDs ${[...ids].join()}`);
+        this.#reportViolation(`${name} was not deduplicated: it has the IDs ${[...ids].join()}`);
     }
   }
 
   /** Checks that messages are given out in order: the highest priority first, and within it the oldest. */
-  #inOrder(): void {
-    for (const deliveries of grouped(this.#facts.deliveries, ({ queue }) => queue).values()) {
+  #checkDeliveryOrder(): void {
+    for (const deliveries of groupBy(this.#history.deliveries, ({ queue }) => queue).values()) {
       const others = [...deliveries].sort((a, b) => a.told - b.told);
       /** For each priority, among the messages that workers had received by then: the one with the highest id, and the one that was requested last. */
-      const came = new Map<number, { highest: Delivery; latest: Delivery }>();
+      const deliveredByPriority = new Map<number, { highest: DeliveryRecord; latest: DeliveryRecord }>();
       let next = 0;
-      for (const one of deliveries.filter(({ delivery }) => delivery === 1).sort((a, b) => a.asked - b.asked)) {
-        for (let other = others[next]; other !== undefined && other.told < one.asked; other = others[++next]) {
-          const priority = this.#productsByBody.get(other.body)?.priority ?? 0;
-          const { highest = other, latest = other } = came.get(priority) ?? {};
-          came.set(priority, {
+      for (const item of deliveries.filter(({ delivery }) => delivery === 1).sort((a, b) => a.asked - b.asked)) {
+        for (let other = others[next]; other !== undefined && other.told < item.asked; other = others[++next]) {
+          const priority = this.#producesByBody.get(other.body)?.priority ?? 0;
+          const { highest = other, latest = other } = deliveredByPriority.get(priority) ?? {};
+          deliveredByPriority.set(priority, {
             highest: other.id > highest.id ? other : highest,
             latest: other.asked > latest.asked ? other : latest,
           });
         }
-        const product = this.#productsByBody.get(one.body);
-        if (product === undefined || product.delay_ms > 0) continue;
-        for (const [priority, { highest, latest }] of came) {
-          const isBehind =
-            priority === product.priority
-              ? highest.id > one.id
-              : priority < product.priority && product.ending === 'ok' && latest.asked > product.told;
-          if (isBehind)
-            this.#breaks(
-              `${nameOf(priority === product.priority ? highest : latest)} was delivered although ${nameOf(one)} was ahead of it`,
+        const produced = this.#producesByBody.get(item.body);
+        if (produced === undefined || produced.delay_ms > 0) continue;
+        for (const [priority, { highest, latest }] of deliveredByPriority) {
+          const isOutOfOrder =
+            priority === produced.priority
+              ? highest.id > item.id
+              : priority < produced.priority && produced.ending === 'ok' && latest.asked > produced.told;
+          if (isOutOfOrder)
+            this.#reportViolation(
+              `${nameOf(priority === produced.priority ? highest : latest)} was delivered although ${nameOf(item)} was ahead of it`,
             );
         }
       }
@@ -346,24 +374,26 @@ class Judge {
   }
 
   /** Checks that workers certainly never had more messages at once than the queue allows. */
-  #atOnce(): void {
-    for (const { queue, most, since } of this.#facts.limits) {
+  #checkConcurrencyLimits(): void {
+    for (const { queue, most, since } of this.#history.limits) {
       const changes: [number, 1 | -1][] = [];
-      for (const one of this.#facts.deliveries) {
-        if (one.queue !== queue || one.asked < since || this.#facts.hasEnded(one.session, this.#facts.emptied))
+      for (const item of this.#history.deliveries) {
+        if (item.queue !== queue || item.asked < since || this.#history.hasEnded(item.session, this.#history.drainedAt))
           continue;
-        const words = (this.#words.get(nameOf(one)) ?? []).filter(({ of }) => of === one);
+        const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
         // An extension may also shorten the time.
-        const ends = words.map(({ what, asked, ms }) => asked + (what === 'extend' ? (ms ?? 0) * SHORTEST : 0));
-        const end = Math.min(one.asked + one.visibility_ms * SHORTEST, ...ends);
-        if (end > one.told) changes.push([one.told, 1], [end, -1]);
+        const ends = actions.map(
+          ({ what, asked, ms }) => asked + (what === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
+        );
+        const end = Math.min(item.asked + item.visibility_ms * SHORTEST_DURATION_RATIO, ...ends);
+        if (end > item.told) changes.push([item.told, 1], [end, -1]);
       }
-      let taken = 0;
+      let inFlight = 0;
       for (const [time, by] of changes.sort((a, b) => a[0] - b[0] || a[1] - b[1])) {
-        taken += by;
-        if (taken > most) {
-          this.#breaks(
-            `${taken} messages of ${queue} were in flight at ${Math.round(time)} ms, above the concurrency limit of ${most}`,
+        inFlight += by;
+        if (inFlight > most) {
+          this.#reportViolation(
+            `${inFlight} messages of ${queue} were in flight at ${Math.round(time)} ms, above the concurrency limit of ${most}`,
           );
           break;
         }
@@ -373,17 +403,17 @@ class Judge {
 
   /** True when something that was due `ms` after `since` may have happened by `by`, according to dates. */
   #isDue(since: number, ms: number, by: number): boolean {
-    const { dateAt = (time: number) => time } = this.#facts;
-    return since < by && dateAt(since) + ms * SHORTEST - EARLY_MS_MAX < dateAt(by);
+    const { wallTimeAt = (time: number) => time } = this.#history;
+    return since < by && wallTimeAt(since) + ms * SHORTEST_DURATION_RATIO - EARLY_MS_MAX < wallTimeAt(by);
   }
 
-  #breaks(what: string): void {
-    this.#broken.push(what);
+  #reportViolation(description: string): void {
+    this.#violations.push(description);
   }
 }
 
 /** Queues with the same part in braces are in the same shard. */
-function shardOf(queue: string): string {
+function shardTagOf(queue: string): string {
   return /{.*}/.exec(queue)?.[0] ?? queue;
 }
 
@@ -391,12 +421,12 @@ function nameOf({ queue, id }: { readonly queue: string; readonly id: number }):
   return `${queue} ${id}`;
 }
 
-function grouped<T>(all: readonly T[], by: (one: T) => string): Map<string, T[]> {
+function groupBy<T>(all: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
   const groups = new Map<string, T[]>();
-  for (const one of all) {
-    const group = groups.get(by(one));
-    if (group === undefined) groups.set(by(one), [one]);
-    else group.push(one);
+  for (const item of all) {
+    const group = groups.get(keyOf(item));
+    if (group === undefined) groups.set(keyOf(item), [item]);
+    else group.push(item);
   }
   return groups;
 }

@@ -1,8 +1,8 @@
 /** Records what producers and workers requested, were told and got, line by line: in memory, or in journals that outlive their writers. */
-import type { Delivery, Facts, Product, Word } from './work-judge.js';
+import type { DeliveryRecord, JobHistory, ProduceRecord, WorkerAction } from './work-judge.js';
 
 /** A line about a row. Later lines may add to the same row. */
-export interface WorkLine {
+export interface JobJournalLine {
   readonly table: 'product' | 'delivery' | 'word' | 'redrive' | 'limit';
   /** The key of the row: unique in its table. */
   readonly key: string;
@@ -10,12 +10,12 @@ export interface WorkLine {
 }
 
 /** The state of a request until its outcome is recorded. */
-const NOT_TOLD = { told: Number.POSITIVE_INFINITY, ending: 'unknown' } as const;
+const UNKNOWN_OUTCOME = { told: Number.POSITIVE_INFINITY, ending: 'unknown' } as const;
 
-export class WorkRecord {
-  readonly #rows = new Map<WorkLine['table'], Map<string, object>>();
+export class JobJournal {
+  readonly #rows = new Map<JobJournalLine['table'], Map<string, object>>();
 
-  add({ table, key, is }: WorkLine): void {
+  add({ table, key, is }: JobJournalLine): void {
     const rows = this.#rows.get(table) ?? new Map<string, object>();
     this.#rows.set(table, rows);
     const row = rows.get(key);
@@ -24,23 +24,23 @@ export class WorkRecord {
   }
 
   /** The facts for the judge. */
-  get facts(): Pick<Facts, 'products' | 'deliveries' | 'words' | 'redrives' | 'limits'> {
-    const deliveries = this.#rows.get('delivery') as Map<string, Delivery> | undefined;
-    const words = this.#all<Word & { readonly delivery: string }>('word').map((word) => {
-      const of = deliveries?.get(word.delivery);
-      if (of === undefined) throw new Error(`a worker action refers to unknown delivery ${word.delivery}`);
-      return { ...NOT_TOLD, ...word, of };
+  get history(): Pick<JobHistory, 'produces' | 'deliveries' | 'actions' | 'redrives' | 'limits'> {
+    const deliveries = this.#rows.get('delivery') as Map<string, DeliveryRecord> | undefined;
+    const actions = this.#rowsOf<WorkerAction & { readonly delivery: string }>('word').map((action) => {
+      const of = deliveries?.get(action.delivery);
+      if (of === undefined) throw new Error(`a worker action refers to unknown delivery ${action.delivery}`);
+      return { ...UNKNOWN_OUTCOME, ...action, of };
     });
     return {
-      products: this.#all<Product>('product').map((product) => ({ ...NOT_TOLD, ...product })),
+      produces: this.#rowsOf<ProduceRecord>('product').map((produced) => ({ ...UNKNOWN_OUTCOME, ...produced })),
       deliveries: [...(deliveries?.values() ?? [])],
-      words,
-      redrives: this.#all('redrive'),
-      limits: this.#all('limit'),
+      actions,
+      redrives: this.#rowsOf('redrive'),
+      limits: this.#rowsOf('limit'),
     };
   }
 
-  #all<Row>(table: WorkLine['table']): Row[] {
+  #rowsOf<Row>(table: JobJournalLine['table']): Row[] {
     return [...(this.#rows.get(table)?.values() ?? [])] as Row[];
   }
 }

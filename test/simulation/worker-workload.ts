@@ -2,146 +2,153 @@
 import type { Node } from '../../node/node.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { routeQueue } from '../../protocol/groups.js';
-import { Calls } from './calls.js';
+import { CallChecker } from './calls.js';
 import type { SimulatedCluster } from './cluster.js';
-import { BrokenPromise } from './promise.js';
-import { endedSessions } from './queue-workload.js';
-import type { Dice, Swarm } from './swarm.js';
-import { ALL_QUEUES, QUEUES, WorkClient, type WorkWorld } from './work-client.js';
-import { judgeWork } from './work-judge.js';
-import { WorkRecord } from './work-record.js';
-import type { Work } from './workload.js';
+import { InvariantViolation } from './promise.js';
+import { findExpiredSessions } from './queue-workload.js';
+import type { Dice, SeedConfig } from './swarm.js';
+import { ALL_QUEUES, JOB_QUEUES, JobClient, type JobClientEnvironment } from './work-client.js';
+import { checkJobHistory } from './work-judge.js';
+import { JobJournal } from './work-record.js';
+import type { ClientWorkload } from './workload.js';
 
-const PATIENT_MS = 400_000;
+const LONG_TIMEOUT_MS = 400_000;
 /** How often a client dies before it does something. Each other client then dies with a probability of one half, as if their host had failed. */
-const HOST_DIES = 0.001;
+const HOST_FAILURE_PROBABILITY = 0.001;
 /** How often a message is deadly, as long as there may be more of these. */
-const DEADLY = 0.05;
-const LOOK_MS = 200;
+const POISON_PROBABILITY = 0.05;
+const POLL_INTERVAL_MS = 200;
 /**
  * Errors that a worker may get although it did nothing wrong: the message belongs to another one; or the leader has not met all members yet, and one of them
  * may be of the first release.
  */
-const FAIR_OF_WORK: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'UNKNOWN_COMMAND', 'CLOSED']);
+const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'UNKNOWN_COMMAND', 'CLOSED']);
 
-export class WorkerWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 16;
+export class WorkerWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 16;
   readonly #cluster: SimulatedCluster;
-  readonly #world: WorkWorld;
-  readonly #record = new WorkRecord();
-  readonly #clients = new Map<Cluster, WorkClient>();
+  readonly #env: JobClientEnvironment;
+  readonly #journal = new JobJournal();
+  readonly #clients = new Map<Cluster, JobClient>();
   /** How many messages of the first queue may be taken at once, after a client has set that; 0: no limit. */
-  #most: number;
+  #pendingLimit: number;
   /** Messages that kill their workers and are still to be produced. */
-  #deadly: number;
+  #poisonRemaining: number;
   /** For each queue, since when its shard knows the rules that came with dates. */
-  readonly #datedSince = new Map<string, number>();
-  #now = 0;
-  #emptied = 0;
+  readonly #wallTimeSince = new Map<string, number>();
+  #lastTimestamp = 0;
+  #drainedAt = 0;
   kill: (client: Cluster) => void = () => {};
 
-  constructor(cluster: SimulatedCluster, { body_bytes }: Swarm, dice: Dice) {
+  constructor(cluster: SimulatedCluster, { body_bytes }: SeedConfig, dice: Dice) {
     this.#cluster = cluster;
-    this.#most = dice.one([0, 0, 1, 4]);
-    this.#deadly = dice.one([0, 1, 3]);
-    this.calls = new Calls(cluster);
-    this.#world = {
+    this.#pendingLimit = dice.pick([0, 0, 1, 4]);
+    this.#poisonRemaining = dice.pick([0, 1, 3]);
+    this.calls = new CallChecker(cluster);
+    this.#env = {
       dice,
-      isDeadly: () => this.#deadly > 0 && dice.happens(DEADLY) && this.#deadly-- > 0,
-      die: (client) => {
+      shouldPoison: () => this.#poisonRemaining > 0 && dice.happens(POISON_PROBABILITY) && this.#poisonRemaining-- > 0,
+      killClient: (client) => {
         cluster.count('message kills its worker');
         this.kill(client);
       },
       body_bytes,
-      now: () => this.#moment(),
-      write: (line) => this.#record.add(line),
-      pause: (ms) => this.#pause(ms),
-      call: ({ client, ...asking }, run, ended) =>
-        this.calls.call(client, { ...asking, fair: FAIR_OF_WORK }, async () => ({ output: await run() }), {
-          ok: () => ended('ok', ''),
-          refused: (code) => ended('refused', code),
-          unknown: (code) => ended('unknown', code),
-        }),
+      now: () => this.#nextTimestamp(),
+      write: (line) => this.#journal.add(line),
+      sleep: (ms) => this.#sleep(ms),
+      call: ({ client, ...spec }, run, onOutcome) =>
+        this.calls.call(
+          client,
+          { ...spec, allowedErrors: ALLOWED_WORKER_ERRORS },
+          async () => ({ output: await run() }),
+          {
+            ok: () => onOutcome('ok', ''),
+            rejected: (code) => onOutcome('refused', code),
+            unknown: (code) => onOutcome('unknown', code),
+          },
+        ),
     };
   }
 
-  async act(client: Cluster): Promise<void> {
-    if (this.#world.dice.happens(HOST_DIES)) this.#killHost(client);
-    const most = this.#most;
-    this.#most = 0;
-    if (most > 0) await this.#client(client).limit(QUEUES[0], most);
-    else await this.#client(client).act();
+  async runRandomAction(client: Cluster): Promise<void> {
+    if (this.#env.dice.happens(HOST_FAILURE_PROBABILITY)) this.#killHost(client);
+    const limit = this.#pendingLimit;
+    this.#pendingLimit = 0;
+    if (limit > 0) await this.#jobClientFor(client).setConcurrency(JOB_QUEUES[0], limit);
+    else await this.#jobClientFor(client).runRandomAction();
   }
 
-  actPatiently(client: Cluster): Promise<string> {
-    return this.#client(client).produce(QUEUES[0], PATIENT_MS, true);
+  runWithLongTimeout(client: Cluster): Promise<string> {
+    return this.#jobClientFor(client).produce(JOB_QUEUES[0], LONG_TIMEOUT_MS, true);
   }
 
-  serve(client: Cluster, timeout_ms: number): Promise<string> {
-    return this.#client(client).produce(QUEUES[0], timeout_ms, false);
+  probe(client: Cluster, timeout_ms: number): Promise<string> {
+    return this.#jobClientFor(client).produce(JOB_QUEUES[0], timeout_ms, false);
   }
 
   #killHost(client: Cluster): void {
     this.#cluster.count('host of clients killed');
-    const others = [...this.#clients.keys()].filter((one) => one !== client && this.#world.dice.happens(0.5));
-    for (const one of [client, ...others]) this.kill(one);
+    const others = [...this.#clients.keys()].filter((other) => other !== client && this.#env.dice.happens(0.5));
+    for (const other of [client, ...others]) this.kill(other);
   }
 
-  looked({ groups }: Node): void {
+  onNodeActivity({ groups }: Node): void {
     for (const queue of ALL_QUEUES) {
-      if (this.#datedSince.has(queue)) continue;
+      if (this.#wallTimeSince.has(queue)) continue;
       const { group } = routeQueue(queue, this.#cluster.groups.length - 1);
-      if (groups.replica(group)?.machine.timeline.hasTimestamp === true) this.#datedSince.set(queue, this.#moment());
+      if (groups.replica(group)?.machine.timeline.hasTimestamp === true)
+        this.#wallTimeSince.set(queue, this.#nextTimestamp());
     }
   }
 
   /** Taken messages come back, failed ones are tried again, and everything is done. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
-    const worker = this.#client(client);
+    const worker = this.#jobClientFor(client);
     for (const queue of ALL_QUEUES)
       for (let end = time.now() + timeout_ms; ; ) {
         await worker.redrive(queue, timeout_ms);
         // A queue that gives out one message at a time takes long to become empty.
-        if ((await worker.finish(queue, timeout_ms)) > 0) end = time.now() + timeout_ms;
+        if ((await worker.consumeAndAck(queue, timeout_ms)) > 0) end = time.now() + timeout_ms;
         const { value } = await client.read('queue.look', ['', 9, 0, 1], { queue, timeout_ms });
-        const [left] = value as unknown[][];
-        if (left === undefined) break;
-        if (time.now() > end) throw new BrokenPromise(`message ${left[0]} of ${queue} is stuck in state ${left[1]}`);
-        await this.#pause(LOOK_MS);
+        const [remaining] = value as unknown[][];
+        if (remaining === undefined) break;
+        if (time.now() > end)
+          throw new InvariantViolation(`message ${remaining[0]} of ${queue} is stuck in state ${remaining[1]}`);
+        await this.#sleep(POLL_INTERVAL_MS);
       }
-    this.#emptied = this.#moment();
+    this.#drainedAt = this.#nextTimestamp();
   }
 
   check(): void {
-    const ended = endedSessions(this.#cluster.judge.entries('c'));
+    const ended = findExpiredSessions(this.#cluster.raftChecker.entries('c'));
     const hasEnded = (session: number) => ended.has(session);
-    const { broken, again } = judgeWork({
-      ...this.#record.facts,
-      emptied: this.#emptied,
+    const { violations, redeliveries } = checkJobHistory({
+      ...this.#journal.history,
+      drainedAt: this.#drainedAt,
       hasEnded,
-      datedSince: (queue) => this.#datedSince.get(queue) ?? Number.POSITIVE_INFINITY,
-      dateAt: (time) => this.#cluster.dateAt(time),
+      hasWallTimeSince: (queue) => this.#wallTimeSince.get(queue) ?? Number.POSITIVE_INFINITY,
+      wallTimeAt: (time) => this.#cluster.wallTimeAt(time),
     });
-    const [first] = broken;
-    if (first !== undefined) throw new BrokenPromise(`Work queues: ${first}`);
-    for (const [cause, count] of Object.entries(again))
+    const [first] = violations;
+    if (first !== undefined) throw new InvariantViolation(`Work queues: ${first}`);
+    for (const [cause, count] of Object.entries(redeliveries))
       for (let i = 0; i < count; i++) this.#cluster.count(`message given again: ${cause}`);
   }
 
-  #client(client: Cluster): WorkClient {
-    const known = this.#clients.get(client) ?? new WorkClient(client, this.#world);
+  #jobClientFor(client: Cluster): JobClient {
+    const known = this.#clients.get(client) ?? new JobClient(client, this.#env);
     this.#clients.set(client, known);
     return known;
   }
 
-  #moment(): number {
-    this.#now = Math.max(this.#cluster.time.now(), this.#now + 1e-6);
-    return this.#now;
+  #nextTimestamp(): number {
+    this.#lastTimestamp = Math.max(this.#cluster.time.now(), this.#lastTimestamp + 1e-6);
+    return this.#lastTimestamp;
   }
 
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#cluster.time.add(ms, resolve, this.#cluster.tester));
+  #sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#cluster.time.schedule(ms, resolve, this.#cluster.testProcess));
   }
 }

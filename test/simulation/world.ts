@@ -1,35 +1,35 @@
 /** A simulated world: time, randomness and a network from one seed; a record of what has happened; and functions that let time pass. */
 import type { Random } from '../../protocol/env.js';
 import { SimulatedNetwork } from './network.js';
-import { BrokenPromise } from './promise.js';
+import { InvariantViolation } from './promise.js';
 import { SimulatedTime, seededRandom } from './time.js';
 
 /** Longest time that a test waits for a call, ms. */
-const RESULT_MS_MAX = 150_000;
+const CALL_WAIT_MS_MAX = 150_000;
 
-export class SimulatedWorld {
+export class SimulatedEnvironment {
   readonly time = new SimulatedTime();
   /** The process of the test itself. */
-  readonly tester = this.time.process('tester', true);
+  readonly testProcess = this.time.createProcess('tester', true);
   readonly random: Random;
   readonly network: SimulatedNetwork;
   /** One line for every important event. */
   readonly trace: string[] = [];
   /** How often each fault was met. */
-  readonly faults = new Map<string, number>();
+  readonly faultCounts = new Map<string, number>();
 
   /** Called when something has happened. Who looks on changes nothing, not even the order of events. */
-  passed: () => void = () => {};
+  onEvent: () => void = () => {};
 
   constructor(seed: number) {
     this.random = seededRandom(seed);
     this.network = new SimulatedNetwork(this.time, this.random);
-    this.network.count = (fault) => this.count(fault);
+    this.network.onFault = (fault) => this.count(fault);
   }
 
   /** An integer of 0 to `below` - 1. */
-  pick(below: number): number {
-    return this.random.uint32() % below;
+  randomBelow(limit: number): number {
+    return this.random.uint32() % limit;
   }
 
   /** A line for the trace. */
@@ -39,11 +39,11 @@ export class SimulatedWorld {
 
   /** Counts a fault. */
   count(fault: string, times = 1): void {
-    this.faults.set(fault, (this.faults.get(fault) ?? 0) + times);
+    this.faultCounts.set(fault, (this.faultCounts.get(fault) ?? 0) + times);
   }
 
   /** Lets `ms` of time pass. Promises of clients run in between, at fixed points, so that the order is always the same. */
-  async pass(ms: number): Promise<void> {
+  async advance(ms: number): Promise<void> {
     await this.#run(() => false, ms);
   }
 
@@ -51,36 +51,36 @@ export class SimulatedWorld {
   async until(
     condition: () => boolean,
     limit_ms: number,
-    what: string | (() => string) = `${condition}`,
+    description: string | (() => string) = `${condition}`,
   ): Promise<void> {
     if (await this.#run(condition, limit_ms)) return;
-    throw new BrokenPromise(
-      `timed out after ${limit_ms} ms waiting until: ${typeof what === 'string' ? what : what()}`,
+    throw new InvariantViolation(
+      `timed out after ${limit_ms} ms waiting until: ${typeof description === 'string' ? description : description()}`,
     );
   }
 
   async #run(condition: () => boolean, limit_ms: number): Promise<boolean> {
     const end = this.time.now() + limit_ms;
-    await settled();
+    await flushPromises();
     while (!condition()) {
       if (!this.time.step(end)) return false;
       this.check();
-      this.passed();
-      if (!this.time.promised) continue;
-      this.time.promised = false;
-      await settled();
+      this.onEvent();
+      if (!this.time.hasPendingPromises) continue;
+      this.time.hasPendingPromises = false;
+      await flushPromises();
     }
     return true;
   }
 
   /** Lets time pass until a promise is settled, and returns its value. */
   async result<T>(promise: Promise<T>): Promise<T> {
-    let over = false;
-    const mark = () => {
-      over = true;
+    let isSettled = false;
+    const markSettled = () => {
+      isSettled = true;
     };
-    promise.then(mark, mark);
-    await this.until(() => over, RESULT_MS_MAX, 'a call completes');
+    promise.then(markSettled, markSettled);
+    await this.until(() => isSettled, CALL_WAIT_MS_MAX, 'a call completes');
     return promise;
   }
 
@@ -89,6 +89,6 @@ export class SimulatedWorld {
 }
 
 /** Runs all promise reactions that are ready. */
-function settled(): Promise<void> {
+function flushPromises(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

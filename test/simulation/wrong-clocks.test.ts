@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { EARLY_MS_MAX } from './date-watch.js';
-import { lead, led, running } from './words.js';
+import { makeLeader, startCluster, waitForLeader } from './words.js';
 
 const HOUR_MS = 3_600_000;
 /** Longer than a node waits for unknown clocks after its start, and than the interval between two readings. */
@@ -16,10 +16,10 @@ describe('a cluster with one wrong wall clock', () => {
   let lags: number[];
 
   /** Starts a cluster in which the clock of n1 is wrong. */
-  const begin = async (size: number, wrong_ms: number) => {
+  const setUp = async (size: number, wrong_ms: number) => {
     const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
     const errors = [wrong_ms];
-    cluster = await running({ ids, copies: size, wrong_ms: () => errors.pop() ?? 0 });
+    cluster = await startCluster({ ids, copies: size, wrong_ms: () => errors.pop() ?? 0 });
     client = await cluster.result(cluster.client('a', { timeout_ms: 30_000 }));
     lags = [];
     await probe();
@@ -27,28 +27,28 @@ describe('a cluster with one wrong wall clock', () => {
   /** Logs an entry. If the lag of its date is below an earlier lag, whatever was dated back then is early. */
   const probe = async () => {
     await cluster.result(client.queue().enqueue('x'));
-    const machine = cluster.replica(await led(cluster), 's0')?.machine;
-    const lag = cluster.date - (machine?.timeline.dateAt(machine.time) ?? 0);
+    const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;
+    const lag = cluster.wallTime - (machine?.timeline.dateAt(machine.time) ?? 0);
     expect(Math.max(...lags) - lag, `early at probe ${lags.length}`).to.be.at.most(EARLY_MS_MAX);
     lags.push(lag);
   };
-  const late = () => (lags.at(-1) ?? 0) - (lags[0] ?? 0);
-  const restart = (ids: readonly string[], stopped_ms = 0) => {
+  const lagGrowth = () => (lags.at(-1) ?? 0) - (lags[0] ?? 0);
+  const restart = (ids: readonly string[], downtime_ms = 0) => {
     for (const id of cluster.ids) if (cluster.isUp(id)) cluster.kill(id);
-    cluster.leap(stopped_ms);
+    cluster.skipWallTime(downtime_ms);
     cluster.start(...ids);
   };
   const majority = () => cluster.ids.slice(0, (cluster.ids.length >> 1) + 1);
   const startAbsent = () => cluster.start(...cluster.ids.filter((id) => !cluster.isUp(id)));
 
-  const tag = (size: number, wrong_ms: number) => (wrong_ms === (size === 5 ? -1200 : -50_000) ? '' : ' @long');
+  const titleSuffix = (size: number, wrong_ms: number) => (wrong_ms === (size === 5 ? -1200 : -50_000) ? '' : ' @long');
   for (const size of [2, 3, 5])
     for (const wrong_ms of [-1200, 1200, -50_000, 50_000, -HOUR_MS, HOUR_MS])
-      it(`fires no timer early across restarts (${size} nodes, clock off by ${wrong_ms} ms)${tag(size, wrong_ms)}`, async () => {
-        await begin(size, wrong_ms);
+      it(`fires no timer early across restarts (${size} nodes, clock off by ${wrong_ms} ms)${titleSuffix(size, wrong_ms)}`, async () => {
+        await setUp(size, wrong_ms);
         restart(majority(), HOUR_MS);
         for (const leader of ['n2', 'n1']) {
-          await lead(cluster, leader, 's0');
+          await makeLeader(cluster, leader, 's0');
           await probe();
         }
         // The leader that logged the uncertain time does not see the absent nodes return.
@@ -57,75 +57,75 @@ describe('a cluster with one wrong wall clock', () => {
         restart(majority());
         await probe();
         startAbsent();
-        await cluster.pass(1000);
+        await cluster.advance(1000);
         await probe();
       });
 
   it('keeps a delay, an expiry and a schedule on time when the third node outvotes a slow clock', async () => {
-    await begin(3, -50_000);
+    await setUp(3, -50_000);
     restart(majority(), HOUR_MS);
     await probe();
-    const began = cluster.date;
+    const startedAt = cluster.wallTime;
     const delayed = client.queue('delayed');
-    const every = client.queue('every');
+    const scheduled = client.queue('every');
     await cluster.result(delayed.produce('x', { delay_ms: 15_000 }));
     await cluster.result(client.cache().set('key', 1, { expire_ms: 15_000, durability: 'quorum' }));
-    await cluster.result(every.schedule('s', 'x', { every_ms: 15_000 }));
+    await cluster.result(scheduled.schedule('s', 'x', { every_ms: 15_000 }));
     const observe = async () => [
-      ...(await cluster.result(Promise.all([delayed, every].map((queue) => queue.size())))),
+      ...(await cluster.result(Promise.all([delayed, scheduled].map((queue) => queue.size())))),
       await cluster.result(client.cache().get('key')),
     ];
     startAbsent();
-    await cluster.pass(began + 14_000 - cluster.date);
+    await cluster.advance(startedAt + 14_000 - cluster.wallTime);
     expect(await observe()).to.deep.equal([0, 0, 1]);
-    await cluster.pass(2000);
+    await cluster.advance(2000);
     expect(await observe()).to.deep.equal([1, 1, undefined]);
   });
 
   it('plans a cron schedule by the slower of two clocks', async () => {
-    await begin(2, 3000);
+    await setUp(2, 3000);
     const queue = client.queue('cron');
     await cluster.result(queue.schedule('s', 'x', { cron: '0 * * * *', timezone: 'UTC' }));
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     const [schedule] = await cluster.result(queue.schedules());
-    expect(schedule?.next_ms).to.be.closeTo(HOUR_MS - (cluster.date % HOUR_MS), 200);
+    expect(schedule?.next_ms).to.be.closeTo(HOUR_MS - (cluster.wallTime % HOUR_MS), 200);
   });
 
   it('counts the downtime of a two-node cluster, minus the difference between its clocks', async () => {
-    await begin(2, -3000);
+    await setUp(2, -3000);
     restart(cluster.ids, 8 * HOUR_MS);
     await probe();
-    expect(late()).to.be.closeTo(3000, 200);
+    expect(lagGrowth()).to.be.closeTo(3000, 200);
   });
 
   it('counts the full downtime if the third node starts a second after the others', async () => {
-    await begin(3, -50_000);
+    await setUp(3, -50_000);
     restart(majority(), 8 * HOUR_MS);
     const probed = client.queue().enqueue('x');
-    await cluster.pass(1000);
+    await cluster.advance(1000);
     startAbsent();
     await cluster.result(probed);
     await probe();
-    expect(late()).to.be.closeTo(0, 200);
+    expect(lagGrowth()).to.be.closeTo(0, 200);
   });
 
   it('does not slow the wall-clock time of an idle Raft group after a fast clock is outvoted', async () => {
-    await begin(3, 50_000);
+    await setUp(3, 50_000);
     restart(majority());
     await probe();
     lags = lags.slice(-1);
     startAbsent();
-    await cluster.pass(20_000);
+    await cluster.advance(20_000);
     await probe();
-    expect(late()).to.be.closeTo(0, 200);
+    expect(lagGrowth()).to.be.closeTo(0, 200);
   });
 
   for (const size of [1, 2])
     it(`fires no timer early if the clock is changed while the nodes run (cluster of ${size})`, async () => {
-      await begin(size, -20_000);
+      await setUp(size, -20_000);
       for (const wrong_ms of [20_000, 0, 2000]) {
-        cluster.machine('n1').wrong_ms = wrong_ms;
-        await cluster.pass(SETTLE_MS);
+        cluster.machine('n1').clockError_ms = wrong_ms;
+        await cluster.advance(SETTLE_MS);
         await probe();
       }
     });

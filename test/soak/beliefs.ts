@@ -1,7 +1,7 @@
 /** When clients rightly believed that they held a lock, by their handles; and that no two believed what cannot be at one time. */
-import { groups } from '../simulation/history/history.js';
+import { groupByKey } from '../simulation/history/history.js';
 import type { HoldMode } from '../simulation/history/holds.js';
-import { goTogether } from '../simulation/history/modes.js';
+import { areModesCompatible } from '../simulation/history/modes.js';
 import type { Act } from './story.js';
 
 /** Clocks differ by as much: a lock that is taken away after a time is relied on for a little less. */
@@ -53,12 +53,12 @@ export function beliefsOf(looks: readonly Look[], until: number): Belief[] {
 /** Pairs of beliefs of different owners that exclude each other and were held at one time. */
 export function conflicts(beliefs: readonly Belief[]): [Belief, Belief][] {
   const found: [Belief, Belief][] = [];
-  for (const own of groups(beliefs, ({ lock }) => lock).values()) {
+  for (const own of groupByKey(beliefs, ({ lock }) => lock).values()) {
     let open: Belief[] = [];
     for (const belief of own.toSorted((a, b) => a.from - b.from)) {
       open = open.filter(({ to }) => to > belief.from);
       for (const other of open)
-        if (other.owner !== belief.owner && !goTogether(other.mode, belief.mode)) found.push([other, belief]);
+        if (other.owner !== belief.owner && !areModesCompatible(other.mode, belief.mode)) found.push([other, belief]);
       open.push(belief);
     }
   }

@@ -8,8 +8,8 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP, routeOperation } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { checkLinearizable } from '../simulation/history/check.js';
-import { Recorder } from '../simulation/history/history.js';
-import { type RegisterInput, type RegisterOutput, register } from '../simulation/history/register.js';
+import { HistoryRecorder } from '../simulation/history/history.js';
+import { type RegisterInput, type RegisterOutput, registerModel } from '../simulation/history/register.js';
 import { Dice } from './dice.js';
 import { counted, seconds } from './figures.js';
 import type { Finding } from './finding.js';
@@ -93,7 +93,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
     calls += round.recorder.size;
     const history = round.recorder.history();
     unknown += history.filter(({ ending }) => ending === 'unknown').length;
-    const { verdict, explanation } = checkLinearizable(register, history);
+    const { verdict, explanation } = checkLinearizable(registerModel, history);
     if (verdict !== 'ok') {
       violation += `${fault.role} ${fault.how}: ${explanation}\n`;
       tell(explanation);
@@ -104,7 +104,7 @@ export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: strin
 
 /** The work of all clients on the keys of one fault. */
 class Round {
-  readonly recorder = new Recorder<RegisterInput, RegisterOutput>();
+  readonly recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
   over = false;
   readonly #keys: readonly string[];
   readonly #dice: Dice;
@@ -142,7 +142,7 @@ class Round {
       recorder.ok(handle, output, performance.now());
       return true;
     } catch (error) {
-      if (error instanceof ConcordError && error.definite) recorder.refused(handle, performance.now());
+      if (error instanceof ConcordError && error.definite) recorder.rejected(handle, performance.now());
       else recorder.unknown(handle);
       return false;
     }

@@ -3,8 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { Dice } from '../simulation/swarm.js';
 import { seededRandom } from '../simulation/time.js';
-import { WorkClient } from '../simulation/work-client.js';
-import type { WorkLine } from '../simulation/work-record.js';
+import { JobClient } from '../simulation/work-client.js';
+import type { JobJournalLine } from '../simulation/work-record.js';
 import { Journal } from './journal.js';
 import type { FromWorker, ToWorker, WorkerPlan } from './lock-worker.js';
 import { worldOf } from './work-world.js';
@@ -17,7 +17,7 @@ const AT_ONCE = 8;
 const PAUSE_MS = 200;
 
 async function work({ nodes, ttl_ms, clients, seed, journal: path }: WorkerPlan): Promise<void> {
-  const journal = new Journal<WorkLine>(path);
+  const journal = new Journal<JobJournalLine>(path);
   const connected = await Promise.all(
     clients.map((clientId) => connect({ nodes, ttl_ms, clientId, timeout_ms: CONNECT_MS })),
   );
@@ -29,13 +29,13 @@ async function work({ nodes, ttl_ms, clients, seed, journal: path }: WorkerPlan)
   });
   const live = async (cluster: Cluster, nth: number) => {
     const dice = new Dice(seededRandom(seed + nth));
-    const client = new WorkClient(
+    const client = new JobClient(
       cluster,
       worldOf(dice, (line) => journal.write(line)),
     );
     const loop = async () => {
       while (!isOver) {
-        await client.act();
+        await client.runRandomAction();
         await sleep(dice.below(PAUSE_MS));
       }
     };

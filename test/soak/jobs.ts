@@ -12,9 +12,9 @@ import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { Dice as WorkDice } from '../simulation/swarm.js';
 import { seededRandom } from '../simulation/time.js';
-import { ALL_QUEUES, QUEUES, WorkClient } from '../simulation/work-client.js';
-import { type Cause, judgeWork, type Verdict } from '../simulation/work-judge.js';
-import { type WorkLine, WorkRecord } from '../simulation/work-record.js';
+import { ALL_QUEUES, JOB_QUEUES, JobClient } from '../simulation/work-client.js';
+import { checkJobHistory, type JobCheckResult, type RedeliveryCause } from '../simulation/work-judge.js';
+import { JobJournal, type JobJournalLine } from '../simulation/work-record.js';
 import { Dice } from './dice.js';
 import { counted, seconds } from './figures.js';
 import type { Finding } from './finding.js';
@@ -30,7 +30,7 @@ export interface JobsPlan {
 }
 
 /** What a run came to. */
-export interface JobsRun extends Verdict {
+export interface JobsRun extends JobCheckResult {
   readonly fault: JobFault;
   readonly strikes: number;
   /** Processes of workers that were killed. */
@@ -123,7 +123,7 @@ export async function runJobs(
   for (await calm(CALM_MS); !over.aborted; await calm(CALM_MS)) {
     strikes++;
     const ids = [...cluster.nodes.keys()];
-    const leader = control.leaderOf(routeQueue(dice.one(QUEUES), SHARDS).group) || dice.one(ids);
+    const leader = control.leaderOf(routeQueue(dice.one(JOB_QUEUES), SHARDS).group) || dice.one(ids);
     const next = FAULTS[fault];
     if (next === null) tell(await replaced(cluster, control, dice));
     else {
@@ -134,40 +134,46 @@ export async function runJobs(
   }
   await Promise.all([killing, watching]);
   await workers.stop();
-  const record = new WorkRecord();
-  const emptied = await empty(control, record);
+  const record = new JobJournal();
+  const drainedAt = await empty(control, record);
   // One that was killed early has written none.
   for (const path of workers.journals.filter((one) => existsSync(one)))
-    for (const line of readJournal<WorkLine>(path)) record.add(line);
-  const { facts } = record;
+    for (const line of readJournal<JobJournalLine>(path)) record.add(line);
+  const { history } = record;
   await sessions.look(EMPTY_MS);
-  const verdict = judgeWork({ ...facts, emptied, hasEnded: sessions.mayHaveEnded, datedSince: () => 0 });
-  const broken = [...failures, ...verdict.broken];
-  if (broken.length > 0) tell(`the full history is in ${keep({ ...facts, emptied }, nemesis, cluster)}`);
-  const acks = facts.words.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
+  const verdict = checkJobHistory({
+    ...history,
+    drainedAt,
+    hasEnded: sessions.mayHaveEnded,
+    hasWallTimeSince: () => 0,
+  });
+  const violations = [...failures, ...verdict.violations];
+  if (violations.length > 0)
+    tell(`the full history is in ${keep({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
+  const acks = history.actions.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
   acks.sort((a, b) => a - b);
   return {
     ...verdict,
-    broken,
+    violations,
     fault,
     strikes,
     killed: workers.journals.length - PROCESSES,
-    produced: facts.products.filter(({ ending, duplicate }) => ending === 'ok' && duplicate !== true).length,
-    deliveries: facts.deliveries.length,
+    produced: history.produces.filter(({ ending, duplicate }) => ending === 'ok' && duplicate !== true).length,
+    deliveries: history.deliveries.length,
     acknowledged: acks.length,
     gap_ms: acks.reduce((gap, at, i) => Math.max(gap, at - (acks[i - 1] ?? at)), 0),
   };
 }
 
 /** The rows for a table. */
-export function jobsFinding({ broken, lost, unexpected, again, ...run }: JobsRun): Finding {
-  const causes = Object.entries(again) as [Cause, number][];
+export function jobsFinding({ violations, lost, unexpected, redeliveries: again, ...run }: JobsRun): Finding {
+  const causes = Object.entries(again) as [RedeliveryCause, number][];
   const twice = causes.filter(([, count]) => count > 0).map(([cause, count]) => `${cause} ${counted(count)}`);
   const figures = `${counted(run.produced)} produced, ${counted(run.deliveries)} delivered, ${counted(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; redelivered: ${twice.join(', ')}; longest gap ${seconds(run.gap_ms)}`;
   return {
     asked: `${run.fault} (${run.strikes} times), ${run.killed} worker processes killed: no lost job, no unexpected job, every redelivery explained`,
-    found: [figures, ...broken.slice(0, 5)].join('; '),
-    kept: broken.length === 0,
+    found: [figures, ...violations.slice(0, 5)].join('; '),
+    kept: violations.length === 0,
   };
 }
 
@@ -199,14 +205,14 @@ async function membersOf(control: Cluster): Promise<string[]> {
 }
 
 /** Takes all that is left and acknowledges it: when nothing was there any more. */
-async function empty(control: Cluster, record: WorkRecord): Promise<number> {
+async function empty(control: Cluster, record: JobJournal): Promise<number> {
   const world = worldOf(new WorkDice(seededRandom(1)), (line) => record.add(line));
-  const worker = new WorkClient(control, world);
+  const worker = new JobClient(control, world);
   for (const queue of ALL_QUEUES) {
     let left: unknown[] = [];
     const isEmpty = async () => {
       await worker.redrive(queue, CALL_MS);
-      await worker.finish(queue, CALL_MS);
+      await worker.consumeAndAck(queue, CALL_MS);
       const options = { queue, timeout_ms: EMPTY_MS };
       left = (await control.read('queue.look', ['', 9, 0, 1], options)).value as unknown[];
       return left.length === 0;

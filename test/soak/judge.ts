@@ -1,7 +1,7 @@
 /** Holds the story of a run against what locks promise. */
 import { checkLinearizable } from '../simulation/history/check.js';
-import { groups } from '../simulation/history/history.js';
-import { modes } from '../simulation/history/modes.js';
+import { groupByKey } from '../simulation/history/history.js';
+import { multiModeLockModel } from '../simulation/history/modes.js';
 import { type Belief, beliefsOf, conflicts, reliableUntil } from './beliefs.js';
 import { type Act, historyOf, partsOf, type Story } from './story.js';
 
@@ -35,7 +35,7 @@ function judgeExclusion(story: Story): Violation[] {
 
 /** Whoever was given a lock alone after another has the greater token, and nobody has that of another. */
 function judgeFencing({ acts }: Story): Violation[] {
-  const byLock = groups(acts.filter(({ ending }) => ending === 'ok').flatMap(grantsOf), ({ lock }) => lock);
+  const byLock = groupByKey(acts.filter(({ ending }) => ending === 'ok').flatMap(grantsOf), ({ lock }) => lock);
   for (const [lock, grants] of byLock) {
     const told = grants.toSorted((a, b) => a.told - b.told);
     const owners = new Map<number, string>();
@@ -67,7 +67,7 @@ function judgeFencing({ acts }: Story): Violation[] {
 
 /** It looks as if each operation had happened at one instant. */
 function judgeOrder(story: Story): Violation[] {
-  const { verdict, object, explanation, longest } = checkLinearizable(modes, historyOf(partsOf(story)));
+  const { verdict, object, explanation, longest } = checkLinearizable(multiModeLockModel, historyOf(partsOf(story)));
   if (verdict === 'ok') return [];
   return [{ promise: 'linearizability', what: explanation, lock: object, at: longest.at(-1)?.call ?? null }];
 }

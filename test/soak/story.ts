@@ -1,5 +1,5 @@
 /** What the journals of all clients come to: acts with their ends, looks, and the history that the models of locks have to explain. */
-import { groups } from '../simulation/history/history.js';
+import { groupByKey } from '../simulation/history/history.js';
 import type { HoldInput, HoldMode, HoldOperation } from '../simulation/history/holds.js';
 import { type Look, reliableUntil } from './beliefs.js';
 import type { Asked, Line, Told } from './journal.js';
@@ -57,8 +57,8 @@ export interface Part {
 /** The story by owner and lock. */
 export function partsOf({ acts, looks }: Story): Part[] {
   const touched = acts.flatMap((act) => act.locks.map(([lock]) => ({ lock, act })));
-  const byPart = groups(touched, ({ lock, act }) => `${act.owner} ${lock}`);
-  const looksByPart = groups(looks, ({ owner, lock }) => `${owner} ${lock}`);
+  const byPart = groupByKey(touched, ({ lock, act }) => `${act.owner} ${lock}`);
+  const looksByPart = groupByKey(looks, ({ owner, lock }) => `${owner} ${lock}`);
   return [...byPart].map(([key, own]) => {
     const [owner = '', lock = ''] = key.split(' ');
     return { owner, lock, acts: own.map(({ act }) => act), looks: looksByPart.get(key) ?? [] };

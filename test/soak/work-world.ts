@@ -2,22 +2,22 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Dice } from '../simulation/swarm.js';
-import type { WorkWorld } from '../simulation/work-client.js';
-import type { WorkLine } from '../simulation/work-record.js';
+import type { JobClientEnvironment } from '../simulation/work-client.js';
+import type { JobJournalLine } from '../simulation/work-record.js';
 import { now } from './journal.js';
 
 /** Bytes of a body at most. */
 const BODY_BYTES = 300;
 
-export function worldOf(dice: Dice, write: (line: WorkLine) => void): WorkWorld {
+export function worldOf(dice: Dice, write: (line: JobJournalLine) => void): JobClientEnvironment {
   return {
     dice,
-    isDeadly: () => false,
-    die: () => {},
+    shouldPoison: () => false,
+    killClient: () => {},
     body_bytes: BODY_BYTES,
     now,
     write,
-    pause: (ms) => sleep(ms),
+    sleep: (ms) => sleep(ms),
     call: async (_, run, ended) => {
       try {
         await run();

@@ -10,8 +10,8 @@ import { createTheme } from '../../tui/view/look.js';
 import { tableRows } from '../../tui/view/table.js';
 import { buildMetricTable } from '../../tui/words/metric-table.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
-import { Onlooker } from '../simulation/onlooker.js';
-import { led } from '../simulation/words.js';
+import { TuiRecorder } from '../simulation/onlooker.js';
+import { waitForLeader } from '../simulation/words.js';
 import { Picture } from './picture.js';
 import { reply } from './screen-world.js';
 
@@ -22,25 +22,25 @@ const LOOK = createTheme({ ascii: false, colour: false });
 /** Records a cluster with a client, a queue and a lock of each name, in which one node fails and returns. */
 async function record(): Promise<Recording> {
   const cluster = new SimulatedCluster(1, { ids: NODES });
-  const onlooker = new Onlooker(cluster);
+  const onlooker = new TuiRecorder(cluster);
   cluster.start(...NODES);
-  const leader = await led(cluster);
+  const leader = await waitForLeader(cluster);
   cluster.kill(leader);
-  await led(cluster, 's0', leader);
+  await waitForLeader(cluster, 's0', leader);
   cluster.start(leader);
   for (const name of NAMES) {
     const client = await cluster.result(cluster.client(name));
     await cluster.result(client.lock(name).acquire());
     await cluster.result(client.queue(name).produceMany([1, 2]));
   }
-  await cluster.pass(1500);
+  await cluster.advance(1500);
   const client = await cluster.result(cluster.client('worker'));
   for (const name of NAMES) {
     const [message] = await cluster.result(client.queue(name).consume());
     await cluster.result(Promise.resolve(message?.reject()));
   }
-  await cluster.pass(1500);
-  return decodeRecording(encodeRecording(onlooker.recording('names')), 'names.recording');
+  await cluster.advance(1500);
+  return decodeRecording(encodeRecording(onlooker.toRecording('names')), 'names.recording');
 }
 
 describe('resources named like Object.prototype members', () => {

@@ -1,11 +1,11 @@
 /** Objects that do one thing after the other, written as plainly as can be, to hold the checker's models against. */
 import { isDeepStrictEqual } from 'node:util';
-import { isOk, type Operation } from '../simulation/history/history.js';
+import { type HistoryOperation, isOk } from '../simulation/history/history.js';
 import type { LockInput, LockOutput } from '../simulation/history/lock.js';
 import type { QueueInput, QueueMessage, QueueOutput } from '../simulation/history/queue-facts.js';
 import type { RegisterInput, RegisterOutput, RegisterValue } from '../simulation/history/register.js';
 import type { SetInput, SetOutput } from '../simulation/history/set.js';
-import type { Version, VersionsInput } from '../simulation/history/versions.js';
+import type { VersionedKeyInput, VersionedValue } from '../simulation/history/versions.js';
 
 /** An object: what it may become and answer when it is asked for something. */
 export interface Atomic<S, I, O> {
@@ -80,12 +80,12 @@ export const atomicRegister: Atomic<RegisterValue, RegisterInput, RegisterOutput
  * Who finds nothing there is told no version, and others may not be told it. Only a compare-and-set that is to delete always knows: the version
  * tells it whether it did, or found nothing.
  */
-export const atomicVersions: Atomic<Version, VersionsInput, Version> = {
+export const atomicVersions: Atomic<VersionedValue, VersionedKeyInput, VersionedValue> = {
   init: { value: null, version: 0 },
   run(state, input, told) {
     const { value, version } = state;
     const isDeletion = input.op === 'cas' && input.value === null;
-    const tell = (one: Version) => (told?.version === 0 ? { value: one.value, version: 0 } : one);
+    const tell = (one: VersionedValue) => (told?.version === 0 ? { value: one.value, version: 0 } : one);
     const found = value === null && (told === undefined || isDeletion) ? { value, version: 0 } : tell(state);
     if (input.op === 'read' || (input.op === 'cas' && input.expected !== value)) return [[state, found]];
     if (value === null && input.value === null) return [[state, tell(state)]];
@@ -138,8 +138,8 @@ export const atomicSet: Atomic<readonly string[], SetInput, SetOutput> = {
 };
 
 /** Can the history be explained? Tries every order, and every choice of the unknown operations that ran. */
-export function explainable<S, I, O>(object: Atomic<S, I, O>, history: readonly Operation<I, O>[]): boolean {
-  const from = (state: S, left: readonly Operation<I, O>[]): boolean =>
+export function explainable<S, I, O>(object: Atomic<S, I, O>, history: readonly HistoryOperation<I, O>[]): boolean {
+  const from = (state: S, left: readonly HistoryOperation<I, O>[]): boolean =>
     !left.some(isOk) ||
     left.some((operation) => {
       const others = left.filter((other) => other !== operation);
@@ -156,7 +156,7 @@ export function explainable<S, I, O>(object: Atomic<S, I, O>, history: readonly 
 }
 
 /** Replays an order that the checker found: true when the object answers so. */
-export function replays<S, I, O>(object: Atomic<S, I, O>, order: readonly Operation<I, O>[]): boolean {
+export function replays<S, I, O>(object: Atomic<S, I, O>, order: readonly HistoryOperation<I, O>[]): boolean {
   let states: readonly S[] = [object.init];
   for (const operation of order) {
     const outcomes = states

@@ -34,7 +34,7 @@ describe('backup replication of cache writes', () => {
     answers = [];
     const host = {
       ...HOST,
-      alarms: new TimerHeap(new SimulatedTime().process('n2')),
+      alarms: new TimerHeap(new SimulatedTime().createProcess('n2')),
       session: { id: SELF, state: 'open' as const },
       hasLease: () => sure,
       recover: (group: string, owner: number, _kept: unknown, _written: unknown, done: () => void) => {

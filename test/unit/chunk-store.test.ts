@@ -259,13 +259,13 @@ describe('the chunk store', () => {
     const world = new StoreWorld();
     world.write(1);
     world.time.settle();
-    world.disk.faults.leave(200_000_000);
+    world.disk.faults.setFreeSpace(200_000_000);
     const told: string[] = [];
     for (const i of [2, 3]) world.write(i, 1000, (code) => told.push(code));
     world.time.settle();
     expect([told, world.files(), world.read(1)]).to.deep.equal([['ENOSPC', 'ENOSPC'], ['1'], chunk(1).data]);
     world.disk.faults.fail({ operation: 'write', path: FOLDER, code: 'ENOSPC' });
-    world.disk.faults.leave(1e9);
+    world.disk.faults.setFreeSpace(1e9);
     world.write(4, 1000, (code) => told.push(code));
     world.time.settle();
     expect([told.at(-1), world.files()]).to.deep.equal(['ENOSPC', ['1']]);
@@ -278,7 +278,7 @@ describe('the chunk store', () => {
     const world = new StoreWorld();
     for (let i = 0; i < 10; i++) world.write(i);
     world.time.settle();
-    world.disk.faults.leave(200_000_000);
+    world.disk.faults.setFreeSpace(200_000_000);
     for (let i = 1; i < 10; i++) world.store.remove(chunk(i).name);
     world.store.compact();
     world.time.settle();

@@ -18,7 +18,7 @@ import {
   type FileSource,
 } from '../../protocol/client/index.js';
 import { FILE_SERVICE } from '../../protocol/services/files.js';
-import { noise, sha256 } from '../simulation/file-client.js';
+import { pseudoRandomBytes, sha256 } from '../simulation/file-client.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeFiles } from './fake-files.js';
 import { FakeWorld } from './fake-world.js';
@@ -66,7 +66,7 @@ describe('client file storage', () => {
 
   for (const size of [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 5 * CHUNK + 77])
     it(`round-trips a file of ${size} bytes`, async () => {
-      const data = noise(size);
+      const data = pseudoRandomBytes(size);
       const stored = await put('a/b', pieces(data));
       expect(stored).to.deep.equal({
         ...{ path: 'a/b', version: 1, size, sha256: hex(data) },
@@ -77,7 +77,7 @@ describe('client file storage', () => {
 
   it('keeps at most eight chunks in flight, and reports progress', async () => {
     const told: FileProgress[] = [];
-    const data = noise(12 * CHUNK);
+    const data = pseudoRandomBytes(12 * CHUNK);
     await put('long', data, { onProgress: (progress: FileProgress) => told.push(progress) });
     expect(files.underWay_max).to.equal(8);
     expect(told.at(-1)?.bytes).to.equal(data.length);
@@ -85,7 +85,7 @@ describe('client file storage', () => {
   });
 
   it('continues an upload through another node if one fails, and does not resend stored chunks', async () => {
-    const data = noise(14 * CHUNK);
+    const data = pseudoRandomBytes(14 * CHUNK);
     const stored = cluster.files.put('long', data);
     await world.until(() => files.written.length > 8);
     fake.node('n1').kill();
@@ -103,7 +103,7 @@ describe('client file storage', () => {
   });
 
   it('continues an upload through another node if a node is paused', async () => {
-    const stored = cluster.files.put('long', noise(12 * CHUNK));
+    const stored = cluster.files.put('long', pseudoRandomBytes(12 * CHUNK));
     await world.until(() => files.written.length > 8);
     fake.elect('c', 'n2');
     fake.node('n1').stop();
@@ -114,47 +114,50 @@ describe('client file storage', () => {
 
   it('uploads to another node if a node is out of space', async () => {
     files.refuses.set('n1', 'NO_SPACE');
-    await put('a', noise(12 * CHUNK));
+    await put('a', pseudoRandomBytes(12 * CHUNK));
     expect(new Set(files.written.map(([node]) => node))).to.deep.equal(new Set(['n2']));
     // The first chunks were on their way when it refused.
     expect(files.refused).to.be.at.most(8);
     for (const { id } of fake.nodes) files.refuses.set(id, 'NO_SPACE');
-    expect(await failure(cluster.files.put('a', noise(50_000)))).to.include({ code: 'NO_SPACE', definite: true });
+    expect(await failure(cluster.files.put('a', pseudoRandomBytes(50_000)))).to.include({
+      code: 'NO_SPACE',
+      definite: true,
+    });
   });
 
   it('keeps a chunk until two nodes have it, because a single node can be partitioned and lost', async () => {
     files.cutOff.add('n1');
-    const data = noise(50_000);
+    const data = pseudoRandomBytes(50_000);
     await put('a', data);
     expect([...files.disk('n2').keys()]).to.deep.equal([hex(data)]);
   });
 
   it('waits while too few nodes can store chunks', async () => {
     for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
-    const stored = cluster.files.put('a', noise(50_000));
+    const stored = cluster.files.put('a', pseudoRandomBytes(50_000));
     await world.pass(3000);
     files.refuses.clear();
     expect(await world.result(stored)).to.include({ version: 1 });
   });
 
   it('fails with CONFLICT before sending any data if `ifVersion` is outdated', async () => {
-    await put('a', noise(10), { ifVersion: 0 });
-    const late = await failure(cluster.files.put('a', noise(20), { ifVersion: 0 }));
+    await put('a', pseudoRandomBytes(10), { ifVersion: 0 });
+    const late = await failure(cluster.files.put('a', pseudoRandomBytes(20), { ifVersion: 0 }));
     expect(late).to.include({ code: 'CONFLICT' });
     expect(late.details).to.deep.equal({ version: 1 });
     expect(files.written).to.have.length(1);
-    expect(await put('a', noise(20), { ifVersion: 1 })).to.include({ version: 2 });
+    expect(await put('a', pseudoRandomBytes(20), { ifVersion: 1 })).to.include({ version: 2 });
   });
 
   it('replicates the chunks again if their staging has expired', async () => {
     files.restages = 2;
-    expect(await put('a', noise(10))).to.include({ version: 1 });
+    expect(await put('a', pseudoRandomBytes(10))).to.include({ version: 1 });
   });
 
   it('cancels an upload immediately, even while its source is idle', async () => {
     const abort = new AbortController();
     const silent = async function* () {
-      yield noise(10);
+      yield pseudoRandomBytes(10);
       await sleep(60_000, undefined, { ref: false });
     };
     const stored = cluster.files.put('a', silent(), { signal: abort.signal });
@@ -168,7 +171,7 @@ describe('client file storage', () => {
     for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
     for (let ms = 2000; ms < 3000; ms += 200) {
       const abort = new AbortController();
-      const stored = failure(cluster.files.put('a', noise(50_000), { signal: abort.signal }));
+      const stored = failure(cluster.files.put('a', pseudoRandomBytes(50_000), { signal: abort.signal }));
       await world.pass(ms);
       abort.abort();
       const since = world.scheduler.now();
@@ -178,7 +181,7 @@ describe('client file storage', () => {
   });
 
   it('stores nothing if the client is closed during the upload', async () => {
-    const stored = cluster.files.put('a', noise(12 * CHUNK));
+    const stored = cluster.files.put('a', pseudoRandomBytes(12 * CHUNK));
     const failed = failure(stored);
     await world.until(() => files.written.length > 2);
     await world.result(cluster.close());
@@ -188,10 +191,12 @@ describe('client file storage', () => {
 
   for (const what of ['put', 'append', 'get'] as const)
     it(`fails ${what} with CLOSED when the client closes, even during retry backoff`, async () => {
-      await put('a', noise(100));
+      await put('a', pseudoRandomBytes(100));
       for (const disk of files.disks.values()) disk.clear();
       for (const { id } of fake.nodes) files.refuses.set(id, 'TOO_FEW_COPIES');
-      const failed = failure(what === 'get' ? buffer(cluster.files.get('a')) : cluster.files[what]('b', noise(50_000)));
+      const failed = failure(
+        what === 'get' ? buffer(cluster.files.get('a')) : cluster.files[what]('b', pseudoRandomBytes(50_000)),
+      );
       await world.pass(2000);
       await world.result(cluster.close());
       expect(await failed).to.include({ code: 'CLOSED', definite: true });
@@ -200,7 +205,7 @@ describe('client file storage', () => {
   it('settles an upload regardless of when the client is closed', async () => {
     for (let ms = 0; ms < 20; ms += 0.5) {
       const client = await world.result(connect({ nodes: fake.addresses, env: world }));
-      const ended = client.files.put('a', noise(20_000, ms)).catch(({ code }) => code);
+      const ended = client.files.put('a', pseudoRandomBytes(20_000, ms)).catch(({ code }) => code);
       await world.pass(ms);
       await world.result(client.close());
       const end = await world.result(ended);
@@ -228,7 +233,7 @@ describe('client file storage', () => {
       const { signal } = abort;
       const given = silent.map((file) => cluster.files.put('silent', { file }, { signal }).catch((error) => error));
       const stored = cluster.files.put('piped', { file: written });
-      const data = noise(200_000);
+      const data = pseudoRandomBytes(200_000);
       await beside(writeFile(written, data));
       expect(await beside(stored)).to.include({ size: data.length, sha256: hex(data) });
       abort.abort();
@@ -240,7 +245,7 @@ describe('client file storage', () => {
   });
 
   it('stores the correct data from a source that reuses one buffer', async () => {
-    const data = noise(2 * CHUNK + 100);
+    const data = pseudoRandomBytes(2 * CHUNK + 100);
     const reading = async function* () {
       const buffer = Buffer.alloc(10_000);
       for (let at = 0; at < data.length; at += buffer.length) yield buffer.subarray(0, data.copy(buffer, 0, at));
@@ -253,12 +258,12 @@ describe('client file storage', () => {
 
   it('returns the content type and metadata from both `stat` and `get`, and rejects invalid values', async () => {
     const said = { contentType: 'image/png', metadata: { owner: 'ada', for: 'the page' } };
-    await put('a', noise(10), said);
+    await put('a', pseudoRandomBytes(10), said);
     expect(await world.result(cluster.files.stat('a'))).to.deep.include(said);
     const stream = cluster.files.get('a');
     await world.result(buffer(stream));
     expect(await stream.file).to.deep.include(said);
-    await put('b', noise(10));
+    await put('b', pseudoRandomBytes(10));
     expect(await world.result(cluster.files.stat('b'))).to.deep.include({ contentType: '', metadata: {} });
     for (const [wrong, code] of [
       [{ contentType: 7 }, 'INVALID'],
@@ -268,7 +273,7 @@ describe('client file storage', () => {
       [{ metadata: { text: 'x'.repeat(1001) } }, 'TOO_BIG'],
       [{ contentType: 'x'.repeat(256) }, 'TOO_BIG'],
     ] as const)
-      expect(await failure(cluster.files.put('a', noise(1), wrong as never))).to.include({ code });
+      expect(await failure(cluster.files.put('a', pseudoRandomBytes(1), wrong as never))).to.include({ code });
   });
 
   for (const [given, expected] of [
@@ -278,19 +283,19 @@ describe('client file storage', () => {
     [{ contentType: '' }, { contentType: '', metadata: { a: '1' } }],
   ] as const)
     it(`keeps the omitted content type or metadata if a put with \`ifVersion\` sets only ${JSON.stringify(given)}`, async () => {
-      const { version } = await put('a', noise(10), { contentType: 'text/plain', metadata: { a: '1' } });
-      await put('a', noise(10), { ...given, ifVersion: version });
+      const { version } = await put('a', pseudoRandomBytes(10), { contentType: 'text/plain', metadata: { a: '1' } });
+      await put('a', pseudoRandomBytes(10), { ...given, ifVersion: version });
       expect(await world.result(cluster.files.stat('a'))).to.deep.include(expected);
     });
 
   it('resets the omitted content type or metadata if a put has no `ifVersion`', async () => {
-    await put('a', noise(10), { contentType: 'text/plain' });
-    await put('a', noise(10), { metadata: { a: '1' } });
+    await put('a', pseudoRandomBytes(10), { contentType: 'text/plain' });
+    await put('a', pseudoRandomBytes(10), { metadata: { a: '1' } });
     expect(await world.result(cluster.files.stat('a'))).to.deep.include({ contentType: '', metadata: { a: '1' } });
   });
 
   it('stores a buffer as it was at the time of the call, even if it is mutated later', async () => {
-    const bytes = noise(2 * CHUNK + 100);
+    const bytes = pseudoRandomBytes(2 * CHUNK + 100);
     const sha256 = hex(bytes);
     const line = Buffer.from('a line');
     const stored = [cluster.files.put('a', bytes), cluster.files.append('log', line)] as const;
@@ -332,7 +337,7 @@ describe('client file storage', () => {
 
   it('fails with the error of its source stream', async () => {
     const broken = async function* () {
-      yield noise(CHUNK + 1);
+      yield pseudoRandomBytes(CHUNK + 1);
       throw new Error('the tape is torn');
     };
     expect((await failure(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
@@ -358,11 +363,11 @@ describe('client file storage', () => {
     const append = (text: string, options = {}) => cluster.files.append('log', Buffer.from(text), options);
 
     it('sends only the new bytes', async () => {
-      await put('log', noise(100_000));
+      await put('log', pseudoRandomBytes(100_000));
       const sent = files.written.length;
       const told: FileProgress[] = [];
       const stored = await world.result(append('line', { onProgress: (one: FileProgress) => told.push(one) }));
-      const all = Buffer.concat([noise(100_000), Buffer.from('line')]);
+      const all = Buffer.concat([pseudoRandomBytes(100_000), Buffer.from('line')]);
       expect(stored).to.include({ version: 2, size: 100_004, sha256: hex(all) });
       expect([files.written.length - sent, files.appended]).to.deep.equal([0, ['line']]);
       expect(told).to.deep.equal([{ bytes: 4, total: 4 }]);
@@ -396,7 +401,7 @@ describe('client file storage', () => {
     });
 
     it('returns the hash of the whole file after an append to a file of several chunks', async () => {
-      const data = noise(CHUNK + 10);
+      const data = pseudoRandomBytes(CHUNK + 10);
       await put('log', data);
       const stored = await world.result(append('line'));
       expect(stored.sha256).to.equal(hex(Buffer.concat([data, Buffer.from('line')])));
@@ -405,7 +410,7 @@ describe('client file storage', () => {
 
   describe('append on nodes without server-side appends', () => {
     it('sends only the new bytes, the last chunk and the index', async () => {
-      const whole = noise(3 * CHUNK + 100);
+      const whole = pseudoRandomBytes(3 * CHUNK + 100);
       const parts = [whole.subarray(0, 10), whole.subarray(10, 2 * CHUNK + 5), whole.subarray(2 * CHUNK + 5)];
       for (const part of parts) {
         const told: FileProgress[] = [];
@@ -417,17 +422,20 @@ describe('client file storage', () => {
       }
       expect((await read('log')).equals(whole)).to.equal(true);
       const before = files.written.length;
-      const stored = await world.result(cluster.files.append('log', noise(10, 9)));
-      expect(stored).to.include({ sha256: hex(Buffer.concat([whole, noise(10, 9)])), size: whole.length + 10 });
+      const stored = await world.result(cluster.files.append('log', pseudoRandomBytes(10, 9)));
+      expect(stored).to.include({
+        sha256: hex(Buffer.concat([whole, pseudoRandomBytes(10, 9)])),
+        size: whole.length + 10,
+      });
       // The last chunk, and the index.
       expect(files.written.length - before).to.equal(2);
     });
 
     it('appends to a file that was stored with a single put', async () => {
-      const data = noise(2 * CHUNK);
+      const data = pseudoRandomBytes(2 * CHUNK);
       await put('a', data);
-      const stored = await world.result(cluster.files.append('a', noise(5, 3)));
-      expect(stored.sha256).to.equal(hex(Buffer.concat([data, noise(5, 3)])));
+      const stored = await world.result(cluster.files.append('a', pseudoRandomBytes(5, 3)));
+      expect(stored.sha256).to.equal(hex(Buffer.concat([data, pseudoRandomBytes(5, 3)])));
     });
 
     it('keeps all data from concurrent appends', async () => {
@@ -441,11 +449,11 @@ describe('client file storage', () => {
 
   describe('get', () => {
     it('keeps reading the same version while the file is overwritten', async () => {
-      const old = noise(8 * CHUNK);
+      const old = pseudoRandomBytes(8 * CHUNK);
       await put('a', old);
       const stream = cluster.files.get('a');
       expect(await world.result(stream.file)).to.include({ version: 1, size: old.length });
-      await put('a', noise(3));
+      await put('a', pseudoRandomBytes(3));
       expect((await world.result(buffer(stream))).equals(old)).to.equal(true);
       expect(stream.node).to.equal('n1');
       expect((await read('a', { version: 1 })).equals(old)).to.equal(true);
@@ -453,8 +461,8 @@ describe('client file storage', () => {
     });
 
     it('protects unread chunks from garbage collection for as long as the stream is open', async () => {
-      await put('a', noise(12 * CHUNK));
-      const last = sha256(noise(12 * CHUNK).subarray(-CHUNK));
+      await put('a', pseudoRandomBytes(12 * CHUNK));
+      const last = sha256(pseudoRandomBytes(12 * CHUNK).subarray(-CHUNK));
       const stream = cluster.files.get('a');
       await world.result(stream[Symbol.asyncIterator]().next());
       files.touched.clear();
@@ -467,7 +475,7 @@ describe('client file storage', () => {
     });
 
     it('limits concurrent chunk requests to 32, regardless of the number of downloads', async () => {
-      const data = noise(6 * CHUNK);
+      const data = pseudoRandomBytes(6 * CHUNK);
       await put('a', data);
       const all = Array.from({ length: 40 }, () => buffer(cluster.files.get('a')));
       for (const one of await world.result(Promise.all(all))) expect(one.equals(data)).to.equal(true);
@@ -475,7 +483,7 @@ describe('client file storage', () => {
     });
 
     it('reads from the node named in the options', async () => {
-      await put('a', noise(CHUNK + 1));
+      await put('a', pseudoRandomBytes(CHUNK + 1));
       const stream = cluster.files.get('a', { node: 'n3' });
       await world.result(buffer(stream));
       expect(stream.node).to.equal('n3');
@@ -483,13 +491,13 @@ describe('client file storage', () => {
 
     it('fails if the file does not exist or no node has a copy', async () => {
       expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_SUCH_FILE' });
-      await put('a', noise(100));
+      await put('a', pseudoRandomBytes(100));
       for (const disk of files.disks.values()) disk.clear();
       expect(await failure(buffer(cluster.files.get('a')))).to.include({ code: 'NO_COPY' });
     });
 
     it('continues from another node if one fails', async () => {
-      const data = noise(12 * CHUNK);
+      const data = pseudoRandomBytes(12 * CHUNK);
       await put('a', data);
       const stream = cluster.files.get('a');
       const all = buffer(stream);
@@ -500,7 +508,7 @@ describe('client file storage', () => {
     });
 
     it('fails within the call timeout if the named node fails', async () => {
-      await put('a', noise(12 * CHUNK));
+      await put('a', pseudoRandomBytes(12 * CHUNK));
       const stream = cluster.files.get('a', { node: 'n3', timeout_ms: 2000 });
       const all = buffer(stream);
       await world.until(() => stream.node === 'n3');
@@ -536,7 +544,7 @@ describe('client file storage', () => {
   it('cancels an idle web stream when the upload is aborted', async () => {
     let isCancelled = false;
     const web = new ReadableStream<Uint8Array>({
-      start: (controller) => controller.enqueue(noise(10)),
+      start: (controller) => controller.enqueue(pseudoRandomBytes(10)),
       cancel() {
         isCancelled = true;
       },
@@ -562,8 +570,8 @@ describe('client file storage', () => {
 
   it('accepts null in place of options', async () => {
     const none = null as never;
-    await put('a', noise(10), none);
-    await world.result(cluster.files.append('a', noise(5), none));
+    await put('a', pseudoRandomBytes(10), none);
+    await world.result(cluster.files.append('a', pseudoRandomBytes(5), none));
     expect(await read('a', none)).to.have.length(15);
     expect((await world.result(cluster.files.stat('a', none)))?.size).to.equal(15);
   });
@@ -573,8 +581,8 @@ describe('client file storage', () => {
       ['text', {}, 'INVALID', 'Buffer.from(text)'],
       [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot read local file'],
       [{ file: '/' }, {}, 'LOCAL_FILE', 'directory'],
-      [noise(1), { copies: 'one' }, 'INVALID', '"quorum" or "all"'],
-      [noise(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
+      [pseudoRandomBytes(1), { copies: 'one' }, 'INVALID', '"quorum" or "all"'],
+      [pseudoRandomBytes(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
     ];
     for (const [source, options, code, text] of wrong) {
       // Nothing of it takes simulated time.
@@ -582,7 +590,7 @@ describe('client file storage', () => {
       expect(error).to.include({ code });
       expect((error as ConcordError).message).to.include(text);
     }
-    expect(await failure(cluster.files.put('/etc/passwd', noise(1)))).to.include({ code: 'BAD_PATH' });
+    expect(await failure(cluster.files.put('/etc/passwd', pseudoRandomBytes(1)))).to.include({ code: 'BAD_PATH' });
     expect(files.written).to.deep.equal([]);
   });
 });

@@ -1,5 +1,5 @@
 /** Histories drawn as tables: a line a client, a bracket an operation, and the column is the time. */
-import { type Operation, Recorder } from '../simulation/history/history.js';
+import { type HistoryOperation, HistoryRecorder } from '../simulation/history/history.js';
 import type { HoldInput, HoldMode, HoldOutput } from '../simulation/history/holds.js';
 import type { LockInput, LockOutput } from '../simulation/history/lock.js';
 import type { PermitsInput, PermitsOutput } from '../simulation/history/permits.js';
@@ -22,8 +22,8 @@ interface Language<I, O> {
  * After `=` comes the answer; `?` is an operation of which nothing more was heard, `!` one that was refused. Of what
  * happens in the same column, calls come first. After the client's name may come that of the object, else it is "it".
  */
-function drawn<I, O>({ input, output }: Language<I, O>, picture: string): readonly Operation<I, O>[] {
-  const recorder = new Recorder<I, O>();
+function drawn<I, O>({ input, output }: Language<I, O>, picture: string): readonly HistoryOperation<I, O>[] {
+  const recorder = new HistoryRecorder<I, O>();
   const events: { at: number; call: boolean; happen: () => void }[] = [];
   for (const line of picture.split('\n')) {
     const [client = '', object = 'it'] = (line.trim().split(' ')[0] ?? '').split('@');
@@ -34,7 +34,7 @@ function drawn<I, O>({ input, output }: Language<I, O>, picture: string): readon
       let handle = 0;
       const finish = () => {
         if (sign === '=') recorder.ok(handle, output(words(told), what), end);
-        else if (sign === '!') recorder.refused(handle, end);
+        else if (sign === '!') recorder.rejected(handle, end);
         else recorder.unknown(handle);
       };
       const begin = () => {
@@ -53,7 +53,7 @@ function words(text: string): string[] {
 }
 
 /** `enqueue a = 1`, `dequeue = 1 a`, `dequeue = empty`, `size = 1`. */
-export function queueHistory(picture: string): readonly Operation<QueueInput, QueueOutput>[] {
+export function queueHistory(picture: string): readonly HistoryOperation<QueueInput, QueueOutput>[] {
   return drawn<QueueInput, QueueOutput>(
     {
       input: ([op, body = '']) => (op === 'enqueue' ? { op, body } : { op: op === 'size' ? op : 'dequeue' }),
@@ -67,7 +67,7 @@ export function queueHistory(picture: string): readonly Operation<QueueInput, Qu
 }
 
 /** `read = a`, `read = nothing`, `write a =`, `cas a b = true`. */
-export function registerHistory(picture: string): readonly Operation<RegisterInput, RegisterOutput>[] {
+export function registerHistory(picture: string): readonly HistoryOperation<RegisterInput, RegisterOutput>[] {
   const value = (word = '') => (word === 'nothing' ? null : word);
   return drawn<RegisterInput, RegisterOutput>(
     {
@@ -85,7 +85,7 @@ export function registerHistory(picture: string): readonly Operation<RegisterInp
 }
 
 /** `acquire = 3`, `acquire = held`, `release 3 = true`, `check 3 = false`. */
-export function lockHistory(picture: string): readonly Operation<LockInput, LockOutput>[] {
+export function lockHistory(picture: string): readonly HistoryOperation<LockInput, LockOutput>[] {
   return drawn<LockInput, LockOutput>(
     {
       input: ([op, token]) => (op === 'release' || op === 'check' ? { op, token: Number(token) } : { op: 'acquire' }),
@@ -99,7 +99,7 @@ export function lockHistory(picture: string): readonly Operation<LockInput, Lock
 }
 
 /** `add a = true`, `remove a = false`, `contains a = true`, `members = a b`. */
-export function setHistory(picture: string): readonly Operation<SetInput, SetOutput>[] {
+export function setHistory(picture: string): readonly HistoryOperation<SetInput, SetOutput>[] {
   return drawn<SetInput, SetOutput>(
     {
       input: ([op, member = '']) =>
@@ -111,7 +111,7 @@ export function setHistory(picture: string): readonly Operation<SetInput, SetOut
 }
 
 /** `acquire a = 3` (mode x), `acquire a s = 3`, `convert a u = 3`, `release a = true`, `end a ?`. */
-export function holdHistory(picture: string): readonly Operation<HoldInput, HoldOutput>[] {
+export function holdHistory(picture: string): readonly HistoryOperation<HoldInput, HoldOutput>[] {
   return drawn<HoldInput, HoldOutput>(
     {
       input: ([op, owner = '', mode = 'x']) => {
@@ -125,7 +125,7 @@ export function holdHistory(picture: string): readonly Operation<HoldInput, Hold
 }
 
 /** `acquire a 2 = true`, `release a 2 = false`, `end a ?`. */
-export function permitsHistory(picture: string): readonly Operation<PermitsInput, PermitsOutput>[] {
+export function permitsHistory(picture: string): readonly HistoryOperation<PermitsInput, PermitsOutput>[] {
   return drawn<PermitsInput, PermitsOutput>(
     {
       input: ([op, owner = '', permits]) =>

@@ -2,7 +2,7 @@
 import { createRenewer, type KeepaliveThread } from '../../protocol/client/session/deputy/deputy.js';
 import type { Env, Network, Random, Scheduler } from '../../protocol/env.js';
 import { SimulatedNetwork } from '../simulation/network.js';
-import { type Process, SimulatedTime, seededRandom } from '../simulation/time.js';
+import { type SimulatedProcess, SimulatedTime, seededRandom } from '../simulation/time.js';
 
 /** The world. Everything in it happens in order of virtual time, the same way each time. */
 export class FakeWorld implements Env {
@@ -14,14 +14,14 @@ export class FakeWorld implements Env {
   readonly network: Network;
   readonly random: Random;
   readonly #time = new SimulatedTime();
-  readonly #client: Process;
+  readonly #client: SimulatedProcess;
   readonly #network: SimulatedNetwork;
-  readonly #hosts = new Map<string, Process>();
+  readonly #hosts = new Map<string, SimulatedProcess>();
 
   constructor(seed = 1) {
-    const client = this.#time.process('client', true);
+    const client = this.#time.createProcess('client', true);
     this.random = seededRandom(seed);
-    this.outside = this.#time.process('outside', true);
+    this.outside = this.#time.createProcess('outside', true);
     this.#client = client;
     this.#network = new SimulatedNetwork(this.#time, seededRandom(seed));
     this.latency_ms = 1;
@@ -31,8 +31,8 @@ export class FakeWorld implements Env {
       defer: (task) => client.defer(task),
     };
     this.network = {
-      connect: (address, handlers) => this.#network.of(client).connect(address, handlers),
-      listen: (address, accept, done) => this.#network.of(this.#host(address)).listen(address, accept, done),
+      connect: (address, handlers) => this.#network.forProcess(client).connect(address, handlers),
+      listen: (address, accept, done) => this.#network.forProcess(this.#host(address)).listen(address, accept, done),
     };
   }
 
@@ -90,14 +90,14 @@ export class FakeWorld implements Env {
 
   /** A client's deputy, in a thread of the same process. */
   readonly deputy = (): KeepaliveThread => {
-    const thread = this.#client.thread();
-    const order = createRenewer({ scheduler: thread, network: this.#network.of(thread) });
+    const thread = this.#client.addThread();
+    const order = createRenewer({ scheduler: thread, network: this.#network.forProcess(thread) });
     return { now: () => thread.now(), keep: (kept) => thread.defer(() => order(0, kept)) };
   };
 
   /** The loop of the client is busy from now on, until it wakes. */
   compute(): void {
-    this.#client.compute();
+    this.#client.blockEventLoop();
   }
 
   /** Stops the process of the client, as SIGSTOP does. */
@@ -122,7 +122,7 @@ export class FakeWorld implements Env {
 
   /** Breaks every connection to `address`. */
   cut(address: string): void {
-    this.#time.add(0, () => this.#network.reset(address, this.#client.name), null);
+    this.#time.schedule(0, () => this.#network.reset(address, this.#client.name), null);
   }
 
   /** Ends the process behind `address`. */
@@ -131,11 +131,11 @@ export class FakeWorld implements Env {
     if (host === undefined) return;
     this.#hosts.delete(address);
     host.kill();
-    this.#network.died(host);
+    this.#network.onProcessExit(host);
   }
 
-  #host(address: string): Process {
-    const host = this.#hosts.get(address) ?? this.#time.process(address, true);
+  #host(address: string): SimulatedProcess {
+    const host = this.#hosts.get(address) ?? this.#time.createProcess(address, true);
     this.#hosts.set(address, host);
     return host;
   }

@@ -8,7 +8,7 @@ import type { ChunkData } from '../../node/files/pack.js';
 import { hashToString, type VersionRow } from '../../node/services/files/rows.js';
 import { ResumableSha256 } from '../../protocol/client/files/sha256.js';
 import { HASH_BYTES } from '../../protocol/services/files.js';
-import { cut, noise, sha256 } from '../simulation/file-client.js';
+import { pseudoRandomBytes, sha256, splitIntoChunks } from '../simulation/file-client.js';
 
 /** Chunks that all nodes have. */
 class Chunks {
@@ -23,7 +23,7 @@ class Chunks {
   };
 
   add(data: Buffer): void {
-    for (const chunk of cut(data).chunks) this.all.set(hashToString(sha256(chunk)), chunk);
+    for (const chunk of splitIntoChunks(data).chunks) this.all.set(hashToString(sha256(chunk)), chunk);
   }
 
   make({ chunk, data, prefix }: ChunkData): void {
@@ -45,7 +45,7 @@ function versionOf(data: Buffer, hasState: boolean): VersionRow {
   const state = new ResumableSha256();
   state.add(data.subarray(0, data.length - (data.length % CHUNK_BYTES)));
   return {
-    ...{ number: 1, createdAt: 0, nodes: '', size: data.length, root: hashToString(cut(data).root) },
+    ...{ number: 1, createdAt: 0, nodes: '', size: data.length, root: hashToString(splitIntoChunks(data).root) },
     sha256: isLong ? hashToString(sha256(data)) : '',
     hashState: isLong && hasState ? hashToString(state.state) : '',
   };
@@ -65,12 +65,12 @@ describe('server-side file append', () => {
       fc.property(size, fc.array(fc.record({ more, isNew: fc.boolean() }), { maxLength: 4 }), (first, steps) => {
         const chunks = new Chunks();
         let appending = appendingTo(chunks);
-        let data = noise(first);
+        let data = pseudoRandomBytes(first);
         chunks.add(data);
         for (const { more, isNew } of steps) {
           // Another node, or one that was started anew, remembers nothing.
           if (isNew) appending = appendingTo(chunks);
-          const added = noise(more, more);
+          const added = pseudoRandomBytes(more, more);
           const before = data.length === 0 ? undefined : versionOf(data, true);
           data = Buffer.concat([data, added]);
           const { root, size, sha256: whole, hashState } = versionOf(data, true);
@@ -78,7 +78,7 @@ describe('server-side file append', () => {
             expect(error).to.equal(null);
             expect(appended).to.include({ root, size, sha256: whole, hashState });
             for (const bytes of appended?.newChunks ?? []) chunks.make(bytes);
-            const names = cut(data).chunks.map((chunk) => hashToString(sha256(chunk)));
+            const names = splitIntoChunks(data).chunks.map((chunk) => hashToString(sha256(chunk)));
             expect(new Set(appended?.chunks)).to.deep.equal(new Set(names));
             for (const name of names) expect(chunks.all.has(name)).to.equal(true);
           });
@@ -91,7 +91,7 @@ describe('server-side file append', () => {
   it("reads only the file's index, and writes only the appended bytes and one hash", () => {
     const chunks = new Chunks();
     const appending = appendingTo(chunks);
-    let data = noise(3 * CHUNK_BYTES + 200_000);
+    let data = pseudoRandomBytes(3 * CHUNK_BYTES + 200_000);
     chunks.add(data);
     for (let i = 0; i < 10; i++) {
       const line = Buffer.from(`line ${i}\n`);
@@ -109,7 +109,7 @@ describe('server-side file append', () => {
 
   it('returns null for a multi-chunk file without a stored hash state, so that the client appends instead', () => {
     const chunks = new Chunks();
-    const data = noise(CHUNK_BYTES + 10);
+    const data = pseudoRandomBytes(CHUNK_BYTES + 10);
     chunks.add(data);
     appendingTo(chunks).append(versionOf(data, false), Buffer.from('x'), (error, appended) =>
       expect([error, appended]).to.deep.equal([null, null]),
@@ -117,7 +117,7 @@ describe('server-side file append', () => {
   });
 
   it("fails with NO_COPY if the file's last chunk is unavailable", () => {
-    appendingTo(new Chunks()).append(versionOf(noise(10), true), Buffer.from('x'), (error, appended) =>
+    appendingTo(new Chunks()).append(versionOf(pseudoRandomBytes(10), true), Buffer.from('x'), (error, appended) =>
       expect([error?.code, appended]).to.deep.equal(['NO_COPY', null]),
     );
   });

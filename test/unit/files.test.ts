@@ -7,7 +7,7 @@ import { realFileSystem } from '../../node/world/real-files.js';
 import type { Callback, File, FileSystem } from '../../node/world/world.js';
 import { createRealEnvironment } from '../../node/world-real.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import { type Fate, SECTOR_BYTES } from '../simulation/inode.js';
+import { type CrashOutcome, SECTOR_BYTES } from '../simulation/inode.js';
 import { call, codeOf, filesCompliance } from './files-compliance.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
@@ -116,7 +116,7 @@ describe('simulated disk', () => {
   const names = (path: string) => now<string[]>((done) => files.list(path, done));
 
   /** The power goes, and comes back. */
-  function crash(fate?: Fate, seed = 1): void {
+  function crash(fate?: CrashOutcome, seed = 1): void {
     disk.crash(fate === undefined ? { random: seeded(seed) } : { random: seeded(seed), fate });
     files = disk.mount();
   }
@@ -331,7 +331,7 @@ describe('simulated disk', () => {
   it('fails with ENOSPC once the free space is used up, but allows overwrites', () => {
     const file = open('/a');
     write(file, 0, 'there');
-    disk.faults.leave(3);
+    disk.faults.setFreeSpace(3);
     expect(write(file, 0, 'THERE')).to.equal(undefined);
     expect(write(file, 5, 'abcdef')).to.equal('ENOSPC');
     expect(disk.contents('/a').toString()).to.equal('THEREabc');

@@ -1,16 +1,16 @@
 /** Histories of a queue that lends: one caller a message, unless that caller's session ended before it confirmed. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
-import { Recorder } from '../simulation/history/history.js';
-import { lendingQueue } from '../simulation/history/queue.js';
+import { HistoryRecorder } from '../simulation/history/history.js';
+import { redeliveringQueueModel } from '../simulation/history/queue.js';
 import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.js';
 
 describe('linearizability of a queue with unconfirmed deliveries', () => {
-  let recorder: Recorder<QueueInput, QueueOutput>;
+  let recorder: HistoryRecorder<QueueInput, QueueOutput>;
   let now: number;
 
   beforeEach(() => {
-    recorder = new Recorder();
+    recorder = new HistoryRecorder();
     now = 0;
     for (const [i, body] of ['a', 'b'].entries()) told('p', { op: 'enqueue', body }, i + 1);
   });
@@ -20,7 +20,7 @@ describe('linearizability of a queue with unconfirmed deliveries', () => {
   const gets = (client: string, id: number, body: string, ended?: true) =>
     told(client, { op: 'dequeue' }, { id, body, ...(ended && { ended }) });
   const asks = (client: string) => recorder.call(client, 'q', { op: 'dequeue' }, ++now);
-  const verdict = () => checkLinearizable(lendingQueue, recorder.history()).verdict;
+  const verdict = () => checkLinearizable(redeliveringQueueModel, recorder.history()).verdict;
 
   it('rejects a delivery that violates FIFO order', () => {
     gets('x', 2, 'b');
@@ -32,7 +32,7 @@ describe('linearizability of a queue with unconfirmed deliveries', () => {
       const handle = asks('x');
       gets('y', 2, 'b');
       told('y', { op: 'dequeue' }, null);
-      if (ending === 'refused') recorder.refused(handle, ++now);
+      if (ending === 'refused') recorder.rejected(handle, ++now);
       else recorder.unknown(handle);
       gets('y', 1, 'a');
       expect(verdict()).to.equal('ok');
@@ -70,7 +70,7 @@ describe('linearizability of a queue with unconfirmed deliveries', () => {
     const ids = Array.from({ length: 302 }, (_, i) => i + 1);
     for (const id of ids.filter((one) => !away(one))) gets('y', id, bodyOf(id));
     for (const id of ids.filter(away)) gets('y', id, bodyOf(id));
-    const found = checkLinearizable(lendingQueue, recorder.history());
+    const found = checkLinearizable(redeliveringQueueModel, recorder.history());
     expect(found.verdict).to.equal('ok');
     expect(found.steps).to.be.below(100_000);
   });
@@ -85,7 +85,7 @@ describe('linearizability of a queue with unconfirmed deliveries', () => {
     ids.forEach((id, i) => {
       recorder.ok(slow[i] ?? 0, { id, body: ['a', 'b'][i] ?? `${id}` }, ++now);
     });
-    const found = checkLinearizable(lendingQueue, recorder.history());
+    const found = checkLinearizable(redeliveringQueueModel, recorder.history());
     expect(found.verdict).to.equal('ok');
     expect(found.steps).to.be.below(10_000);
   });

@@ -1,15 +1,18 @@
 /** Histories of locks that owners hold, and of permits, as the lock seeds of the simulator check them. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
-import type { Operation } from '../simulation/history/history.js';
-import type { Model } from '../simulation/history/model.js';
-import { modes } from '../simulation/history/modes.js';
+import type { HistoryOperation } from '../simulation/history/history.js';
+import type { SequentialModel } from '../simulation/history/model.js';
+import { multiModeLockModel } from '../simulation/history/modes.js';
 import { fencedMutex, ownerAwareMutex, reentrantFencedMutex, reentrantMutex } from '../simulation/history/mutex.js';
-import { acquiredPermits } from '../simulation/history/permits.js';
+import { createSemaphoreModel } from '../simulation/history/permits.js';
 import { holdHistory, permitsHistory } from './drawn-history.js';
 
 /** What is to be seen of a model: histories that it explains, and histories that it does not. */
-function judged<S, I, O>(model: Model<S, I, O>, history: (picture: string) => readonly Operation<I, O>[]) {
+function judged<S, I, O>(
+  model: SequentialModel<S, I, O>,
+  history: (picture: string) => readonly HistoryOperation<I, O>[],
+) {
   const verdict = (picture: string) => checkLinearizable(model, history(picture));
   return {
     passes: (picture: string) => expect(verdict(picture).explanation).to.equal(''),
@@ -148,7 +151,7 @@ describe('linearizability model of a reentrant fenced mutex', () => {
 });
 
 describe('linearizability model of a lock with modes', () => {
-  const { passes, fails } = judged(modes, holdHistory);
+  const { passes, fails } = judged(multiModeLockModel, holdHistory);
   const beside = (one: string, other: string, token: number) => `
       a  [acquire a ${one} = 1]                              [release a = true]
       b                         [acquire b ${other} = ${token}]`;
@@ -205,7 +208,7 @@ describe('linearizability model of a lock with modes', () => {
 });
 
 describe('linearizability model of a semaphore', () => {
-  const { passes, fails } = judged(acquiredPermits(2), permitsHistory);
+  const { passes, fails } = judged(createSemaphoreModel(2), permitsHistory);
 
   it('allows no more permits than the limit', () => {
     passes(`

@@ -1,21 +1,21 @@
 /** Histories of registers, locks and sets; of several objects; and the limit of a check. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
-import { type Operation, Recorder } from '../simulation/history/history.js';
-import { lock } from '../simulation/history/lock.js';
-import type { Model } from '../simulation/history/model.js';
-import { register } from '../simulation/history/register.js';
-import { set } from '../simulation/history/set.js';
-import { type Version, type VersionsInput, versions } from '../simulation/history/versions.js';
+import { type HistoryOperation, HistoryRecorder } from '../simulation/history/history.js';
+import { createLockModel } from '../simulation/history/lock.js';
+import type { SequentialModel } from '../simulation/history/model.js';
+import { registerModel } from '../simulation/history/register.js';
+import { createSetModel } from '../simulation/history/set.js';
+import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from '../simulation/history/versions.js';
 import { lockHistory, registerHistory, setHistory } from './drawn-history.js';
 
-function verdict<S, I, O>(model: Model<S, I, O>, history: readonly Operation<I, O>[]): string {
+function verdict<S, I, O>(model: SequentialModel<S, I, O>, history: readonly HistoryOperation<I, O>[]): string {
   return checkLinearizable(model, history).verdict;
 }
 
 describe('linearizability model of a register', () => {
-  const passes = (picture: string) => expect(verdict(register, registerHistory(picture))).to.equal('ok');
-  const fails = (picture: string) => expect(verdict(register, registerHistory(picture))).to.equal('violation');
+  const passes = (picture: string) => expect(verdict(registerModel, registerHistory(picture))).to.equal('ok');
+  const fails = (picture: string) => expect(verdict(registerModel, registerHistory(picture))).to.equal('violation');
 
   it('accepts a read of the last written value', () => {
     passes(`
@@ -94,9 +94,9 @@ describe('linearizability model of a register', () => {
 
 describe('linearizability model of a lock', () => {
   const passes = (picture: string, may_expire = false) =>
-    expect(verdict(lock({ may_expire }), lockHistory(picture))).to.equal('ok');
+    expect(verdict(createLockModel({ may_expire }), lockHistory(picture))).to.equal('ok');
   const fails = (picture: string, may_expire = false) =>
-    expect(verdict(lock({ may_expire }), lockHistory(picture))).to.equal('violation');
+    expect(verdict(createLockModel({ may_expire }), lockHistory(picture))).to.equal('violation');
 
   it('accepts a grant to the next client after a release', () => {
     passes(`
@@ -186,8 +186,8 @@ describe('linearizability model of a lock', () => {
 });
 
 describe('linearizability model of a set', () => {
-  const passes = (picture: string) => expect(verdict(set(), setHistory(picture))).to.equal('ok');
-  const fails = (picture: string) => expect(verdict(set(), setHistory(picture))).to.equal('violation');
+  const passes = (picture: string) => expect(verdict(createSetModel(), setHistory(picture))).to.equal('ok');
+  const fails = (picture: string) => expect(verdict(createSetModel(), setHistory(picture))).to.equal('violation');
 
   it('requires the set to contain exactly the elements that were added and not removed', () => {
     passes('a [add x = true] [add x = false] [contains x = true] [remove x = true] [remove x = false] [members =]');
@@ -221,10 +221,10 @@ describe('linearizability model of a set', () => {
 
 describe('linearizability model of key versions', () => {
   /** What is wrong with reads, one after the other, that were told this. */
-  const wrongWith = (...told: readonly Version[]) => {
-    const recorder = new Recorder<VersionsInput, Version>();
+  const wrongWith = (...told: readonly VersionedValue[]) => {
+    const recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
     for (const [i, version] of told.entries()) recorder.ok(recorder.call('a', 'key', { op: 'read' }, i), version, i);
-    const { verdict, steps, explanation } = checkLinearizable(versions, recorder.history());
+    const { verdict, steps, explanation } = checkLinearizable(versionedKeyModel, recorder.history());
     return { verdict, steps, says: explanation.split('\n')[1]?.trim() };
   };
 
@@ -248,14 +248,14 @@ describe('linearizability checker', () => {
       a@one    [write x =]              [read = x]
       a@two                [write y =]              [read = nothing]
       a@three                                                          [read = nothing]`);
-    const { verdict, object, explanation } = checkLinearizable(register, history);
+    const { verdict, object, explanation } = checkLinearizable(registerModel, history);
     expect({ verdict, object }).to.deep.equal({ verdict: 'violation', object: 'two' });
     expect(explanation).to.include('register "two" is not linearizable').and.include('a: read -> null');
   });
 
   it('returns "undecided" at the step limit', () => {
     const history = registerHistory('a [write x =] [write y =] [read = x]');
-    const found = checkLinearizable(register, history, { steps_max: 2 });
+    const found = checkLinearizable(registerModel, history, { steps_max: 2 });
     expect(found.verdict).to.equal('undecided');
     expect(found.explanation).to.include('not decided within 2 steps');
     expect(found.longest).to.have.length(2);
@@ -265,6 +265,9 @@ describe('linearizability checker', () => {
     const history = registerHistory(`
       a@one  [write x =] [write y =] [read = x]
       a@two  [read = z]`);
-    expect(checkLinearizable(register, history, { steps_max: 2 })).to.include({ verdict: 'violation', object: 'two' });
+    expect(checkLinearizable(registerModel, history, { steps_max: 2 })).to.include({
+      verdict: 'violation',
+      object: 'two',
+    });
   });
 });

@@ -2,14 +2,20 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { checkLinearizable } from '../simulation/history/check.js';
-import { isOk, type OkOperation, type Operation, Recorder, UNKNOWN } from '../simulation/history/history.js';
-import { type LockInput, type LockOutput, lock } from '../simulation/history/lock.js';
-import type { Model } from '../simulation/history/model.js';
-import { lendingQueue, queue } from '../simulation/history/queue.js';
+import {
+  type HistoryOperation,
+  HistoryRecorder,
+  isOk,
+  type OkOperation,
+  UNKNOWN_ENDING,
+} from '../simulation/history/history.js';
+import { createLockModel, type LockInput, type LockOutput } from '../simulation/history/lock.js';
+import type { SequentialModel } from '../simulation/history/model.js';
+import { atMostOnceQueueModel, redeliveringQueueModel } from '../simulation/history/queue.js';
 import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.js';
-import { type RegisterInput, type RegisterOutput, register } from '../simulation/history/register.js';
-import { type SetInput, type SetOutput, set } from '../simulation/history/set.js';
-import { type Version, type VersionsInput, versions } from '../simulation/history/versions.js';
+import { type RegisterInput, type RegisterOutput, registerModel } from '../simulation/history/register.js';
+import { createSetModel, type SetInput, type SetOutput } from '../simulation/history/set.js';
+import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from '../simulation/history/versions.js';
 import {
   type Atomic,
   atomicLendingQueue,
@@ -26,7 +32,7 @@ import { moves, played } from './played-history.js';
 /** A model, the object it is a model of, and what clients ask that for and may be told. */
 interface Kind<S, A, I, O> {
   readonly name: string;
-  model(): Model<S, I, O>;
+  model(): SequentialModel<S, I, O>;
   readonly atomic: Atomic<A, I, O>;
   readonly input: fc.Arbitrary<I>;
   /** The input of the n-th call; `answers` came before. */
@@ -36,9 +42,9 @@ interface Kind<S, A, I, O> {
   /** Longer ones take long to replay, 300 unless told otherwise. */
   readonly moves_max?: number;
   /** What is written down of a history. */
-  recorded?(operations: readonly Operation<I, O>[]): readonly Operation<I, O>[];
+  recorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
   /** False when the model does not check such histories. */
-  fits?(operations: readonly Operation<I, O>[]): boolean;
+  fits?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 
 function keepsItsPromises<S, A, I, O>(kind: Kind<S, A, I, O>): void {
@@ -79,7 +85,7 @@ function keepsItsPromises<S, A, I, O>(kind: Kind<S, A, I, O>): void {
   });
 }
 
-function retold<I, O>(operation: Operation<I, O>, output: O | null | undefined): Operation<I, O> {
+function retold<I, O>(operation: HistoryOperation<I, O>, output: O | null | undefined): HistoryOperation<I, O> {
   return isOk(operation) && output !== null && output !== undefined ? { ...operation, output } : operation;
 }
 
@@ -101,7 +107,7 @@ describe('linearizability checker on generated histories', () => {
   keepsItsPromises({
     ...enqueues,
     name: 'queue',
-    model: () => queue,
+    model: () => atMostOnceQueueModel,
     atomic: atomicQueue,
     output: ({ op }): fc.Arbitrary<QueueOutput> => {
       const id = fc.integer({ min: 1, max: 4 });
@@ -115,7 +121,7 @@ describe('linearizability checker on generated histories', () => {
   keepsItsPromises({
     ...enqueues,
     name: 'queue with unconfirmed deliveries',
-    model: () => lendingQueue,
+    model: () => redeliveringQueueModel,
     atomic: atomicLendingQueue,
     moves_max: 80,
     recorded: lostUnlessKept,
@@ -131,7 +137,7 @@ describe('linearizability checker on generated histories', () => {
 
   keepsItsPromises({
     name: 'register',
-    model: () => register,
+    model: () => registerModel,
     atomic: atomicRegister,
     input: fc.oneof(
       fc.constant<RegisterInput>({ op: 'read' }),
@@ -142,7 +148,7 @@ describe('linearizability checker on generated histories', () => {
     output: ({ op }): fc.Arbitrary<RegisterOutput> => (op === 'cas' ? fc.boolean() : value),
   });
 
-  const versionsInput = fc.constantFrom<VersionsInput>(
+  const versionsInput = fc.constantFrom<VersionedKeyInput>(
     { op: 'read' },
     { op: 'write', value: null },
     { op: 'write', value: '' },
@@ -151,7 +157,7 @@ describe('linearizability checker on generated histories', () => {
   );
   keepsItsPromises({
     name: 'key with versions',
-    model: () => versions,
+    model: () => versionedKeyModel,
     atomic: atomicVersions,
     input: versionsInput,
     inputOf: (input, n, answers) => {
@@ -159,14 +165,14 @@ describe('linearizability checker on generated histories', () => {
       if (input.op === 'cas') return { ...input, expected: answers.at(-1)?.value ?? null, value };
       return input.op === 'write' ? { ...input, value } : input;
     },
-    output: (): fc.Arbitrary<Version> =>
+    output: (): fc.Arbitrary<VersionedValue> =>
       fc.record({ value: fc.option(fc.nat(5).map((n) => `v${n}`)), version: fc.nat(4) }, { noNullPrototype: true }),
   });
 
   for (const may_expire of [false, true]) {
     keepsItsPromises({
       name: may_expire ? 'lock that may expire' : 'lock',
-      model: () => lock({ may_expire }),
+      model: () => createLockModel({ may_expire }),
       atomic: atomicLock(may_expire),
       input: fc.oneof(
         fc.constant<LockInput>({ op: 'acquire' }),
@@ -183,7 +189,7 @@ describe('linearizability checker on generated histories', () => {
 
   keepsItsPromises({
     name: 'set',
-    model: set,
+    model: createSetModel,
     atomic: atomicSet,
     input: fc.oneof(
       fc.constant<SetInput>({ op: 'members' }),
@@ -203,7 +209,7 @@ describe('linearizability checker on generated histories', () => {
         const later = messages.filter(({ called }) => first !== undefined && called > first.returned);
         const second = later[j % Math.max(1, later.length)];
         fc.pre(first !== undefined && second !== undefined);
-        expect(checkLinearizable(queue, swapped(history, first, second)).verdict).to.equal('violation');
+        expect(checkLinearizable(atMostOnceQueueModel, swapped(history, first, second)).verdict).to.equal('violation');
       }),
       { numRuns: 200 },
     );
@@ -214,13 +220,13 @@ describe('linearizability checker on generated histories', () => {
     const [play = []] = fc.sample(moves(enqueues.input, options), { seed: 1, numRuns: 1 });
     const history = played(atomicQueue, play, options.clients, enqueues.inputOf);
     expect(history).to.have.length.above(4500);
-    const { verdict, steps } = checkLinearizable(queue, history);
+    const { verdict, steps } = checkLinearizable(atMostOnceQueueModel, history);
     expect(verdict).to.equal('ok');
     expect(steps).to.be.below(options.clients * history.length);
   });
 
   it('stays fast with hundreds of operations whose outcome is unknown', () => {
-    const recorder = new Recorder<QueueInput, QueueOutput>();
+    const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
     for (let i = 0; i < 300; i++) {
       recorder.call('w', 'it', { op: 'enqueue', body: `lost ${i}` }, 0);
       recorder.call('r', 'it', { op: 'dequeue' }, 0);
@@ -233,11 +239,11 @@ describe('linearizability checker on generated histories', () => {
       [{ op: 'size' }, 40],
     ];
     for (const [input, output] of answers) recorder.ok(recorder.call('c', 'it', input, 1), output, 1);
-    const right = checkLinearizable(queue, recorder.history());
+    const right = checkLinearizable(atMostOnceQueueModel, recorder.history());
     expect(right.verdict).to.equal('ok');
     expect(right.steps).to.be.below(300 * 300);
     recorder.ok(recorder.call('c', 'it', { op: 'size' }, 1), 151, 1);
-    expect(checkLinearizable(queue, recorder.history()).verdict).to.equal('violation');
+    expect(checkLinearizable(atMostOnceQueueModel, recorder.history()).verdict).to.equal('violation');
   });
 });
 
@@ -251,27 +257,27 @@ function release(pick: number, answers: readonly LockOutput[]): LockInput {
 // A run ends when all messages are with somebody who keeps them. Without that, who had one for a while may as well have heard nothing; and who was
 // refused may have had one too.
 function lostUnlessKept(
-  operations: readonly Operation<QueueInput, QueueOutput>[],
-): readonly Operation<QueueInput, QueueOutput>[] {
-  const messageOf = (one: Operation<QueueInput, QueueOutput>) =>
+  operations: readonly HistoryOperation<QueueInput, QueueOutput>[],
+): readonly HistoryOperation<QueueInput, QueueOutput>[] {
+  const messageOf = (one: HistoryOperation<QueueInput, QueueOutput>) =>
     isOk(one) && typeof one.output === 'object' ? one.output : null;
   const kept = operations.map(messageOf).filter((message) => message !== null && !message.ended);
-  const isLost = (one: Operation<QueueInput, QueueOutput>) => {
+  const isLost = (one: HistoryOperation<QueueInput, QueueOutput>) => {
     const message = messageOf(one);
     if (one.ending === 'refused') return one.input.op === 'dequeue';
     return message?.ended === true && !kept.some((other) => other?.id === message.id);
   };
   return operations.map((one) => {
     const { client, object, input, call, called } = one;
-    return isLost(one) ? { client, object, input, call, called, ...UNKNOWN } : one;
+    return isLost(one) ? { client, object, input, call, called, ...UNKNOWN_ENDING } : one;
   });
 }
 
 function swapped<I, O>(
-  history: readonly Operation<I, O>[],
+  history: readonly HistoryOperation<I, O>[],
   first: OkOperation<I, O>,
   second: OkOperation<I, O>,
-): readonly Operation<I, O>[] {
+): readonly HistoryOperation<I, O>[] {
   return history.map((operation) => {
     if (operation === first) return { ...first, output: second.output };
     return operation === second ? { ...second, output: first.output } : operation;

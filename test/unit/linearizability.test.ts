@@ -1,14 +1,14 @@
 /** A queue's history: what the checker must let pass, and what it must catch and explain. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../simulation/history/check.js';
-import { Recorder } from '../simulation/history/history.js';
-import { queue } from '../simulation/history/queue.js';
+import { HistoryRecorder } from '../simulation/history/history.js';
+import { atMostOnceQueueModel } from '../simulation/history/queue.js';
 import type { QueueInput, QueueOutput } from '../simulation/history/queue-facts.js';
 import { queueHistory } from './drawn-history.js';
 
 describe('linearizability model of a queue', () => {
   function check(picture: string) {
-    return checkLinearizable(queue, queueHistory(picture));
+    return checkLinearizable(atMostOnceQueueModel, queueHistory(picture));
   }
 
   /** The picture can be explained. */
@@ -24,7 +24,7 @@ describe('linearizability model of a queue', () => {
   }
 
   it('accepts an empty history', () => {
-    expect(checkLinearizable(queue, [])).to.include({ verdict: 'ok', steps: 0 });
+    expect(checkLinearizable(atMostOnceQueueModel, [])).to.include({ verdict: 'ok', steps: 0 });
   });
 
   it('accepts a correct sequential history', () => {
@@ -237,16 +237,16 @@ describe('linearizability model of a queue', () => {
 
 describe('history recorder', () => {
   it('preserves the order of events within one millisecond', () => {
-    const recorder = new Recorder<QueueInput, QueueOutput>();
+    const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
     const a = recorder.call('w', 'q', { op: 'enqueue', body: 'a' }, 5);
     recorder.ok(a, 2, 5);
     const b = recorder.call('w', 'q', { op: 'enqueue', body: 'b' }, 5);
     recorder.ok(b, 1, 5);
-    expect(checkLinearizable(queue, recorder.history()).verdict).to.equal('violation');
+    expect(checkLinearizable(atMostOnceQueueModel, recorder.history()).verdict).to.equal('violation');
   });
 
   it('records an operation that never completed as unknown', () => {
-    const recorder = new Recorder<QueueInput, QueueOutput>();
+    const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
     recorder.call('w', 'q', { op: 'size' }, 1);
     expect(recorder.history()).to.deep.equal([
       {
@@ -257,11 +257,11 @@ describe('history recorder', () => {
   });
 
   it('throws if an operation completes twice or time goes backwards', () => {
-    const recorder = new Recorder<QueueInput, QueueOutput>();
+    const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
     const a = recorder.call('w', 'q', { op: 'size' }, 3);
     expect(() => recorder.ok(a, 0, 2)).to.throw(RangeError, 'time goes back');
     recorder.unknown(a);
-    expect(() => recorder.refused(a, 4)).to.throw(RangeError, 'not open');
+    expect(() => recorder.rejected(a, 4)).to.throw(RangeError, 'not open');
     expect(() => recorder.call('w', 'q', { op: 'size' }, Number.NaN)).to.throw(RangeError);
   });
 });

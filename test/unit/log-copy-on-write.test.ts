@@ -69,12 +69,12 @@ describe('write-ahead log on a full copy-on-write file system', () => {
   });
 
   it('deletes the preallocated segment to free space, and recreates it only if appends have space too', () => {
-    world.disk.faults.leave(0);
+    world.disk.faults.setFreeSpace(0);
     world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     const isAcknowledged = append(run('c', 2));
     world.time.pass(5000);
     expect([isAcknowledged(), world.log.spaceStatus(), world.names()]).to.deep.equal([true, 'low', ['0000000001.log']]);
-    world.disk.faults.leave(2 * world.segment_bytes);
+    world.disk.faults.setFreeSpace(2 * world.segment_bytes);
     world.time.pass(1000);
     expect([world.log.spaceStatus(), world.names().length]).to.deep.equal(['ok', 2]);
   });
@@ -117,7 +117,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     });
 
   it('deletes the preallocated segment if recovery lacks space', () => {
-    world.kill().disk.faults.leave(0);
+    world.kill().disk.faults.setFreeSpace(0);
     world.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     world.tryOpen();
     world.time.pass(50);

@@ -12,7 +12,7 @@ describe('write-ahead log under disk faults', () => {
   describe('on a full disk', () => {
     /** A log whose next segment cannot be made. */
     const fill = () => {
-      world.disk.faults.leave(10_000);
+      world.disk.faults.setFreeSpace(10_000);
       world.open();
       world.time.pass(0);
     };
@@ -73,7 +73,7 @@ describe('write-ahead log under disk faults', () => {
     });
 
     it('fails with ENOSPC if there is no space to create a new log', () => {
-      world.disk.faults.leave(1000);
+      world.disk.faults.setFreeSpace(1000);
       const outcome = world.tryOpen();
       world.time.settle();
       expect(outcome.error?.code).to.equal('ENOSPC');
@@ -151,7 +151,7 @@ describe('write-ahead log under disk faults', () => {
           world.disk.faults.slow({ operation: 'write', path: '0000000002', ms: 20 });
           world.log.append({ ...words, entryBatches: [run('c', 2, 1, { fill: 4000 })] }, () => assertNever());
           world.time.pass(5);
-          world.disk.faults.hasten();
+          world.disk.faults.clearDelays();
           world.crash({ seed }).tryOpen();
           for (let i = 0; i < steps; i++) world.time.step();
           world.kill().tryOpen();
@@ -196,7 +196,7 @@ describe('write-ahead log under disk faults', () => {
   it('closes cleanly while preallocating a segment or waiting for space', () => {
     for (const room of [Number.POSITIVE_INFINITY, 10_000]) {
       world = new LogWorld();
-      world.disk.faults.leave(room);
+      world.disk.faults.setFreeSpace(room);
       world.tryOpen();
       while (!world.isOpen) world.time.step();
       if (room === 10_000) world.time.settle();

@@ -172,7 +172,7 @@ describe('write-ahead log compaction', () => {
     release('c', 2);
     expect(segments()[0], 'while the write is in flight').to.equal(1);
     checkpoint('c', 2);
-    world.disk.faults.hasten();
+    world.disk.faults.clearDelays();
     world.crash().open();
     expect(summary(world.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
   });
@@ -297,7 +297,7 @@ describe('write-ahead log compaction', () => {
 
   it('resumes blocked appends immediately when compaction frees space on a full disk', () => {
     appendMany('c', 1, 8);
-    world.disk.faults.leave(1000);
+    world.disk.faults.setFreeSpace(1000);
     appendMany('c', 9, 1);
     expect(world.log.spaceStatus()).to.not.equal('ok');
     let durable = false;

@@ -13,7 +13,7 @@ import {
 } from '../../node/storage/log.js';
 import type { File, FileError, FileSystem } from '../../node/world/world.js';
 import { SimulatedDisk } from '../simulation/files.js';
-import type { Fate } from '../simulation/inode.js';
+import type { CrashOutcome } from '../simulation/inode.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
 export const FOLDER = '/data/n1/log';
@@ -142,7 +142,7 @@ export class LogWorld {
   }
 
   /** The power goes: what was not synced is lost, or meets the fate that is given or drawn. */
-  crash(options: { fate?: Fate; seed?: number } = { fate: 'lost' }): this {
+  crash(options: { fate?: CrashOutcome; seed?: number } = { fate: 'lost' }): this {
     const { fate, seed = 1 } = options;
     this.disk.crash(fate === undefined ? { random: seeded(seed) } : { random: seeded(seed), fate });
     this.files = this.disk.mount();

@@ -10,11 +10,11 @@ export class Loopback implements Env {
   readonly #time = new SimulatedTime();
 
   constructor() {
-    const process = this.#time.process('loopback');
+    const process = this.#time.createProcess('loopback');
     const network = new SimulatedNetwork(this.#time, this.random);
     network.delay_ms = { min: 0, spread: 0 };
     this.scheduler = process;
-    this.network = network.of(process);
+    this.network = network.forProcess(process);
   }
 
   /** Everything that can happen now happens. */

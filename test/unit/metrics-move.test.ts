@@ -8,7 +8,14 @@ import { OPERATIONS } from '../../protocol/operations.js';
 import { FileClient, sha256 } from '../simulation/file-client.js';
 import type { SimulationOptions } from '../simulation/nodes.js';
 import { SoftwareFaults } from '../simulation/software-faults.js';
-import { failure, Load, lead, led, SOON_MS, Stranger } from '../simulation/words.js';
+import {
+  EnqueueLoad,
+  expectFailure,
+  makeLeader,
+  RawClient,
+  STEP_TIMEOUT_MS,
+  waitForLeader,
+} from '../simulation/words.js';
 import { alterLastByte } from '../stored-rows.js';
 import { LOGIN_METRICS, PROCESS_METRICS } from './process-metrics.js';
 import { WatchedCluster } from './watched-cluster.js';
@@ -35,9 +42,9 @@ const DEEDS: Record<string, Deed> = {
   'three nodes are bootstrapped': {
     happens: async (cluster) => {
       cluster.start(...cluster.ids);
-      await led(cluster, 'c');
-      await led(cluster, 's0');
-      await cluster.pass(500);
+      await waitForLeader(cluster, 'c');
+      await waitForLeader(cluster, 's0');
+      await cluster.advance(500);
     },
     grows: [
       'up',
@@ -128,18 +135,18 @@ const DEEDS: Record<string, Deed> = {
       await consume();
       await cluster.result(client.command('queue.nack', [1, 1, 0, false]));
       await consume(client, 50);
-      await cluster.pass(200);
+      await cluster.advance(200);
       await consume();
       await ack(1, 2);
       await cluster.result(client.command('queue.reject', [1, 3, '']));
       await cluster.result(client.command('queue.redrive', [0]));
       await consume(await cluster.result(cluster.client('b', { ttl_ms: 1000 })));
       cluster.killClient('b');
-      await cluster.pass(3000);
+      await cluster.advance(3000);
       await consume();
       await ack(1, 5);
       await produce('', 50);
-      await cluster.pass(200);
+      await cluster.advance(200);
     },
     grows: [
       'queue_dedup_ids',
@@ -198,13 +205,13 @@ const DEEDS: Record<string, Deed> = {
       await cluster.result(mine.acquire('r', { wait_ms: 100 }).catch(none));
       await cluster.result(Promise.all([mine.acquire('q').catch(none), yours.acquire('p').catch(none)]));
       await cluster.result(a.lock('short').acquire({ hold_ms: 50 }));
-      await cluster.pass(200);
+      await cluster.advance(200);
       await cluster.result(b.command('lock.revoke', ['p', 0]));
       await cluster.result(a.command('sem.set', ['pool', 1]));
       await cluster.result(a.semaphore('pool').acquire());
       await cluster.result(a.semaphore('pool').acquire(1, { wait_ms: 100 }).catch(none));
       cluster.killClient('b');
-      await cluster.pass(3000);
+      await cluster.advance(3000);
     },
     grows: [
       'locks',
@@ -230,7 +237,7 @@ const DEEDS: Record<string, Deed> = {
   'caches read, write, recall and evict cache lines, and an owner dies with its backup replica': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
-      await cluster.until(() => client.members.every(({ connected }) => connected), SOON_MS);
+      await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
       const cache = client.cache<string>();
       const set = (value: string, node: string) => cluster.result(cache.set('city', value, { node }));
       const get = (node: string) => cluster.result(cache.get('city', { node }));
@@ -240,14 +247,14 @@ const DEEDS: Record<string, Deed> = {
       await set('second', 'n2');
       await cluster.result(client.admin('evict', { key: 'city' }, { node: 'n2' }));
       // By now n2 knows another cache that can be its backup; its flush names that.
-      await cluster.pass(3000);
+      await cluster.advance(3000);
       for (const value of ['third', 'fourth']) await set(value, 'n2');
       const [[, , , backup] = []] = cluster.node('n2').cache.host.controller.list('city');
       const gone = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
       for (const id of gone) cluster.kill(id);
       // One after the other: the line is an orphan until its backup is known to be gone as well.
       cluster.start('n2');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}cache_orphans`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
       cluster.start(...gone.filter((id) => id !== 'n2'));
       await get(cluster.ids.find((id) => !gone.includes(id)) ?? '');
     },
@@ -272,12 +279,12 @@ const DEEDS: Record<string, Deed> = {
   'a file is written while a node is down, a chunk is corrupted, and an unreferenced chunk is collected': {
     options: { files: { keep_ms: 1000 } },
     happens: async (cluster) => {
-      const client = await FileClient.of(cluster);
+      const client = await FileClient.connect(cluster);
       const data = Buffer.from('bytes');
       cluster.kill('n3');
       await client.put('x', data, 'n1');
       cluster.start('n3');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_fetched_total`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_fetched_total`), STEP_TIMEOUT_MS);
       const { file, offset } = cluster.node('n1').files.store.locate(hashToString(sha256(data))) ?? {
         file: '',
         offset: 0,
@@ -285,7 +292,7 @@ const DEEDS: Record<string, Deed> = {
       cluster.disk('n1').flip(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
       await client.stage(Buffer.from('of no file'), 'n1');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_removed_total`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
     },
     grows: [
       'files',
@@ -300,11 +307,11 @@ const DEEDS: Record<string, Deed> = {
   },
   "a session's first command reaches a shard leader that does not know the session yet": {
     happens: async (cluster) => {
-      await lead(cluster, 'n2', 's0');
+      await makeLeader(cluster, 'n2', 's0');
       const client = await cluster.result(cluster.client('a'));
       cluster.network.block('n1', 'n2');
       const enqueued = client.queue().enqueue('x');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}commands_parked`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
       cluster.network.heal();
       await cluster.result(enqueued);
     },
@@ -314,9 +321,9 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a', { ttl_ms: 1000 }));
       await cluster.result(client.queue().enqueue('x'));
-      await cluster.pass(2000);
+      await cluster.advance(2000);
       cluster.killClient('a');
-      await cluster.pass(2000);
+      await cluster.advance(2000);
     },
     grows: ['keepalives_total', 'sessions_expired_total'],
   },
@@ -324,21 +331,21 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       const old = 'n1';
       cluster.isolate(old);
-      await led(cluster, 's0', old);
-      await cluster.until(() => !cluster.leaders('s0').includes(old), SOON_MS);
+      await waitForLeader(cluster, 's0', old);
+      await cluster.until(() => !cluster.leaders('s0').includes(old), STEP_TIMEOUT_MS);
       cluster.kill('n2');
-      await cluster.pass(100);
+      await cluster.advance(100);
     },
     grows: ['leaderships_lost_total', 'member_links_lost_total'],
   },
   'a command arrives during a leadership transfer': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
-      const load = new Load(cluster, client, { depth: 32, pause_ms: 0 });
-      await load.flows(20);
+      const load = new EnqueueLoad(cluster, client, { depth: 32, pause_ms: 0 });
+      await load.waitForAcks(20);
       for (const id of ['n2', 'n3', 'n1', 'n2']) {
-        await lead(cluster, id, 's0');
-        await load.flows(20);
+        await makeLeader(cluster, id, 's0');
+        await load.waitForAcks(20);
       }
       await load.stop();
     },
@@ -346,18 +353,18 @@ const DEEDS: Record<string, Deed> = {
   },
   'a client sends a request for an unknown Raft group': {
     happens: async (cluster) => {
-      const stranger = await new Stranger(cluster, 'n1').connected();
+      const stranger = await new RawClient(cluster, 'n1').waitUntilConnected();
       const { number } = OPERATIONS['queue.size'];
       const body = Buffer.from([0x90]);
       const read = { kind: 'read', correlation: 1, deadline_ms: 1000, group: 's9', name: '', fence: '' } as const;
-      await stranger.ask({ ...read, operation: number, body });
+      await stranger.request({ ...read, operation: number, body });
     },
     grows: ['requests_refused_total'],
   },
   'a node joins': {
     happens: async (cluster) => {
       cluster.join('n4');
-      await cluster.until(() => cluster.map?.member('n4') !== undefined, SOON_MS);
+      await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
     },
     grows: ['members', 'member_names'],
   },
@@ -365,7 +372,7 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       const leader = cluster.replica('n1', 's0');
       leader?.propose(toProposal(Buffer.from([255, 1])), null);
-      await cluster.until(() => cluster.converged('s0') === leader?.raft.log.last, SOON_MS);
+      await cluster.until(() => cluster.convergedIndex('s0') === leader?.raft.log.last, STEP_TIMEOUT_MS);
     },
     grows: ['entries_ignored_total'],
   },
@@ -375,7 +382,7 @@ const DEEDS: Record<string, Deed> = {
       cluster.kill('n3');
       await fillUp(cluster);
       cluster.start('n3');
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_sent_total`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
     },
     grows: [
       'checkpoint_seconds',
@@ -407,9 +414,9 @@ const DEEDS: Record<string, Deed> = {
         cluster.network.block(to, from);
       });
       cluster.start('n3');
-      await cluster.until(() => sentGroup !== '', SOON_MS);
-      await lead(cluster, 'n2', sentGroup);
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_declined_total`), SOON_MS);
+      await cluster.until(() => sentGroup !== '', STEP_TIMEOUT_MS);
+      await makeLeader(cluster, 'n2', sentGroup);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
     },
     grows: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
@@ -417,19 +424,22 @@ const DEEDS: Record<string, Deed> = {
     // The log has room: it is not the first to notice.
     options: { ...SMALL, segment_bytes: 1 << 20 },
     happens: async (cluster) => {
-      cluster.disk('n3').faults.leave(0);
+      cluster.disk('n3').faults.setFreeSpace(0);
       await fillUp(cluster);
-      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}base_full`), SOON_MS);
+      await cluster.until(() => cluster.grown.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
     grows: ['base_full', 'client_request_bytes', 'request_bytes'],
   },
   'a node has lost its log': {
     happens: async (cluster) => {
       cluster.kill('n3');
-      cluster.machine('n3').damaged();
-      cluster.machine('n3').lose('/n3/log');
+      cluster.machine('n3').recordCorruption();
+      cluster.machine('n3').erase('/n3/log');
       cluster.start('n3');
-      await cluster.until(() => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.isRepairing === false, SOON_MS);
+      await cluster.until(
+        () => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.isRepairing === false,
+        STEP_TIMEOUT_MS,
+      );
     },
     grows: ['repairing', 'damage_found_total'],
   },
@@ -439,7 +449,7 @@ const DEEDS: Record<string, Deed> = {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.produce', 'n3');
       await cluster.result(faults.client.queue().produce('x'));
-      await faults.untilStopped('s0', 'n3');
+      await faults.waitUntilStopped('s0', 'n3');
     },
     grows: ['replica_stopped'],
   },
@@ -448,7 +458,7 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       faults.throwIn('queue.size', ...cluster.ids);
-      await failure(cluster, faults.client.queue().size());
+      await expectFailure(cluster, faults.client.queue().size());
     },
     grows: ['internal_errors_total'],
   },
@@ -458,17 +468,17 @@ const DEEDS: Record<string, Deed> = {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       await cluster.result(faults.client.queue().enqueue(20));
       await faults.compare('s0');
-      await faults.restartAltered(['n3'], 's0', 'messages', alterLastByte);
+      await faults.restartWithAlteredRow(['n3'], 's0', 'messages', alterLastByte);
       await faults.compare('s0');
-      await faults.untilStopped('s0', 'n3');
-      await faults.untilStopped('s0');
+      await faults.waitUntilStopped('s0', 'n3');
+      await faults.waitUntilStopped('s0');
     },
     grows: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
   'a client records a complete backup': {
     happens: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
-      await cluster.result(client.command('backup.done', [Math.floor(cluster.date)]));
+      await cluster.result(client.command('backup.done', [Math.floor(cluster.wallTime)]));
     },
     grows: ['last_backup_time_seconds'],
   },
@@ -483,7 +493,7 @@ const DEEDS: Record<string, Deed> = {
     happens: async (cluster) => {
       cluster.kill('n3');
       cluster.start('n3');
-      await cluster.until(() => (cluster.replica('n3', 's0')?.applied ?? 0) > 0, SOON_MS);
+      await cluster.until(() => (cluster.replica('n3', 's0')?.applied ?? 0) > 0, STEP_TIMEOUT_MS);
     },
     grows: ['disk_runs_read_total'],
   },
@@ -511,7 +521,7 @@ describe('node metrics', () => {
         const cluster = new WatchedCluster(SEED, { disk_ms: nth > 0 ? 0.2 : 40, ...options });
         if (nth > 0) {
           cluster.start(...cluster.ids);
-          await lead(cluster, 'n1', 'c', 's0');
+          await makeLeader(cluster, 'n1', 'c', 's0');
         }
         cluster.begin(grows);
         await happens(cluster);
@@ -528,7 +538,7 @@ describe('node metrics', () => {
   it('adds series for a member that joins, and removes them when it leaves', async () => {
     const cluster = new WatchedCluster(SEED);
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     const told = () =>
       cluster
         .node('n1')
@@ -536,10 +546,10 @@ describe('node metrics', () => {
         .map(([, { peer }, up]) => `${peer} ${up}`);
     expect(told()).to.have.members(['n2 1', 'n3 1']);
     cluster.join('n4');
-    await cluster.until(() => told().includes('n4 1'), SOON_MS);
+    await cluster.until(() => told().includes('n4 1'), STEP_TIMEOUT_MS);
     const client = await cluster.result(cluster.client('a'));
     await cluster.result(client.command('member.leave', ['n4']));
-    await cluster.until(() => told().length === 2, SOON_MS);
+    await cluster.until(() => told().length === 2, STEP_TIMEOUT_MS);
     expect(told()).to.have.members(['n2 1', 'n3 1']);
   });
 });

@@ -1,6 +1,6 @@
 /** Histories that certainly are linearizable: clients call, an atomic object acts in between, clients return. */
 import fc from 'fast-check';
-import { type Handle, type Operation, Recorder } from '../simulation/history/history.js';
+import { type HistoryOperation, HistoryRecorder, type OperationHandle } from '../simulation/history/history.js';
 import type { Atomic } from './atomic-objects.js';
 
 /** What becomes of a call: it acts once; and its answer comes, is lost before or after that; or it never acts. */
@@ -40,7 +40,7 @@ export function moves<I>(input: fc.Arbitrary<I>, options: PlayOptions): fc.Arbit
 }
 
 interface Call<I, O> {
-  readonly handle: Handle;
+  readonly handle: OperationHandle;
   readonly input: I;
   readonly fate: Fate;
   output: O | undefined;
@@ -53,8 +53,8 @@ export function played<S, I, J, O>(
   play: readonly Move<I>[],
   clients: number,
   inputOf: (input: I, n: number, answers: readonly O[]) => J,
-): readonly Operation<J, O>[] {
-  const recorder = new Recorder<J, O>();
+): readonly HistoryOperation<J, O>[] {
+  const recorder = new HistoryRecorder<J, O>();
   const busy = new Map<number, Call<J, O>>();
   const givenUp: Call<J, O>[] = [];
   const answers: O[] = [];
@@ -68,7 +68,7 @@ export function played<S, I, J, O>(
   };
   const end = (who: number, call: Call<J, O>) => {
     busy.delete(who);
-    if (call.fate === 'refused') recorder.refused(call.handle, now);
+    if (call.fate === 'refused') recorder.rejected(call.handle, now);
     else if (call.fate === 'answered' && call.output !== undefined) {
       recorder.ok(call.handle, call.output, now);
       answers.push(call.output);

@@ -1,7 +1,7 @@
 /** Checks the simulation results and the number of mutations in test/README.md. UPDATE=1 rewrites the results. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../mutations/mistakes.js';
-import { recorded } from '../simulation/ledger.js';
+import { readRecordedTotals } from '../simulation/ledger.js';
 import { FAULT_LABELS } from './fault-labels.js';
 import { pageWith, withPart } from './page.js';
 
@@ -11,7 +11,7 @@ const COLUMNS = 2;
 const number = (value: number) => value.toLocaleString('en');
 
 function proof(): string {
-  const totals = recorded();
+  const totals = readRecordedTotals();
   const summary = [
     `- Seeds: ${number(totals.seeds)}, of which ${number(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
     `- Simulated time in the seeds that passed: ${totals.simulated_hours.toFixed(1)} hours.`,

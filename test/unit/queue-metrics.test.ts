@@ -8,7 +8,7 @@ import { MessageStore } from '../../node/services/messages/messages.js';
 import { encode } from '../../protocol/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
-import { lead } from '../simulation/words.js';
+import { makeLeader } from '../simulation/words.js';
 
 describe('selection of queues for per-queue metrics', () => {
   let shard: MessageStore;
@@ -55,7 +55,7 @@ describe('per-queue metrics', () => {
   it("reports them only on the shard's leader, even after a transfer, and hides them from /metrics by default", async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     const queue = (await cluster.result(cluster.client('a'))).queue('payroll');
     await cluster.result(Promise.all([queue.enqueue(1), queue.enqueue(2)]));
     const ready = () =>
@@ -66,7 +66,7 @@ describe('per-queue metrics', () => {
           .flatMap(([, labels, value]) => (labels['state'] === 'ready' ? [`${id} ${labels['queue']} ${value}`] : [])),
       );
     expect(ready()).to.deep.equal(['n1 payroll 2']);
-    await lead(cluster, 'n2', 's0');
+    await makeLeader(cluster, 'n2', 's0');
     await cluster.result(queue.size());
     expect(ready()).to.deep.equal(['n2 payroll 2']);
     expect([...formatPrometheus(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');

@@ -78,7 +78,7 @@ describe("choice of a cache's backup replica with zones", () => {
     let up = ['n2', 'n3'];
     const host = {
       ...HOST,
-      alarms: new TimerHeap(new SimulatedTime().process('n1')),
+      alarms: new TimerHeap(new SimulatedTime().createProcess('n1')),
       session: { id: 1, state: 'open' as const },
     };
     const keeping = new BackupReplication(host, {

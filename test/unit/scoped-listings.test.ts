@@ -10,7 +10,7 @@ import { hashSecret } from '../../protocol/secret.js';
 import { packPermissions } from '../../protocol/services/users.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { seededRandom } from '../simulation/time.js';
-import { lead } from '../simulation/words.js';
+import { makeLeader } from '../simulation/words.js';
 
 /** Lists sorted `names` through a scope, and counts the rows that it reads. */
 function scan(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
@@ -96,7 +96,7 @@ describe('listings by a restricted user', () => {
     cluster = new SimulatedCluster(1);
     cluster.network.hasCertificates = true;
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     operator = await cluster.result(cluster.client('operator'));
     for (const name of NAMES) {
       await cluster.result(operator.cache().set(name, 1, { durability: 'quorum' }));
@@ -120,7 +120,7 @@ describe('listings by a restricted user', () => {
     expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(OWN);
     const waiter = await cluster.result(cluster.client('waiter'));
     void Promise.allSettled(['m1', 'z1'].map((name) => waiter.lock(name).acquire()));
-    await cluster.pass(500);
+    await cluster.advance(500);
     const waits = async (skip: number) =>
       ((await cluster.result(team.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
     expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);

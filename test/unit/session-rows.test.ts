@@ -2,13 +2,13 @@
 import { expect } from 'chai';
 import type { SessionRow } from '../../node/observe/state.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
-import { lead } from '../simulation/words.js';
+import { makeLeader } from '../simulation/words.js';
 
 describe('session listing', () => {
   it("counts each session's held locks and waiting commands", async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
-    await lead(cluster, 'n1', 'c', 's0');
+    await makeLeader(cluster, 'n1', 'c', 's0');
     const a = await cluster.result(cluster.client('a'));
     const b = await cluster.result(cluster.client('b'));
     const context = a.lockContext();
@@ -16,7 +16,7 @@ describe('session listing', () => {
     await cluster.result(context.acquire('k'));
     await cluster.result(a.lock('n').acquire());
     void Promise.allSettled([b.lock('k').acquire(), b.queue().dequeue({ wait_ms: 60_000 })]);
-    await cluster.pass(500);
+    await cluster.advance(500);
     const rows = (await cluster.result(a.admin('sessions', null))).value as readonly SessionRow[];
     const own = rows.filter(({ client }) => !client.startsWith('cache:'));
     expect(own.map(({ client, locks, inflight }) => [client, locks, inflight])).to.deep.equal([

@@ -2,16 +2,16 @@
 import { expect } from 'chai';
 import type { StateStore } from '../../node/world/state-store.js';
 import type { Callback } from '../../node/world/world.js';
-import { Faults } from '../simulation/faults.js';
-import { SimStores } from '../simulation/state-stores.js';
+import { DiskFaults } from '../simulation/faults.js';
+import { SimulatedStateStores } from '../simulation/state-stores.js';
 import { call } from './files-compliance.js';
 import { pack, storeCompliance } from './store-compliance.js';
 import { seeded, VirtualTime } from './virtual-time.js';
 
 storeCompliance('simulated', () => {
   const time = new VirtualTime();
-  const faults = new Faults();
-  const stores = new SimStores({ scheduler: time, random: seeded(1), faults });
+  const faults = new DiskFaults();
+  const stores = new SimulatedStateStores({ scheduler: time, random: seeded(1), faults });
   return {
     stores: stores.mount(),
     folder: '/base',
@@ -21,7 +21,7 @@ storeCompliance('simulated', () => {
       return over;
     },
     rot: async () => {
-      stores.rot('/base', seeded(1));
+      stores.corruptRow('/base', seeded(1));
     },
     sabotage: () => faults.fail({ operation: 'sync', path: '/base', code: 'EIO' }),
   };
@@ -29,8 +29,8 @@ storeCompliance('simulated', () => {
 
 describe('simulated state store', () => {
   let time: VirtualTime;
-  let faults: Faults;
-  let stores: SimStores;
+  let faults: DiskFaults;
+  let stores: SimulatedStateStores;
   let store: StateStore;
 
   function now<T>(make: (done: Callback<T>) => void): T | string | undefined {
@@ -59,13 +59,13 @@ describe('simulated state store', () => {
     faults.slow({ operation: 'sync', path: '/base', ms: 500 });
     begin(value)(() => {});
     time.pass(100);
-    faults.hasten();
+    faults.clearDelays();
   };
 
   beforeEach(() => {
     time = new VirtualTime();
-    faults = new Faults();
-    stores = new SimStores({ scheduler: time, random: seeded(1), faults });
+    faults = new DiskFaults();
+    stores = new SimulatedStateStores({ scheduler: time, random: seeded(1), faults });
     store = open();
   });
 
@@ -141,19 +141,19 @@ describe('simulated state store', () => {
 
   it('waits while the disk is full, and resumes automatically when space is available', () => {
     put('1');
-    faults.leave(100);
+    faults.setFreeSpace(100);
     const outcome: unknown[] = [];
     begin('2', 1_000)((error) => outcome.push(error));
     time.pass(5_000);
     expect([store.isDiskFull, outcome, shown()]).to.deep.equal([true, [], ['1', '1']]);
-    faults.leave(10_000);
+    faults.setFreeSpace(10_000);
     time.pass(1_000);
     expect([store.isDiskFull, outcome, shown()]).to.deep.equal([false, [null], ['2', '2']]);
     expect(faults.free_bytes).to.be.lessThan(10_000);
   });
 
   it('fails a commit that waits for disk space when the store is closed', () => {
-    faults.leave(100);
+    faults.setFreeSpace(100);
     let outcome: string | undefined = 'none';
     begin(
       '2',
@@ -194,7 +194,7 @@ describe('simulated state store', () => {
 
   it('completes commits at identical times for the same random seed', () => {
     const run = () => {
-      stores = new SimStores({ scheduler: time, random: seeded(7), faults });
+      stores = new SimulatedStateStores({ scheduler: time, random: seeded(7), faults });
       const times: number[] = [];
       store = open();
       const start = time.now();

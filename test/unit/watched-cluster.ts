@@ -19,7 +19,7 @@ export class WatchedCluster extends SimulatedCluster {
   }
 
   protected override check(): void {
-    const ran = this.time.ran.map(({ name }) => name).filter((name) => this.ids.includes(name));
+    const ran = this.time.activeProcesses.map(({ name }) => name).filter((name) => this.ids.includes(name));
     super.check();
     for (const id of ran)
       this.#look(id, (key, name, value) => {

@@ -3,19 +3,19 @@
  * nodes have applied it. While a change is in flight, either the old or the new permissions can decide.
  */
 import type { Permission } from '../../../protocol/rights.js';
-import { BrokenPromise } from '../promise.js';
+import { InvariantViolation } from '../promise.js';
 
 /** The permissions of a user from one entry of `c` on. */
-export interface Grant {
+export interface PermissionGrant {
   readonly index: number;
   /** Without wildcards. Null if the user was removed. */
   readonly rights: readonly Permission[] | null;
 }
 
 /** A request of a user that has ended. */
-export interface Attempt {
-  readonly what: string;
-  readonly need: Permission;
+export interface AccessAttempt {
+  readonly description: string;
+  readonly required: Permission;
   /** 'ok', or the error code. */
   readonly code: string;
   /** An index of `c` that every node that could serve the request had applied before the request began. */
@@ -34,26 +34,26 @@ export interface Attempt {
 }
 
 /** `grants`: in log order. Returns true if the permissions left only one correct outcome. @throws BrokenPromise */
-export function checkAttempt(grants: readonly Grant[], attempt: Attempt): boolean {
-  const { what, need, code, to } = attempt;
+export function checkAccessAttempt(grants: readonly PermissionGrant[], attempt: AccessAttempt): boolean {
+  const { description, required, code, to } = attempt;
   const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : Math.max(attempt.from, attempt.sentFrom ?? 0);
   const possible = [
     grants.findLast(({ index }) => index <= from)?.rights ?? null,
     ...grants.filter(({ index }) => index > from && index <= to).map(({ rights }) => rights),
   ];
-  const verdicts = new Set(possible.map((rights) => verdictOn(need, rights)));
-  if (attempt.canWait && verdicts.has('LOGIN_FAILED')) verdicts.add('FORBIDDEN');
+  const allowedCodes = new Set(possible.map((rights) => expectedOutcome(required, rights)));
+  if (attempt.canWait && allowedCodes.has('LOGIN_FAILED')) allowedCodes.add('FORBIDDEN');
   if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
-  if (!verdicts.has(code))
-    throw new BrokenPromise(
-      `Permissions: ${what} returned ${code}, expected ${[...verdicts].join(' or ')} (entries ${from} to ${to} of c)`,
+  if (!allowedCodes.has(code))
+    throw new InvariantViolation(
+      `Permissions: ${description} returned ${code}, expected ${[...allowedCodes].join(' or ')} (entries ${from} to ${to} of c)`,
     );
-  return verdicts.size === 1;
+  return allowedCodes.size === 1;
 }
 
-function verdictOn(need: Permission, rights: Grant['rights']): string {
+function expectedOutcome(required: Permission, rights: PermissionGrant['rights']): string {
   if (rights === null) return 'LOGIN_FAILED';
   const covers = ({ level, kind, names }: Permission) =>
-    kind === need.kind && names === need.names && (level === 'write' || level === need.level);
+    kind === required.kind && names === required.names && (level === 'write' || level === required.level);
   return rights.some(covers) ? 'ok' : 'FORBIDDEN';
 }

@@ -18,15 +18,15 @@ export interface LogPoint {
   /** Cluster time, ms. */
   readonly time: number;
   /** The Raft group's date, ms. */
-  readonly date: number;
+  readonly wallTime: number;
   /** The true date at which the leader created the entry, ms since 1970; undefined if that was not observed. */
-  readonly made: number | undefined;
+  readonly createdAt: number | undefined;
   /** The apply behaviour that was active for the entry (node/services/rules.ts); undefined stands for the newest. */
   readonly rules?: number;
 }
 
 /** A command that succeeded. `at` is the entry that produced its result: for a wait, the entry that ended it. */
-export type Answer = {
+export type CompletedCommand = {
   [N in OperationName]: {
     readonly operation: N;
     /** The queue or key. */
@@ -39,55 +39,55 @@ export type Answer = {
 }[OperationName];
 
 /** Called after each entry with the commands that succeeded in it. */
-export type Visitor = (at: LogPoint, answers: readonly Answer[], machine: GroupMachine) => void;
+export type ReplayVisitor = (at: LogPoint, completed: readonly CompletedCommand[], machine: GroupMachine) => void;
 
 /** Returns each successful command once, in log order, however often it was retried. */
-export function replayAnswers(
+export function replayCommands(
   group: string,
   entries: readonly CommittedEntry[],
   limits: MachineLimits,
-  visit?: Visitor,
-): Answer[] {
+  visit?: ReplayVisitor,
+): CompletedCommand[] {
   const machine =
     group === COORDINATION_GROUP
       ? createCoordinationMachine(undefined, limits).machine
       : createShardMachine(group, undefined, limits);
   const commands = new Map<string, Envelope>();
-  const answered = new Set<string>();
-  const all: Answer[] = [];
-  for (const { entry, at: position, made } of entries) {
+  const completedKeys = new Set<string>();
+  const allCompleted: CompletedCommand[] = [];
+  for (const { entry, at: position, createdAt } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, position);
     const { index, time } = position;
-    const at = { index, time, date: machine.timeline.dateAt(time), made, rules: machine.rules.version };
+    const at = { index, time, wallTime: machine.timeline.dateAt(time), createdAt, rules: machine.rules.version };
     const decoded = decodeEntry(entry);
-    const own = `${applied.session}/${applied.lane}`;
+    const entryKey = `${applied.session}/${applied.lane}`;
     // A `lane.void` reuses the sequence number of the command that it cancels, and can return that command's result.
-    if (decoded !== undefined && 'envelope' in decoded && !(commands.has(own) && isVoid(decoded.envelope)))
-      commands.set(own, decoded.envelope);
-    const answers: Answer[] = [];
+    if (decoded !== undefined && 'envelope' in decoded && !(commands.has(entryKey) && isVoid(decoded.envelope)))
+      commands.set(entryKey, decoded.envelope);
+    const completed: CompletedCommand[] = [];
     for (const { session, lane, outcome } of [applied, ...applied.settled]) {
       const key = `${session}/${lane}`;
       const command = commands.get(key);
-      if (command === undefined || outcome?.form !== 'result' || answered.has(key)) continue;
-      answered.add(key);
-      answers.push(answerOf(command, outcome, at));
+      if (command === undefined || outcome?.form !== 'result' || completedKeys.has(key)) continue;
+      completedKeys.add(key);
+      completed.push(toCompletedCommand(command, outcome, at));
     }
-    visit?.(at, answers, machine);
-    all.push(...answers);
+    visit?.(at, completed, machine);
+    allCompleted.push(...completed);
   }
-  return all;
+  return allCompleted;
 }
 
 function isVoid({ operation }: Envelope): boolean {
   return findOperation(operation)?.name === 'lane.void';
 }
 
-function answerOf(
+function toCompletedCommand(
   { operation, name, session, body }: Envelope,
   { bytes }: Outcome & { form: 'result' },
   at: LogPoint,
-): Answer {
+): CompletedCommand {
   return {
     operation: findOperation(operation)?.name,
     name,
@@ -95,5 +95,5 @@ function answerOf(
     argument: decode(body),
     result: decode(bytes),
     at,
-  } as Answer;
+  } as CompletedCommand;
 }

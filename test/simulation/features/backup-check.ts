@@ -1,11 +1,11 @@
 /** Checks that a restored shard has a prefix of the shard's writes, including all that were acknowledged in time. */
-import { BrokenPromise } from '../promise.js';
+import { InvariantViolation } from '../promise.js';
 
 /**
  * `logged`: the shard's writes in log order. `acknowledged`: the writes to any shard that were acknowledged before the
  * backup began. `restored`: the writes that the restored shard has. @throws BrokenPromise
  */
-export function checkPrefix(
+export function checkRestoredPrefix(
   group: string,
   logged: readonly number[],
   acknowledged: ReadonlySet<number>,
@@ -14,9 +14,11 @@ export function checkPrefix(
   const present = new Set(restored);
   const lost = logged.find((write) => acknowledged.has(write) && !present.has(write));
   if (lost !== undefined)
-    throw new BrokenPromise(
+    throw new InvariantViolation(
       `Backup: write ${lost} to ${group} was acknowledged before the backup, but is not restored`,
     );
   if (restored.length > logged.length || !logged.slice(0, restored.length).every((write) => present.has(write)))
-    throw new BrokenPromise(`Backup: the ${restored.length} restored writes to ${group} are not a prefix of its log`);
+    throw new InvariantViolation(
+      `Backup: the ${restored.length} restored writes to ${group} are not a prefix of its log`,
+    );
 }

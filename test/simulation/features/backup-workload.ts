@@ -6,12 +6,12 @@ import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/groups.js';
-import type { Calls } from '../calls.js';
-import { FAIR } from '../fair.js';
-import { BrokenPromise } from '../promise.js';
-import type { Work } from '../workload.js';
-import { checkPrefix } from './backup-check.js';
-import { type FeatureContext, PATIENT_MS } from './context.js';
+import type { CallChecker } from '../calls.js';
+import { ALLOWED_ERRORS } from '../fair.js';
+import { InvariantViolation } from '../promise.js';
+import type { ClientWorkload } from '../workload.js';
+import { checkRestoredPrefix } from './backup-check.js';
+import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { RestoredCluster } from './restored-cluster.js';
 
 /** These are in different shards, if there are as many. */
@@ -20,25 +20,25 @@ const SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
 const LOCK = 'guard';
 const KEY_PREFIX = 'write:';
 /** INVALID: the node has restarted or has waited too long for the next request, and has dropped the backup. */
-const BACKUP_ERRORS: ReadonlySet<string> = new Set([...FAIR, 'INVALID']);
+const BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'INVALID']);
 
-interface Backup {
+interface CompletedBackup {
   readonly bytes: Buffer;
   /** The writes that were acknowledged before it began. */
   readonly acknowledged: ReadonlySet<number>;
 }
 
-export class BackupWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 16;
+export class BackupWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #acknowledged = new Set<number>();
-  readonly #backups: Backup[] = [];
+  readonly #backups: CompletedBackup[] = [];
   /** The fencing tokens of the original cluster, oldest first. */
   readonly #fences: string[] = [];
-  #writes = 0;
+  #writeCount = 0;
   /** True once the cluster has acknowledged a `backup.done`. */
-  #isRecorded = false;
+  #isBackupRecorded = false;
 
   constructor(context: FeatureContext) {
     this.#context = context;
@@ -52,36 +52,36 @@ export class BackupWork implements Work {
     await this.#writeFenced(client);
   }
 
-  act(client: Cluster): Promise<unknown> {
-    const choice = this.#context.dice.chance();
-    if (choice < 0.005) return this.#backUp(client);
-    return choice < 0.05 ? this.#writeFenced(client) : this.#write(client);
+  runRandomAction(client: Cluster): Promise<unknown> {
+    const roll = this.#context.dice.fraction();
+    if (roll < 0.005) return this.#backUp(client);
+    return roll < 0.05 ? this.#writeFenced(client) : this.#write(client);
   }
 
-  actPatiently(client: Cluster): Promise<string> {
-    return this.#write(client, PATIENT_MS);
+  runWithLongTimeout(client: Cluster): Promise<string> {
+    return this.#write(client, LONG_TIMEOUT_MS);
   }
 
-  serve(client: Cluster, timeout_ms: number): Promise<string> {
+  probe(client: Cluster, timeout_ms: number): Promise<string> {
     return this.#write(client, timeout_ms);
   }
 
   /** A healthy cluster must complete a backup. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#context.cluster;
-    const end = time.now() + timeout_ms;
+    const deadline = time.now() + timeout_ms;
     while (this.#backups.length === 0) {
-      if (time.now() > end) throw new BrokenPromise('Backup: a healthy cluster does not complete a backup');
+      if (time.now() > deadline) throw new InvariantViolation('Backup: a healthy cluster does not complete a backup');
       await this.#backUp(client);
-      await this.#context.pause(1000);
+      await this.#context.sleep(1000);
     }
   }
 
   async check(): Promise<void> {
     const { cluster, dice } = this.#context;
-    for (const id of this.#isRecorded ? cluster.leaders(COORDINATION_GROUP) : [])
+    for (const id of this.#isBackupRecorded ? cluster.leaders(COORDINATION_GROUP) : [])
       if (cluster.replica(id, COORDINATION_GROUP)?.machine.service(LastBackup)?.time === 0)
-        throw new BrokenPromise(`Backup: ${id} has lost the time of the last backup`);
+        throw new InvariantViolation(`Backup: ${id} has lost the time of the last backup`);
     const backup = this.#backups[dice.below(this.#backups.length)];
     if (backup === undefined) return;
     const restored = await RestoredCluster.from(cluster, backup.bytes);
@@ -90,19 +90,19 @@ export class BackupWork implements Work {
     await restored.result(this.#checkWrites(client, backup));
     await restored.result(checkConfiguration(client));
     await restored.result(this.#checkFences(client));
-    this.#context.exercised('restored backup');
+    this.#context.recordCoverage('restored backup');
   }
 
   async #write(client: Cluster, timeout_ms?: number, fenced?: { readonly fence: string }): Promise<string> {
     const context = this.#context;
-    const value = this.#writes++;
-    const queue = context.dice.happens(0.8) ? context.dice.one(QUEUES) : undefined;
+    const value = this.#writeCount++;
+    const queue = context.dice.happens(0.8) ? context.dice.pick(QUEUES) : undefined;
     const write = (options: { readonly timeout_ms: number }): Promise<unknown> =>
       queue === undefined
         ? client.cache().set(`${KEY_PREFIX}${value}`, value, { ...options, ...fenced, durability: 'quorum' })
         : client.queue(queue).enqueue(value, { ...options, ...fenced });
-    const terms = { timeout_ms, allowed: fenced === undefined ? [] : ['FENCED'] };
-    const { code } = await context.call(client, `write ${value} to ${queue ?? 'a key'}`, write, terms);
+    const callLimits = { timeout_ms, allowed: fenced === undefined ? [] : ['FENCED'] };
+    const { code } = await context.call(client, `write ${value} to ${queue ?? 'a key'}`, write, callLimits);
     if (code === 'ok') this.#acknowledged.add(value);
     return code;
   }
@@ -143,7 +143,7 @@ export class BackupWork implements Work {
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       if (!BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
-        throw new BrokenPromise(`Backup: ${client.clientId} failed with ${error.code}: ${error.message}`);
+        throw new InvariantViolation(`Backup: ${client.clientId} failed with ${error.code}: ${error.message}`);
       return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
     }
     cluster.note(`${client.clientId} has a backup with at least ${acknowledged.size} writes`);
@@ -151,13 +151,13 @@ export class BackupWork implements Work {
     const { code } = await this.#context.call(
       client,
       'record a backup',
-      (options) => client.command('backup.done', [Math.floor(cluster.date)], options),
+      (options) => client.command('backup.done', [Math.floor(cluster.wallTime)], options),
       { allowed: ['UNKNOWN_COMMAND'] },
     );
-    this.#isRecorded ||= code === 'ok';
+    this.#isBackupRecorded ||= code === 'ok';
   }
 
-  async #checkWrites(client: Cluster, { acknowledged }: Backup): Promise<void> {
+  async #checkWrites(client: Cluster, { acknowledged }: CompletedBackup): Promise<void> {
     const context = this.#context;
     const restored: (readonly [name: string, write: number])[] = [];
     for (const queue of QUEUES)
@@ -168,12 +168,12 @@ export class BackupWork implements Work {
     for await (const key of client.cache().keys(KEY_PREFIX))
       restored.push([key, Number(await client.cache().get(key))]);
     for (const group of context.cluster.groups.slice(1)) {
-      const logged = context.answers(group).flatMap(({ operation, name, argument }) => {
+      const logged = context.completedCommands(group).flatMap(({ operation, name, argument }) => {
         const isWrite = operation === 'queue.enqueue' || (operation === 'line.write' && name.startsWith(KEY_PREFIX));
         return isWrite && argument[0] !== null ? [Number(decode(argument[0]))] : [];
       });
-      const here = restored.filter(([name]) => context.groupOf(name) === group).map(([, write]) => write);
-      checkPrefix(group, logged, acknowledged, here);
+      const restoredInShard = restored.filter(([name]) => context.groupOf(name) === group).map(([, write]) => write);
+      checkRestoredPrefix(group, logged, acknowledged, restoredInShard);
     }
   }
 
@@ -189,8 +189,8 @@ export class BackupWork implements Work {
             (error: ConcordError) => error.code,
           );
         if (code !== 'FENCED')
-          throw new BrokenPromise(`Backup: a write with the old token ${fence} returned ${code}, expected FENCED`);
-        this.#context.exercised('fencing token from before a restore');
+          throw new InvariantViolation(`Backup: a write with the old token ${fence} returned ${code}, expected FENCED`);
+        this.#context.recordCoverage('fencing token from before a restore');
       }
     const { fence } = await client.lock(LOCK).acquire();
     for (const queue of QUEUES) await client.queue(queue).enqueue(0, { fence });
@@ -203,7 +203,8 @@ async function checkConfiguration(client: Cluster): Promise<void> {
   const schedules = (await client.queue('configured').schedules()).map(({ name }) => name);
   const users = (await listUsers(client)).rows.map(([name]) => name);
   const [members] = (await client.read('member.page', ['', 100])).value as [unknown[], boolean];
-  const found = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users, members.length]);
+  const actual = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users, members.length]);
   const expected = JSON.stringify([SETTINGS, ['nightly'], ['ann'], 1]);
-  if (found !== expected) throw new BrokenPromise(`Backup: the restored cluster has ${found}, expected ${expected}`);
+  if (actual !== expected)
+    throw new InvariantViolation(`Backup: the restored cluster has ${actual}, expected ${expected}`);
 }

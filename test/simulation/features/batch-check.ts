@@ -1,8 +1,8 @@
 /** Checks batched enqueues: each call has its own outcome, and a client's calls take effect in the order made. */
-import { BrokenPromise } from '../promise.js';
+import { InvariantViolation } from '../promise.js';
 
 /** A call of `enqueue`. */
-export interface Enqueue {
+export interface EnqueueCall {
   readonly client: string;
   /** Unique among all calls. */
   readonly body: number;
@@ -12,23 +12,25 @@ export interface Enqueue {
 
 /** `calls`: in call order. `stored`: the messages that the log added to the queue. @throws BrokenPromise */
 export function checkEnqueues(
-  calls: readonly Enqueue[],
+  calls: readonly EnqueueCall[],
   stored: readonly (readonly [body: number, id: number])[],
 ): void {
   const ids = new Map<number, number>();
   for (const [body, id] of stored) {
-    if (ids.has(body)) throw new BrokenPromise(`Batches: enqueue ${body} took effect twice`);
+    if (ids.has(body)) throw new InvariantViolation(`Batches: enqueue ${body} took effect twice`);
     ids.set(body, id);
   }
-  const last = new Map<string, { readonly body: number; readonly id: number }>();
+  const lastByClient = new Map<string, { readonly body: number; readonly id: number }>();
   for (const { client, body, outcome } of calls) {
     const id = ids.get(body);
     if (outcome !== 'unknown' && outcome !== (id ?? 'rejected'))
-      throw new BrokenPromise(`Batches: enqueue ${body} returned ${outcome}, but its id in the log is ${id}`);
+      throw new InvariantViolation(`Batches: enqueue ${body} returned ${outcome}, but its id in the log is ${id}`);
     if (typeof outcome !== 'number') continue;
-    const before = last.get(client);
-    if (before !== undefined && before.id >= outcome)
-      throw new BrokenPromise(`Batches: enqueue ${body} of ${client} overtook its earlier enqueue ${before.body}`);
-    last.set(client, { body, id: outcome });
+    const previous = lastByClient.get(client);
+    if (previous !== undefined && previous.id >= outcome)
+      throw new InvariantViolation(
+        `Batches: enqueue ${body} of ${client} overtook its earlier enqueue ${previous.body}`,
+      );
+    lastByClient.set(client, { body, id: outcome });
   }
 }

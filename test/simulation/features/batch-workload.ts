@@ -1,37 +1,39 @@
 /** Clients that enqueue many messages in one step, which the library batches, into a queue that is often nearly full. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
-import type { Calls } from '../calls.js';
-import type { Work } from '../workload.js';
-import { checkEnqueues, type Enqueue } from './batch-check.js';
-import { type FeatureContext, PATIENT_MS } from './context.js';
+import type { CallChecker } from '../calls.js';
+import type { ClientWorkload } from '../workload.js';
+import { checkEnqueues, type EnqueueCall } from './batch-check.js';
+import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
 const QUEUE = 'batched';
-const STEP_CALLS_MAX = 12;
+const BURST_CALLS_MAX = 12;
 /** A batched call has no options, so the client's default timeout applies. That is at most this long, ms. */
 const DEFAULT_TIMEOUT_MS_MAX = 3000;
 
-export class BatchWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 4;
+export class BatchWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 4;
   readonly #context: FeatureContext;
-  readonly #enqueues: Enqueue[] = [];
+  readonly #enqueues: EnqueueCall[] = [];
 
   constructor(context: FeatureContext) {
     this.#context = context;
     this.calls = context.calls;
   }
 
-  act(client: Cluster): Promise<unknown> {
+  runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
-    return dice.happens(0.4) ? this.#step(client) : this.#makeRoom(client, 1 + dice.below(STEP_CALLS_MAX / 2));
+    return dice.happens(0.4)
+      ? this.#enqueueBurst(client)
+      : this.#consumeMessages(client, 1 + dice.below(BURST_CALLS_MAX / 2));
   }
 
-  actPatiently(client: Cluster): Promise<string> {
-    return this.#enqueue(client, PATIENT_MS);
+  runWithLongTimeout(client: Cluster): Promise<string> {
+    return this.#enqueue(client, LONG_TIMEOUT_MS);
   }
 
-  async serve(client: Cluster, timeout_ms: number): Promise<string> {
+  async probe(client: Cluster, timeout_ms: number): Promise<string> {
     const code = await this.#enqueue(client, timeout_ms);
     return code === 'QUEUE_FULL' ? 'ok' : code;
   }
@@ -43,7 +45,7 @@ export class BatchWork implements Work {
   check(): void {
     const context = this.#context;
     const stored: (readonly [body: number, id: number])[] = [];
-    for (const { operation, name, argument, result } of context.answers(context.groupOf(QUEUE))) {
+    for (const { operation, name, argument, result } of context.completedCommands(context.groupOf(QUEUE))) {
       if (name !== QUEUE) continue;
       if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
       // The library falls back to `queue.produce` while it does not know that the cluster supports `queue.batch`.
@@ -51,7 +53,7 @@ export class BatchWork implements Work {
         for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
       if (operation !== 'queue.batch') continue;
       for (const [i, body] of argument[0].entries()) stored.push([Number(decode(body)), result[i] ?? 0]);
-      context.exercised('batch of enqueues');
+      context.recordCoverage('batch of enqueues');
     }
     // A batch returns the id 0 for a message that did not fit.
     checkEnqueues(
@@ -60,17 +62,18 @@ export class BatchWork implements Work {
     );
   }
 
-  async #step(client: Cluster): Promise<void> {
+  async #enqueueBurst(client: Cluster): Promise<void> {
     const { dice } = this.#context;
     // A call with options is sent by itself, between two batches.
     const enqueue = () => this.#enqueue(client, dice.happens(0.15) ? DEFAULT_TIMEOUT_MS_MAX : undefined);
-    const codes = await Promise.all(Array.from({ length: 2 + dice.below(STEP_CALLS_MAX - 1) }, enqueue));
-    if (codes.includes('ok') && codes.includes('QUEUE_FULL')) this.#context.exercised('batch at a nearly full queue');
+    const codes = await Promise.all(Array.from({ length: 2 + dice.below(BURST_CALLS_MAX - 1) }, enqueue));
+    if (codes.includes('ok') && codes.includes('QUEUE_FULL'))
+      this.#context.recordCoverage('batch at a nearly full queue');
   }
 
   /** Without `timeout_ms`, the call can be batched. */
   async #enqueue(client: Cluster, timeout_ms: number | undefined): Promise<string> {
-    const call: Enqueue = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
+    const call: EnqueueCall = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
     this.#enqueues.push(call);
     const { code, isRejected, value } = await this.#context.call(
       client,
@@ -82,7 +85,7 @@ export class BatchWork implements Work {
     return code;
   }
 
-  #makeRoom(client: Cluster, n: number): Promise<unknown> {
+  #consumeMessages(client: Cluster, n: number): Promise<unknown> {
     return this.#context.call(client, `take ${n} messages`, (options) =>
       client.command('queue.consume', [n, 0, 0, true], { ...options, queue: QUEUE }),
     );

@@ -4,54 +4,54 @@ import type { JobNews } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/codec.js';
 import type { Permission } from '../../../protocol/rights.js';
 import { ACK_STATUS } from '../../../protocol/services/queues.js';
-import { checkAttempt } from './access-check.js';
-import type { Answer, LogPoint } from './answers.js';
-import { checkPrefix } from './backup-check.js';
-import { checkEnqueues, type Enqueue } from './batch-check.js';
-import { EventLog } from './event-check.js';
-import { checkGroups } from './group-check.js';
-import { checkRate } from './rate-check.js';
-import { ScheduleCheck, type Timing } from './schedule-check.js';
+import { checkAccessAttempt } from './access-check.js';
+import type { CompletedCommand, LogPoint } from './answers.js';
+import { checkRestoredPrefix } from './backup-check.js';
+import { checkEnqueues, type EnqueueCall } from './batch-check.js';
+import { ExpectedJobEvents } from './event-check.js';
+import { checkMessageGroups } from './group-check.js';
+import { checkRateLimit } from './rate-check.js';
+import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
 
 /** An entry whose index, cluster time, date and true date are all `ms`. */
-const point = (ms: number): LogPoint => ({ index: ms, time: ms, date: ms, made: ms });
-const answer = (ms: number, operation: Answer['operation'], argument: unknown, result: unknown) =>
-  ({ operation, name: 'q', argument, result, at: point(ms) }) as Answer;
+const logPoint = (ms: number): LogPoint => ({ index: ms, time: ms, wallTime: ms, createdAt: ms });
+const command = (ms: number, operation: CompletedCommand['operation'], argument: unknown, result: unknown) =>
+  ({ operation, name: 'q', argument, result, at: logPoint(ms) }) as CompletedCommand;
 const deliver = (ms: number, ...ids: number[]) =>
-  answer(
+  command(
     ms,
     'queue.consume',
     [],
     ids.map((id) => [id, encode(0), 1, 0]),
   );
-const finish = (ms: number, id: number, how: number = ACK_STATUS.done) =>
-  answer(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [how, 1]);
+const finish = (ms: number, id: number, ackStatus: number = ACK_STATUS.done) =>
+  command(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [ackStatus, 1]);
 
 describe('rate limit checker', () => {
-  const limit = answer(1, 'queue.rate', [10], 10);
+  const limit = command(1, 'queue.rate', [10], 10);
 
   it('accepts a burst of 100 ms worth of deliveries plus one, followed by an even pace', () => {
-    expect(checkRate([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
+    expect(checkRateLimit([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
   });
 
   it('rejects a burst that is too large and a pace that is too fast', () => {
-    expect(() => checkRate([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
-    expect(() => checkRate([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
+    expect(() => checkRateLimit([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
+    expect(() => checkRateLimit([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
   });
 
   it('rejects one delivery too many in a second, even at an even pace or after the rate was lowered', () => {
     const paced = Array.from({ length: 10 }, (_, i) => deliver(1000 + 100 * i, i + 2));
-    expect(() => checkRate([limit, deliver(1000, 1), ...paced])).to.throw('job 11 of q exceeds 10 per second');
-    const lowered = [limit, deliver(1000, 1, 2), answer(1001, 'queue.rate', [2], 2), deliver(1900, 3)];
-    expect(() => checkRate(lowered)).to.throw('job 3 of q exceeds 2 per second');
+    expect(() => checkRateLimit([limit, deliver(1000, 1), ...paced])).to.throw('job 11 of q exceeds 10 per second');
+    const lowered = [limit, deliver(1000, 1, 2), command(1001, 'queue.rate', [2], 2), deliver(1900, 3)];
+    expect(() => checkRateLimit(lowered)).to.throw('job 3 of q exceeds 2 per second');
   });
 });
 
 describe('message group checker', () => {
-  const produced = [1, 2].map((id) => answer(id, 'queue.line', ['g', []], [[id, false]]));
+  const produced = [1, 2].map((id) => command(id, 'queue.line', ['g', []], [[id, false]]));
 
   it('accepts a redelivery, and delivery of the next job after a completion', () => {
-    expect(checkGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
+    expect(checkMessageGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
   });
 
   it('rejects two jobs of a group in flight, out-of-order delivery, and advancing after a stale ack', () => {
@@ -60,17 +60,18 @@ describe('message group checker', () => {
       [deliver(3, 2)],
       [deliver(3, 1), finish(4, 1, ACK_STATUS.stale), deliver(5, 2)],
     ])
-      expect(() => checkGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
+      expect(() => checkMessageGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
   });
 });
 
 describe('job event and result checker', () => {
-  const log = () => new EventLog('q', [deliver(5, 1, 2, 3), finish(10, 1), finish(20, 2), finish(30, 3)]);
+  const createLog = () =>
+    new ExpectedJobEvents('q', [deliver(5, 1, 2, 3), finish(10, 1), finish(20, 2), finish(30, 3)]);
   const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
   const receive =
-    (from: number, ...news: JobNews[]) =>
+    (from: number, ...events: JobNews[]) =>
     () =>
-      log().checkSubscription({ client: 'a', from, news });
+      createLog().checkSubscription({ client: 'a', from, events });
 
   it('accepts a listener that subscribes late or is notified of missed events', () => {
     expect(receive(10, completed(2), completed(3))).not.to.throw();
@@ -86,45 +87,50 @@ describe('job event and result checker', () => {
 
   it('accepts a missing job result only after its retention period', () => {
     const lookup = { id: 1, from: 10, report: undefined };
-    log().checkLookup({ ...lookup, date: 4010 }, 5000);
-    expect(() => log().checkLookup({ ...lookup, date: 4009 }, 5000)).to.throw('expected "1 completed result 1"');
+    createLog().checkLookup({ ...lookup, wallTime: 4010 }, 5000);
+    expect(() => createLog().checkLookup({ ...lookup, wallTime: 4009 }, 5000)).to.throw(
+      'expected "1 completed result 1"',
+    );
   });
 
   it("rejects a result that belongs to another job or differs from the handler's return value", () => {
-    expect(() => log().checkLookup({ id: 1, from: 0, date: 0, report: completed(2) }, 0)).to.throw('not in the log');
-    expect(() => log().checkHandler(1, 1, 'other')).to.throw('returned "other"');
+    expect(() => createLog().checkLookup({ id: 1, from: 0, wallTime: 0, report: completed(2) }, 0)).to.throw(
+      'not in the log',
+    );
+    expect(() => createLog().checkHandler(1, 1, 'other')).to.throw('returned "other"');
   });
 });
 
 describe('schedule checker', () => {
-  const play =
-    (timing: Partial<Timing>, ...entries: (readonly [runs: number, date: number, made?: number])[]) =>
+  const replay =
+    (timing: Partial<ScheduleTiming>, ...entries: (readonly [runs: number, wallTime: number, createdAt?: number])[]) =>
     () => {
-      const check = new ScheduleCheck('q', 1000);
-      check.set({ isCron: false, period_ms: 10_000, skipsMissed: false, ...timing }, point(2000));
-      for (const [runs, date, made = date] of entries) check.applied(runs, { ...point(date), made });
+      const check = new ScheduleChecker('q', 1000);
+      check.set({ isCron: false, period_ms: 10_000, skipsMissed: false, ...timing }, logPoint(2000));
+      for (const [runs, wallTime, createdAt = wallTime] of entries)
+        check.checkEntry(runs, { ...logPoint(wallTime), createdAt });
     };
 
   it('accepts a single run in place of several missed runs, or none if the schedule skips missed runs', () => {
-    expect(play({}, [0, 11_999], [1, 12_000], [1, 95_000], [0, 101_999], [1, 102_000])).not.to.throw();
-    expect(play({ skipsMissed: true }, [0, 95_000], [1, 102_000])).not.to.throw();
-    expect(play({ isCron: true }, [1, 9500], [1, 95_000], [1, 100_000])).not.to.throw();
+    expect(replay({}, [0, 11_999], [1, 12_000], [1, 95_000], [0, 101_999], [1, 102_000])).not.to.throw();
+    expect(replay({ skipsMissed: true }, [0, 95_000], [1, 102_000])).not.to.throw();
+    expect(replay({ isCron: true }, [1, 9500], [1, 95_000], [1, 100_000])).not.to.throw();
   });
 
   it('rejects a run that is lost or repeated', () => {
-    expect(play({}, [0, 12_000])).to.throw('produced 0 jobs, expected 1');
-    expect(play({}, [1, 12_000], [1, 12_001])).to.throw('produced 1 jobs, expected 0');
-    expect(play({ isCron: true }, [1, 9500], [1, 10_001])).to.throw('early, or twice');
+    expect(replay({}, [0, 12_000])).to.throw('produced 0 jobs, expected 1');
+    expect(replay({}, [1, 12_000], [1, 12_001])).to.throw('produced 1 jobs, expected 0');
+    expect(replay({ isCron: true }, [1, 9500], [1, 10_001])).to.throw('early, or twice');
   });
 
   it('rejects a run that is more than a second early in true wall-clock time', () => {
-    expect(play({}, [1, 12_000, 10_999])).to.throw('1001 ms early');
-    expect(play({ isCron: true }, [1, 8999])).to.throw('1001 ms early');
+    expect(replay({}, [1, 12_000, 10_999])).to.throw('1001 ms early');
+    expect(replay({ isCron: true }, [1, 8999])).to.throw('1001 ms early');
   });
 });
 
 describe('batched enqueue checker', () => {
-  const calls = (...outcomes: Enqueue['outcome'][]) =>
+  const calls = (...outcomes: EnqueueCall['outcome'][]) =>
     outcomes.map((outcome, body) => ({ client: 'a', body, outcome }));
   /** The bodies get the ids 1, 2 and so on. */
   const stored = (...bodies: number[]) => bodies.map((body, i) => [body, i + 1] as const);
@@ -142,14 +148,14 @@ describe('batched enqueue checker', () => {
 });
 
 describe('permission checker', () => {
-  const need: Permission = { level: 'write', kind: 'queue', names: 'q' };
+  const required: Permission = { level: 'write', kind: 'queue', names: 'q' };
   const grants = [
-    { index: 1, rights: [need] },
-    { index: 10, rights: [{ ...need, level: 'read' as const }] },
+    { index: 1, rights: [required] },
+    { index: 10, rights: [{ ...required, level: 'read' as const }] },
     { index: 20, rights: null },
   ];
   const check = (code: string, from: number, to: number) => () =>
-    checkAttempt(grants, { what: 'a write', need, code, from, connectedFrom: from, to });
+    checkAccessAttempt(grants, { description: 'a write', required, code, from, connectedFrom: from, to });
 
   it('accepts either outcome while a revocation is in flight', () => {
     expect([check('ok', 9, 10)(), check('FORBIDDEN', 9, 10)()]).to.deep.equal([false, false]);
@@ -166,7 +172,7 @@ describe('restored backup checker', () => {
   const restore =
     (...restored: number[]) =>
     () =>
-      checkPrefix('s0', [7, 5, 9, 6], new Set([5]), restored);
+      checkRestoredPrefix('s0', [7, 5, 9, 6], new Set([5]), restored);
 
   it('accepts any prefix of the log that contains the acknowledged writes', () => {
     expect(restore(5, 7)).not.to.throw();

@@ -2,16 +2,16 @@
 import type { MachineLimits } from '../../../node/services/machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { routeQueue } from '../../../protocol/groups.js';
-import { Calls } from '../calls.js';
+import { CallChecker } from '../calls.js';
 import type { SimulatedCluster } from '../cluster.js';
-import type { Dice, Swarm } from '../swarm.js';
-import { type Answer, replayAnswers, type Visitor } from './answers.js';
+import type { Dice, SeedConfig } from '../swarm.js';
+import { type CompletedCommand, type ReplayVisitor, replayCommands } from './answers.js';
 
 /** Timeout of a call that must outlast every fault, ms. */
-export const PATIENT_MS = 400_000;
+export const LONG_TIMEOUT_MS = 400_000;
 
 /** The outcome of a call. */
-export interface Ended<T> {
+export interface FeatureCallOutcome<T> {
   /** 'ok', or the error code. */
   readonly code: string;
   /** True if the call failed with a definite error, so that it must have had no effect. */
@@ -20,7 +20,7 @@ export interface Ended<T> {
 }
 
 /** The limits of a call. */
-export interface Terms {
+export interface FeatureCallLimits {
   /** Default: random. */
   readonly timeout_ms?: number | undefined;
   /** How long the call can take beyond its timeout, ms. Default: 0. */
@@ -32,42 +32,47 @@ export interface Terms {
 export class FeatureContext {
   readonly cluster: SimulatedCluster;
   readonly dice: Dice;
-  readonly calls: Calls;
+  readonly calls: CallChecker;
   readonly #limits: MachineLimits;
 
-  constructor(cluster: SimulatedCluster, { limits = {} }: Swarm, dice: Dice) {
+  constructor(cluster: SimulatedCluster, { limits = {} }: SeedConfig, dice: Dice) {
     this.cluster = cluster;
     this.dice = dice;
-    this.calls = new Calls(cluster);
+    this.calls = new CallChecker(cluster);
     this.#limits = limits;
   }
 
   /** Makes a call, and checks its error code and its duration. @throws BrokenPromise */
   async call<T>(
     client: Cluster,
-    what: string,
+    description: string,
     run: (options: { readonly timeout_ms: number }) => Promise<T>,
-    { timeout_ms = this.dice.one([300, 3000, 3000, 20_000]), wait_ms = 0, allowed = [] }: Terms = {},
-  ): Promise<Ended<T>> {
+    { timeout_ms = this.dice.pick([300, 3000, 3000, 20_000]), wait_ms = 0, allowed = [] }: FeatureCallLimits = {},
+  ): Promise<FeatureCallOutcome<T>> {
     // A new leader rejects newer operations until it has learned that all members support them.
-    const fair = new Set(['UNKNOWN_COMMAND', ...allowed]);
-    const asking = { what, time_ms: timeout_ms + wait_ms, patient: timeout_ms === PATIENT_MS, fair };
+    const allowedErrors = new Set(['UNKNOWN_COMMAND', ...allowed]);
+    const spec = {
+      description,
+      time_ms: timeout_ms + wait_ms,
+      mustSucceed: timeout_ms === LONG_TIMEOUT_MS,
+      allowedErrors,
+    };
     let value: T | undefined;
     let isRejected = false;
-    const traced = async () => {
+    const runAndCapture = async () => {
       value = await run({ timeout_ms });
       return { output: typeof value === 'number' ? value : 'ok' };
     };
-    const refused = () => {
+    const rejected = () => {
       isRejected = true;
     };
-    const code = await this.calls.call(client, asking, traced, { ok() {}, refused, unknown() {} });
+    const code = await this.calls.call(client, spec, runAndCapture, { ok() {}, rejected, unknown() {} });
     return { code, isRejected, value };
   }
 
   /** With `client`, the pause lasts as long as that client's process is stalled, and never ends if it is killed. */
-  pause(ms: number, client?: Cluster): Promise<void> {
-    const process = client === undefined ? this.cluster.tester : this.cluster.processOf(client.clientId);
+  sleep(ms: number, client?: Cluster): Promise<void> {
+    const process = client === undefined ? this.cluster.testProcess : this.cluster.processOf(client.clientId);
     return new Promise((resolve) => process.after(ms, resolve));
   }
 
@@ -77,12 +82,12 @@ export class FeatureContext {
   }
 
   /** The successful commands in the committed log of a Raft group. */
-  answers(group: string, visit?: Visitor): Answer[] {
-    return replayAnswers(group, this.cluster.judge.entries(group), this.#limits, visit);
+  completedCommands(group: string, visit?: ReplayVisitor): CompletedCommand[] {
+    return replayCommands(group, this.cluster.raftChecker.entries(group), this.#limits, visit);
   }
 
   /** Reports how often a guarantee was put to the test, so that a test can tell whether seeds reach it. */
-  exercised(what: string, times = 1): void {
-    if (times > 0) this.cluster.count(`checked: ${what}`, times);
+  recordCoverage(description: string, count = 1): void {
+    if (count > 0) this.cluster.count(`checked: ${description}`, count);
   }
 }

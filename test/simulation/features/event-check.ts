@@ -3,26 +3,26 @@
 import type { JobNews, JobReport } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/codec.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
-import { BrokenPromise } from '../promise.js';
-import type { Answer, LogPoint } from './answers.js';
-import { completionsIn } from './group-check.js';
-import type { Affected } from './removal-check.js';
+import { InvariantViolation } from '../promise.js';
+import type { CompletedCommand, LogPoint } from './answers.js';
+import { extractCompletions } from './group-check.js';
+import type { AffectedJobs } from './removal-check.js';
 
 /** What one listener received. */
-export interface Subscription {
+export interface EventSubscription {
   readonly client: string;
   /** The commit index when `listen` resolved. Every later event must be received or reported as missed. */
   readonly from: number;
-  readonly news: readonly JobNews[];
+  readonly events: readonly JobNews[];
 }
 
 /** A successful call of `result`. */
-export interface Lookup {
+export interface ResultLookup {
   readonly id: number;
   /** The commit index when the call began. */
   readonly from: number;
   /** The true date when the call ended, ms since 1970. */
-  readonly date: number;
+  readonly wallTime: number;
   readonly report: JobReport | undefined;
 }
 
@@ -37,7 +37,7 @@ interface LoggedEvent {
 }
 
 /** The events of one queue, as its successful commands imply them. */
-export class EventLog {
+export class ExpectedJobEvents {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
   /** Only failures and redrives can repeat: they have no value that the workload chooses. */
@@ -48,80 +48,82 @@ export class EventLog {
   /** By the key of a death: the log index of the redrive that followed it. */
   readonly #redriven = new Map<string, number>();
 
-  constructor(queue: string, answers: readonly Answer[], affected: Affected = new Map()) {
+  constructor(queue: string, commands: readonly CompletedCommand[], affected: AffectedJobs = new Map()) {
     this.#queue = queue;
-    const dead = new Map<number, string>();
-    for (const answer of answers) {
-      const { operation, argument, result, at } = answer;
+    const deadEventKeys = new Map<number, string>();
+    for (const command of commands) {
+      const { operation, argument, result, at } = command;
       if (operation === 'queue.consume') for (const [id, , delivery] of result) this.#deliveries.set(id, delivery);
       if (operation === 'queue.progress') this.#add(keyOf(argument[0], 'progress', decodeValue(argument[2])), at);
       if (operation === 'queue.fail') this.#add(keyOf(argument[0], 'failed', argument[3]), at, true);
-      if (operation === 'queue.reject' && !dead.has(argument[0]))
-        dead.set(argument[0], this.#add(keyOf(argument[0], 'dead', argument[2]), at).key);
-      for (const [i, id] of (affected.get(answer) ?? []).entries()) {
+      if (operation === 'queue.reject' && !deadEventKeys.has(argument[0]))
+        deadEventKeys.set(argument[0], this.#add(keyOf(argument[0], 'dead', argument[2]), at).key);
+      for (const [i, id] of (affected.get(command) ?? []).entries()) {
         const kind = operation === 'queue.redrive' ? 'redriven' : operation === 'queue.clear' ? 'purged' : 'removed';
         const event = this.#add(keyOf(id, kind, ''), at, i > 0);
-        if (kind === 'redriven') this.#redriven.set(dead.get(id) ?? '', at.index);
+        if (kind === 'redriven') this.#redriven.set(deadEventKeys.get(id) ?? '', at.index);
         else this.#completed.set(id, { ...event, delivery: 0 });
-        dead.delete(id);
+        deadEventKeys.delete(id);
       }
-      for (const { id, delivery, value } of completionsIn(answer))
+      for (const { id, delivery, value } of extractCompletions(command))
         if (!this.#completed.has(id))
           this.#completed.set(id, { ...this.#add(keyOf(id, 'completed', decodeValue(value)), at), delivery });
     }
   }
 
   /** Checks that a listener received each event once and in order, or a count of those missed. @throws BrokenPromise */
-  checkSubscription({ client, from, news }: Subscription): void {
-    const broken = (what: string) => new BrokenPromise(`Job events: a listener of ${client} on ${this.#queue} ${what}`);
+  checkSubscription({ client, from, events }: EventSubscription): void {
+    const violation = (problem: string) =>
+      new InvariantViolation(`Job events: a listener of ${client} on ${this.#queue} ${problem}`);
     const timeouts = new Map<number, number>();
     let next = 0;
     let missed = 0;
-    for (const one of news) {
-      if (one.kind === 'over') throw broken(`ended with ${one.error.code}`);
-      if (one.kind === 'missed') {
-        missed += one.count;
+    for (const received of events) {
+      if (received.kind === 'over') throw violation(`ended with ${received.error.code}`);
+      if (received.kind === 'missed') {
+        missed += received.count;
         continue;
       }
-      const key = keyOfReport(one);
+      const key = keyOfReport(received);
       const positions = this.#positions.get(key);
       if (positions === undefined) {
         // The cluster itself fails or releases a delivery whose visibility timeout passes or whose session ends.
-        const count = (timeouts.get(one.id) ?? 0) + 1;
-        timeouts.set(one.id, count);
-        if (isUnlogged(one) && count <= (this.#deliveries.get(one.id) ?? 0)) continue;
-        throw broken(`received "${key}", which is not in the log`);
+        const count = (timeouts.get(received.id) ?? 0) + 1;
+        timeouts.set(received.id, count);
+        if (canOccurWithoutCommand(received) && count <= (this.#deliveries.get(received.id) ?? 0)) continue;
+        throw violation(`received "${key}", which is not in the log`);
       }
       const position = positions.find((candidate) => candidate >= next);
-      if (position === undefined) throw broken(`received "${key}" twice or out of order`);
+      if (position === undefined) throw violation(`received "${key}" twice or out of order`);
       const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
       if (skipped.length > missed)
-        throw broken(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
+        throw violation(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
       // A repeated key may have matched too early a position, so the rest of the gap can still lie ahead.
       [next, missed] = [position + 1, positions.length > 1 ? missed - skipped.length : 0];
     }
   }
 
   /** Checks that `result` returned a logged event, and the completion while that is retained. @throws BrokenPromise */
-  checkLookup({ id, from, date, report }: Lookup, keep_ms: number): void {
+  checkLookup({ id, from, wallTime, report }: ResultLookup, keep_ms: number): void {
     const key = report && keyOfReport(report);
-    const broken = (what: string) => new BrokenPromise(`Job results: job ${id} of ${this.#queue} ${what}`);
-    if (key !== undefined && !isUnlogged(report) && (report?.id !== id || !this.#positions.has(key)))
-      throw broken(`has the result "${key}", which is not in the log`);
+    const violation = (problem: string) =>
+      new InvariantViolation(`Job results: job ${id} of ${this.#queue} ${problem}`);
+    if (key !== undefined && !canOccurWithoutCommand(report) && (report?.id !== id || !this.#positions.has(key)))
+      throw violation(`has the result "${key}", which is not in the log`);
     if (key !== undefined && (this.#redriven.get(key) ?? Number.POSITIVE_INFINITY) <= from)
-      throw broken(`has the result "${key}", although it was redriven before the call`);
+      throw violation(`has the result "${key}", although it was redriven before the call`);
     const completed = this.#completed.get(id);
     if (completed === undefined || completed.at.index > from || key === completed.key) return;
-    const { made = Number.NEGATIVE_INFINITY } = completed.at;
-    if (key !== undefined || date < made + keep_ms - EARLY_MS_MAX)
-      throw broken(`has the result "${key}", expected "${completed.key}"`);
+    const { createdAt = Number.NEGATIVE_INFINITY } = completed.at;
+    if (key !== undefined || wallTime < createdAt + keep_ms - EARLY_MS_MAX)
+      throw violation(`has the result "${key}", expected "${completed.key}"`);
   }
 
   /** Checks that a delivery that completed its job recorded what its handler returned. @throws BrokenPromise */
   checkHandler(id: number, delivery: number, returned: string): void {
     const completed = this.#completed.get(id);
     if (completed?.delivery === delivery && completed.key !== keyOf(id, 'completed', returned))
-      throw new BrokenPromise(
+      throw new InvariantViolation(
         `Job results: the handler of job ${id} of ${this.#queue} returned "${returned}", but the log has "${completed.key}"`,
       );
   }
@@ -144,7 +146,7 @@ function keyOfReport(report: JobReport): string {
 }
 
 /** True for the kinds of events that the cluster also records without a command. */
-function isUnlogged(report: JobReport | undefined): boolean {
+function canOccurWithoutCommand(report: JobReport | undefined): boolean {
   return report?.kind === 'failed' || report?.kind === 'released';
 }
 

@@ -1,16 +1,16 @@
 /** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
 import { ACK_STATUS } from '../../../protocol/services/queues.js';
-import { BrokenPromise } from '../promise.js';
-import type { Answer } from './answers.js';
+import { InvariantViolation } from '../promise.js';
+import type { CompletedCommand } from './answers.js';
 
 /**
  * `answers`: those of one queue, in which a job dies only by `reject`. `affected`: the jobs of each removal, purge and
  * redrive; the order of redriven jobs is not checked. Returns the number of deliveries that had later jobs of their
  * group waiting. @throws BrokenPromise
  */
-export function checkGroups(
-  answers: readonly Answer[],
-  affected: ReadonlyMap<Answer, readonly number[]> = new Map(),
+export function checkMessageGroups(
+  commands: readonly CompletedCommand[],
+  affected: ReadonlyMap<CompletedCommand, readonly number[]> = new Map(),
 ): number {
   /** The ids of unfinished jobs in order, by message group and by job. */
   const byGroup = new Map<string, Set<number>>();
@@ -18,42 +18,42 @@ export function checkGroups(
   /** The log index at which a job was removed or purged while it was next in its group. */
   const removedAt = new Map<number, number>();
   let contended = 0;
-  for (const answer of answers) {
-    const { operation, name, argument, result, at } = answer;
+  for (const command of commands) {
+    const { operation, name, argument, result, at } = command;
     if (operation === 'queue.line') {
-      const open = byGroup.get(argument[0]) ?? new Set();
-      byGroup.set(argument[0], open);
-      for (const [id] of result) byJob.set(id, open.add(id));
+      const unfinished = byGroup.get(argument[0]) ?? new Set();
+      byGroup.set(argument[0], unfinished);
+      for (const [id] of result) byJob.set(id, unfinished.add(id));
     }
-    for (const { id } of completionsIn(answer)) byJob.get(id)?.delete(id);
+    for (const { id } of extractCompletions(command)) byJob.get(id)?.delete(id);
     if (operation === 'queue.reject') byJob.get(argument[0])?.delete(argument[0]);
-    for (const id of affected.get(answer) ?? []) {
-      const open = byJob.get(id);
+    for (const id of affected.get(command) ?? []) {
+      const unfinished = byJob.get(id);
       if (operation === 'queue.redrive') byJob.delete(id);
-      else if (open !== undefined) {
-        const [first] = open;
+      else if (unfinished !== undefined) {
+        const [first] = unfinished;
         if (first === id) removedAt.set(id, at.index);
-        open.delete(id);
+        unfinished.delete(id);
       }
     }
     if (operation !== 'queue.consume') continue;
     for (const [id] of result) {
-      const open = byJob.get(id);
+      const unfinished = byJob.get(id);
       // Timers run before an entry's command, so they can deliver a job that the command then removes.
-      if (open === undefined || removedAt.get(id) === at.index) continue;
-      const [first] = open;
+      if (unfinished === undefined || removedAt.get(id) === at.index) continue;
+      const [first] = unfinished;
       if (first !== id)
-        throw new BrokenPromise(
+        throw new InvariantViolation(
           `Message groups: job ${id} of ${name} is delivered, but ${first ?? 'none'} is next (entry ${at.index})`,
         );
-      if (open.size > 1) contended++;
+      if (unfinished.size > 1) contended++;
     }
   }
   return contended;
 }
 
 /** An accepted acknowledgement. */
-export interface Completion {
+export interface JobCompletion {
   readonly id: number;
   readonly delivery: number;
   /** The encoded result of the job, if it has one. */
@@ -61,8 +61,8 @@ export interface Completion {
 }
 
 /** The acknowledgements that a command got accepted, including those of jobs that were already completed. */
-export function completionsIn({ operation, argument, result }: Answer): Completion[] {
-  const isAccepted = (how: number | undefined) => how === ACK_STATUS.done || how === ACK_STATUS.late;
+export function extractCompletions({ operation, argument, result }: CompletedCommand): JobCompletion[] {
+  const isAccepted = (ackStatus: number | undefined) => ackStatus === ACK_STATUS.done || ackStatus === ACK_STATUS.late;
   if (operation === 'queue.finish') {
     const [id, delivery, value] = argument;
     return isAccepted(result[0]) ? [{ id, delivery, value }] : [];

@@ -8,90 +8,90 @@ import { routeQueue } from '../../../protocol/groups.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/operations.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
-import { BrokenPromise } from '../promise.js';
+import { InvariantViolation } from '../promise.js';
 import { leaderOf } from '../words.js';
 
 const CLIENT = 'idler';
 /** The client's session outlasts all checks without a keepalive, ms. */
 const TTL_MS = 300_000;
 /** The delay, TTL or period of a timer, ms. */
-const SPAN_MS = 3000;
+const TIMER_MS = 3000;
 /** Allows for slow disks, and for dates that run a fifth slower until the clocks have caught up, ms. */
 const LATE_MS_MAX = 2500;
-const POLL_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
 /** A kind of timer. */
-interface Probe {
+interface TimerProbe {
   /** Also the name of its queue or key. */
-  readonly what: string;
+  readonly label: string;
   /** When each firing is due after `arm`, ms. */
   readonly due_ms: readonly number[];
   /** How much earlier than `due_ms` a firing can be due, ms. Default: 0. */
   readonly slack_ms?: number;
   /** True if it cannot fire while the clocks disagree. */
-  readonly needsDate?: true;
+  readonly needsWallTime?: true;
   arm(client: Cluster, name: string): Promise<unknown>;
   /** The number of firings so far. `armed`: the value of `arm`. */
-  fired(read: Reader, armed: unknown): number;
+  countFirings(read: StateReader, armed: unknown): number;
   disarm?(client: Cluster, name: string): Promise<unknown>;
 }
 
-type Reader = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => ResultOf<N>;
+type StateReader = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => ResultOf<N>;
 
-const ready = (read: Reader) => read('queue.size', []);
+const countReady = (read: StateReader) => read('queue.size', []);
 const unschedule = (client: Cluster, name: string) => client.queue(name).unschedule('s');
 
-const PROBES: readonly Probe[] = [
+const PROBES: readonly TimerProbe[] = [
   {
-    what: 'delayed job',
-    due_ms: [SPAN_MS],
-    arm: (client, name) => client.queue(name).produce(0, { delay_ms: SPAN_MS }),
-    fired: ready,
+    label: 'delayed job',
+    due_ms: [TIMER_MS],
+    arm: (client, name) => client.queue(name).produce(0, { delay_ms: TIMER_MS }),
+    countFirings: countReady,
   },
   {
-    what: 'expiring job',
-    due_ms: [SPAN_MS],
-    arm: (client, name) => client.queue(name).produce(0, { expire_ms: SPAN_MS }),
-    fired: (read) => 1 - ready(read),
+    label: 'expiring job',
+    due_ms: [TIMER_MS],
+    arm: (client, name) => client.queue(name).produce(0, { expire_ms: TIMER_MS }),
+    countFirings: (read) => 1 - countReady(read),
   },
   {
-    what: 'expiring key',
-    due_ms: [SPAN_MS],
-    arm: (client, name) => client.cache().set(name, 0, { expire_ms: SPAN_MS, durability: 'quorum' }),
-    fired: (read) => Number(read('line.find', []) === null),
+    label: 'expiring key',
+    due_ms: [TIMER_MS],
+    arm: (client, name) => client.cache().set(name, 0, { expire_ms: TIMER_MS, durability: 'quorum' }),
+    countFirings: (read) => Number(read('line.find', []) === null),
   },
   {
-    what: 'expiring job event',
-    due_ms: [SPAN_MS],
+    label: 'expiring job event',
+    due_ms: [TIMER_MS],
     async arm(client, name) {
       const queue = client.queue(name);
-      await queue.settings({ keep_ms: SPAN_MS });
+      await queue.settings({ keep_ms: TIMER_MS });
       await queue.produce(0);
       const [message] = await queue.consume();
       await message?.ack({ result: 0 });
       return message?.id;
     },
-    fired: (read, id) => Number(read('queue.recall', [Number(id)]) === null),
+    countFirings: (read, id) => Number(read('queue.recall', [Number(id)]) === null),
   },
   {
-    what: 'interval schedule',
-    due_ms: [SPAN_MS, 2 * SPAN_MS],
-    arm: (client, name) => client.queue(name).schedule('s', 0, { every_ms: SPAN_MS }),
-    fired: ready,
+    label: 'interval schedule',
+    due_ms: [TIMER_MS, 2 * TIMER_MS],
+    arm: (client, name) => client.queue(name).schedule('s', 0, { every_ms: TIMER_MS }),
+    countFirings: countReady,
     disarm: unschedule,
   },
   {
     // Enough runs that a schedule that loses every other run is late.
-    what: 'cron schedule',
+    label: 'cron schedule',
     due_ms: [1000, 2000, 3000, 4000, 5000, 6000, 7000],
     slack_ms: 1000,
-    needsDate: true,
+    needsWallTime: true,
     arm: (client, name) => client.queue(name).schedule('s', 0, { cron: '* * * * * *' }),
-    fired: ready,
+    countFirings: countReady,
     disarm: unschedule,
   },
   {
-    what: 'rate-limited waiter',
+    label: 'rate-limited waiter',
     due_ms: [0, 900, 1900, 2900],
     async arm(client, name) {
       const queue = client.queue(name);
@@ -101,48 +101,48 @@ const PROBES: readonly Probe[] = [
       // The commands of a client run in order, so the consumers are waiting once this one has returned.
       await queue.resume();
     },
-    fired: (read) => 4 - ready(read),
+    countFirings: (read) => 4 - countReady(read),
   },
 ];
 
 /** The cluster must be healthy, and have no other client that is running. @throws BrokenPromise */
-export async function checkIdle(cluster: SimulatedCluster): Promise<void> {
+export async function checkIdleTimers(cluster: SimulatedCluster): Promise<void> {
   const client = await cluster.result(cluster.client(CLIENT, { ttl_ms: TTL_MS, timeout_ms: 30_000 }));
   for (const probe of PROBES) {
-    const { group } = routeQueue(probe.what, cluster.groups.length - 1);
-    if (probe.needsDate && !cluster.knowsDate(group)) continue;
-    await watch(cluster, client, probe, group);
-    await cluster.result(probe.disarm?.(client, probe.what) ?? Promise.resolve());
-    cluster.count(`checked: ${probe.what} in an idle cluster`);
+    const { group } = routeQueue(probe.label, cluster.groups.length - 1);
+    if (probe.needsWallTime && !cluster.hasAccurateClockQuorum(group)) continue;
+    await runProbe(cluster, client, probe, group);
+    await cluster.result(probe.disarm?.(client, probe.label) ?? Promise.resolve());
+    cluster.count(`checked: ${probe.label} in an idle cluster`);
   }
   await cluster.result(client.close());
 }
 
-async function watch(cluster: SimulatedCluster, client: Cluster, probe: Probe, group: string): Promise<void> {
-  const { what, due_ms, slack_ms = 0 } = probe;
+async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: TimerProbe, group: string): Promise<void> {
+  const { label, due_ms, slack_ms = 0 } = probe;
   const { time } = cluster;
-  const began = time.now();
-  const armed = await cluster.result(probe.arm(client, what));
+  const startedAt = time.now();
+  const armed = await cluster.result(probe.arm(client, label));
   const armedAt = time.now();
-  const commit = cluster.judge.committed(group);
+  const commit = cluster.raftChecker.committed(group);
   cluster.processOf(CLIENT).pause();
   for (let fired = 0; fired < due_ms.length; ) {
-    await cluster.pass(POLL_MS);
+    await cluster.advance(POLL_INTERVAL_MS);
     const leader = leaderOf(cluster, group);
     const replica = leader === '' ? undefined : cluster.replica(leader, group);
     if (replica !== undefined && replica.applied >= commit) {
-      const read: Reader = (operation, argument) => {
-        const outcome = replica.machine.read(OPERATIONS[operation].number, encode(argument), what);
-        if (outcome.form !== 'result') throw new Error(`${operation} of "${what}" failed: ${JSON.stringify(outcome)}`);
+      const read: StateReader = (operation, argument) => {
+        const outcome = replica.machine.read(OPERATIONS[operation].number, encode(argument), label);
+        if (outcome.form !== 'result') throw new Error(`${operation} of "${label}" failed: ${JSON.stringify(outcome)}`);
         return decode(outcome.bytes) as never;
       };
-      fired = probe.fired(read, armed);
+      fired = probe.countFirings(read, armed);
     }
-    const early = began + (due_ms[fired - 1] ?? 0) - slack_ms - time.now();
-    if (early > EARLY_MS_MAX)
-      throw new BrokenPromise(`Idle cluster: firing ${fired} of the ${what} is ${early.toFixed(0)} ms early`);
+    const early_ms = startedAt + (due_ms[fired - 1] ?? 0) - slack_ms - time.now();
+    if (early_ms > EARLY_MS_MAX)
+      throw new InvariantViolation(`Idle cluster: firing ${fired} of the ${label} is ${early_ms.toFixed(0)} ms early`);
     if (time.now() > armedAt + (due_ms[fired] ?? Number.POSITIVE_INFINITY) + LATE_MS_MAX)
-      throw new BrokenPromise(`Idle cluster: firing ${fired + 1} of the ${what} is over ${LATE_MS_MAX} ms late`);
+      throw new InvariantViolation(`Idle cluster: firing ${fired + 1} of the ${label} is over ${LATE_MS_MAX} ms late`);
   }
   cluster.processOf(CLIENT).resume();
 }

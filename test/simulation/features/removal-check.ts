@@ -2,20 +2,20 @@
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../protocol/operations.js';
-import { BrokenPromise } from '../promise.js';
-import type { Answer, LogPoint, Visitor } from './answers.js';
-import { completionsIn } from './group-check.js';
+import { InvariantViolation } from '../promise.js';
+import type { CompletedCommand, LogPoint, ReplayVisitor } from './answers.js';
+import { extractCompletions } from './group-check.js';
 
 /** By command: the jobs that it removed, purged or redrove, ascending. */
-export type Affected = ReadonlyMap<Answer, readonly number[]>;
+export type AffectedJobs = ReadonlyMap<CompletedCommand, readonly number[]>;
 
 /** By "id.delivery", for deliveries that a client worked on: the commit index when that work ended. */
-export type WorkEnds = ReadonlyMap<string, number>;
+export type WorkEndIndexes = ReadonlyMap<string, number>;
 
 /** How long after a delivery an overlap counts, ms. It is below the workers' `limit_ms`, which also ends a delivery. */
-const CHECKED_MS = 1500;
+const OVERLAP_WINDOW_MS = 1500;
 
-interface Delivery {
+interface TrackedDelivery {
   readonly id: number;
   readonly delivery: number;
   readonly session: number;
@@ -24,64 +24,64 @@ interface Delivery {
 }
 
 /** Follows the replay of one queue in which jobs neither expire nor die except by `reject`. */
-export class RemovalCheck {
-  readonly affected = new Map<Answer, readonly number[]>();
+export class RemovalChecker {
+  readonly affected = new Map<CompletedCommand, readonly number[]>();
   /** Removals of jobs whose handlers were running. */
   removedWhileRunning = 0;
   readonly #queue: string;
-  readonly #workEnds: WorkEnds;
+  readonly #workEnds: WorkEndIndexes;
   /** The message group of each job in the queue, or ''. */
   readonly #groups = new Map<number, string>();
   readonly #dead = new Set<number>();
-  readonly #deliveries = new Map<number, Delivery>();
+  readonly #deliveries = new Map<number, TrackedDelivery>();
   /** By message group: the last delivery of a job that was removed while in flight. */
-  readonly #removed = new Map<string, Delivery>();
+  readonly #removed = new Map<string, TrackedDelivery>();
 
-  constructor(queue: string, workEnds: WorkEnds) {
+  constructor(queue: string, workEnds: WorkEndIndexes) {
     this.#queue = queue;
     this.#workEnds = workEnds;
   }
 
   /** @throws BrokenPromise */
-  readonly visit: Visitor = (_, answers, machine) => {
-    for (const answer of answers) if (answer.name === this.#queue) this.#follow(answer, machine);
+  readonly visit: ReplayVisitor = (_, commands, machine) => {
+    for (const command of commands) if (command.name === this.#queue) this.#checkCommand(command, machine);
   };
 
-  #follow(answer: Answer, machine: GroupMachine): void {
-    const { operation, argument, result, session, at } = answer;
+  #checkCommand(command: CompletedCommand, machine: GroupMachine): void {
+    const { operation, argument, result, session, at } = command;
     const hasEnded = (id: number) => this.#read(machine, 'queue.report', id)[0];
     if (operation === 'queue.produce') for (const [id] of result) this.#groups.set(id, '');
     if (operation === 'queue.line') for (const [id] of result) this.#groups.set(id, argument[0]);
     if (operation === 'queue.reject') this.#dead.add(argument[0]);
-    for (const { id } of completionsIn(answer)) this.#forget(id);
-    if (operation === 'queue.discard') this.#remove(answer, [argument[0]], result === 'taken', machine);
+    for (const { id } of extractCompletions(command)) this.#forget(id);
+    if (operation === 'queue.discard') this.#remove(command, [argument[0]], result === 'taken', machine);
     if (operation === 'queue.clear') {
       const ids = [...this.#groups.keys()].filter((id) => this.#read(machine, 'queue.missing', [id]).length > 0);
-      this.#checkCount(answer, ids, result[0]);
-      this.#remove(answer, ids, argument[0] === 'taken', machine);
+      this.#checkCount(command, ids, result[0]);
+      this.#remove(command, ids, argument[0] === 'taken', machine);
     }
     if (operation === 'queue.redrive') {
       const ids = [...this.#dead].filter((id) => !hasEnded(id)).sort((a, b) => a - b);
-      this.#checkCount(answer, ids, result[0]);
-      this.affected.set(answer, ids);
+      this.#checkCount(command, ids, result[0]);
+      this.affected.set(command, ids);
       for (const id of ids) this.#dead.delete(id);
     }
     if (operation !== 'queue.consume') return;
     for (const [id, , delivery] of result) {
       const earlier = this.#removed.get(this.#groups.get(id) ?? '');
       if (earlier !== undefined && this.#isRunning(earlier, at, machine))
-        throw new BrokenPromise(
+        throw new InvariantViolation(
           `Message groups: job ${id} of ${this.#queue} is delivered while removed job ${earlier.id} runs (entry ${at.index})`,
         );
-      this.#deliveries.set(id, { id, delivery, session, until: at.time + Math.min(argument[2], CHECKED_MS) });
+      this.#deliveries.set(id, { id, delivery, session, until: at.time + Math.min(argument[2], OVERLAP_WINDOW_MS) });
     }
   }
 
-  #remove(answer: Answer, ids: readonly number[], wereTaken: boolean, machine: GroupMachine): void {
-    this.affected.set(answer, ids);
+  #remove(command: CompletedCommand, ids: readonly number[], wereInFlight: boolean, machine: GroupMachine): void {
+    this.affected.set(command, ids);
     for (const id of ids) {
       const [group, delivery] = [this.#groups.get(id), this.#deliveries.get(id)];
-      if (wereTaken && group && delivery !== undefined && this.#isRunning(delivery, answer.at, machine)) {
+      if (wereInFlight && group && delivery !== undefined && this.#isRunning(delivery, command.at, machine)) {
         this.#removed.set(group, delivery);
         this.removedWhileRunning++;
       }
@@ -89,7 +89,7 @@ export class RemovalCheck {
     }
   }
 
-  #isRunning({ id, delivery, session, until }: Delivery, at: LogPoint, machine: GroupMachine): boolean {
+  #isRunning({ id, delivery, session, until }: TrackedDelivery, at: LogPoint, machine: GroupMachine): boolean {
     return at.index <= (this.#workEnds.get(`${id}.${delivery}`) ?? 0) && at.time < until && machine.hasLane(session);
   }
 
@@ -98,16 +98,16 @@ export class RemovalCheck {
     this.#dead.delete(id);
   }
 
-  #checkCount({ operation, at }: Answer, ids: readonly number[], reported: number): void {
+  #checkCount({ operation, at }: CompletedCommand, ids: readonly number[], reported: number): void {
     if (ids.length !== reported)
-      throw new BrokenPromise(
+      throw new InvariantViolation(
         `${operation} on ${this.#queue} changed ${ids.length} jobs and reported ${reported} (entry ${at.index})`,
       );
   }
 
   #read<N extends 'queue.report' | 'queue.missing'>(machine: GroupMachine, name: N, argument: unknown): ResultOf<N> {
     const outcome = machine.read(OPERATIONS[name].number, encode([argument]), this.#queue);
-    if (outcome.form !== 'result') throw new BrokenPromise(`${name} on ${this.#queue} was rejected`);
+    if (outcome.form !== 'result') throw new InvariantViolation(`${name} on ${this.#queue} was rejected`);
     return decode(outcome.bytes) as ResultOf<N>;
   }
 }

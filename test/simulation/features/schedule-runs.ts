@@ -4,75 +4,78 @@
  */
 import type { GroupMachine } from '../../../node/services/group-machine.js';
 import { QueueService } from '../../../node/services/queues/queues.js';
-import { BrokenPromise } from '../promise.js';
+import { InvariantViolation } from '../promise.js';
 import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
 
 /** If the clocks are set back by at most this much, no run is repeated, ms. */
 const SMALL_CORRECTION_MS = 60_000;
 
-interface Watched {
-  readonly made: number;
+interface TrackedSchedule {
+  readonly createdAt: number;
   readonly period_ms: number;
-  skips: boolean;
+  skipsMissed: boolean;
   /** The planned run, ms since 1970; 0 if there is none. */
-  next: number;
+  nextRunAt: number;
   /** The wall time up to which all runs are accounted for; 0 if that is unknown. */
-  covered: number;
+  coveredUntil: number;
 }
 
-export class CronRuns {
+export class CronRunChecker {
   /** The runs that produced a job. */
   runs = 0;
   readonly #queue: string;
-  #watched = new Map<string, Watched>();
+  #schedules = new Map<string, TrackedSchedule>();
   /** False while a schedule is not due by the wall clock, so that the number of jobs cannot be predicted. */
-  #isCounted = true;
+  #isPredictable = true;
 
   constructor(queue: string) {
     this.#queue = queue;
   }
 
   /** `machine` has applied an entry that added `jobs` jobs to the queue. @throws BrokenPromise */
-  applied(jobs: number, index: number, machine: GroupMachine): void {
+  checkEntry(jobs: number, index: number, machine: GroupMachine): void {
     const wall = machine.timeline.wallAt(machine.time);
-    const broken = (what: string) => new BrokenPromise(`Schedules: ${this.#queue} ${what} (entry ${index})`);
+    const violation = (problem: string) =>
+      new InvariantViolation(`Schedules: ${this.#queue} ${problem} (entry ${index})`);
     let expected = 0;
-    for (const [name, one] of this.#watched) {
-      if (one.covered - wall > SMALL_CORRECTION_MS) one.covered = 0;
-      if (one.next === 0 || one.next > wall) continue;
-      const successor = (Math.floor(one.covered / one.period_ms) + 1) * one.period_ms;
-      if (one.covered !== 0 && one.next !== successor)
-        throw broken(`${one.next < successor ? 'repeats' : 'loses'} a run of ${name}: ${one.next} for ${successor}`);
-      const late = wall - one.next;
-      const isSkipped = one.skips && late > MISSED_MS;
+    for (const [name, tracked] of this.#schedules) {
+      if (tracked.coveredUntil - wall > SMALL_CORRECTION_MS) tracked.coveredUntil = 0;
+      if (tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
+      const successor = (Math.floor(tracked.coveredUntil / tracked.period_ms) + 1) * tracked.period_ms;
+      if (tracked.coveredUntil !== 0 && tracked.nextRunAt !== successor)
+        throw violation(
+          `${tracked.nextRunAt < successor ? 'repeats' : 'loses'} a run of ${name}: ${tracked.nextRunAt} for ${successor}`,
+        );
+      const late_ms = wall - tracked.nextRunAt;
+      const isSkipped = tracked.skipsMissed && late_ms > MISSED_MS;
       if (!isSkipped) expected++;
-      one.covered = isSkipped ? 0 : late > CATCH_UP_MS ? wall : one.next;
+      tracked.coveredUntil = isSkipped ? 0 : late_ms > CATCH_UP_MS ? wall : tracked.nextRunAt;
     }
-    if (this.#isCounted && jobs !== expected) throw broken(`produced ${jobs} jobs, expected ${expected}`);
+    if (this.#isPredictable && jobs !== expected) throw violation(`produced ${jobs} jobs, expected ${expected}`);
     this.runs += expected;
-    this.#read(machine);
+    this.#refreshSchedules(machine);
   }
 
-  #read(machine: GroupMachine): void {
-    const before = this.#watched;
-    this.#watched = new Map();
-    this.#isCounted = true;
+  #refreshSchedules(machine: GroupMachine): void {
+    const previous = this.#schedules;
+    this.#schedules = new Map();
+    this.#isPredictable = true;
     const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
     for (const [name, schedule] of machine.service(QueueService)?.schedules.listForQueue(this.#queue, '', now) ?? []) {
       const { cron, changedAtIndex, skipsMissed, due, wallTime, wallPlan } = schedule;
       if (wallPlan === undefined && due !== 0) {
-        this.#isCounted = false;
+        this.#isPredictable = false;
         continue;
       }
-      const known = before.get(name);
+      const known = previous.get(name);
       const period_ms = 1000 * Number.parseInt(cron.slice('*/'.length), 10);
-      const covered = known?.made === changedAtIndex ? known.covered : 0;
-      this.#watched.set(name, {
-        made: changedAtIndex,
+      const coveredUntil = known?.createdAt === changedAtIndex ? known.coveredUntil : 0;
+      this.#schedules.set(name, {
+        createdAt: changedAtIndex,
         period_ms,
-        skips: skipsMissed,
-        next: wallPlan === undefined ? 0 : wallTime,
-        covered,
+        skipsMissed,
+        nextRunAt: wallPlan === undefined ? 0 : wallTime,
+        coveredUntil,
       });
     }
   }

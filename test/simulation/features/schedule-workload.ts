@@ -3,38 +3,41 @@ import { RULES_V4 } from '../../../node/services/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/operations.js';
-import type { Calls } from '../calls.js';
+import type { CallChecker } from '../calls.js';
 import { EARLY_MS_MAX } from '../date-watch.js';
 import { SKEW_MS_MAX } from '../mischief-dates.js';
-import { BrokenPromise } from '../promise.js';
-import type { Swarm } from '../swarm.js';
-import type { Work } from '../workload.js';
-import { type FeatureContext, PATIENT_MS } from './context.js';
-import { ScheduleCheck, type Timing } from './schedule-check.js';
-import { CronRuns } from './schedule-runs.js';
+import { InvariantViolation } from '../promise.js';
+import type { SeedConfig } from '../swarm.js';
+import type { ClientWorkload } from '../workload.js';
+import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
+import { CronRunChecker } from './schedule-runs.js';
 
 /** Each has one schedule and no consumer, so that its size counts the runs. */
-const SCHEDULED = ['hourglass', 'calendar', 'pulse'] as const;
+const SCHEDULED_QUEUES = ['hourglass', 'calendar', 'pulse'] as const;
 /** A queue with many cron schedules, most of which are due together. */
-const CROWDED = 'crowded';
-const CROWD = Array.from({ length: 12 }, (_, i) => [`s${i}`, `*/${i % 3 === 0 ? 4 : 20} * * * * *`] as const);
-const DELAYED = 'delayed';
+const CROWDED_QUEUE = 'crowded';
+const CROWDED_SCHEDULES = Array.from(
+  { length: 12 },
+  (_, i) => [`s${i}`, `*/${i % 3 === 0 ? 4 : 20} * * * * *`] as const,
+);
+const DELAYED_QUEUE = 'delayed';
 /** Delays and TTLs, ms. The longest ones outlast most clock errors. */
-const SPANS_MS = [1500, 4000, 12_000, 45_000] as const;
+const DURATIONS_MS = [1500, 4000, 12_000, 45_000] as const;
 const NO_ARGUMENT = encode([]);
 
-export class ScheduleWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 16;
+export class ScheduleWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #lag_ms: number;
   /** What clients last asked for on each queue. */
-  readonly #timings = new Map<string, Timing>();
+  readonly #timings = new Map<string, ScheduleTiming>();
   /** Acknowledged keys, with the true date before which each must not expire. */
   readonly #keys: (readonly [key: string, expires: number])[] = [];
   #keyCount = 0;
 
-  constructor(context: FeatureContext, { astray }: Swarm) {
+  constructor(context: FeatureContext, { astray }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
     // While one clock is unknown and another is slow, the leader uses the slow one.
@@ -42,41 +45,42 @@ export class ScheduleWork implements Work {
   }
 
   async prepare(client: Cluster): Promise<void> {
-    for (const [i, queue] of SCHEDULED.entries()) await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
+    for (const [i, queue] of SCHEDULED_QUEUES.entries())
+      await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
     await Promise.all(
-      CROWD.map(([name, cron]) =>
-        this.#context.call(client, `schedule ${CROWDED} ${name}`, (options) =>
-          client.queue(CROWDED).schedule(name, 0, { ...options, cron }),
+      CROWDED_SCHEDULES.map(([name, cron]) =>
+        this.#context.call(client, `schedule ${CROWDED_QUEUE} ${name}`, (options) =>
+          client.queue(CROWDED_QUEUE).schedule(name, 0, { ...options, cron }),
         ),
       ),
     );
   }
 
-  act(client: Cluster): Promise<unknown> {
+  runRandomAction(client: Cluster): Promise<unknown> {
     const context = this.#context;
     const { dice } = context;
-    const queue = dice.one(SCHEDULED);
-    const choice = dice.chance();
-    if (choice < 0.002)
+    const queue = dice.pick(SCHEDULED_QUEUES);
+    const roll = dice.fraction();
+    if (roll < 0.002)
       return context.call(client, `unschedule ${queue}`, (options) => client.queue(queue).unschedule('s', options));
-    if (choice < 0.008) return this.#schedule(client, queue, this.#drawTiming(dice.happens(0.5)));
+    if (roll < 0.008) return this.#schedule(client, queue, this.#drawTiming(dice.happens(0.5)));
     // A program declares its schedules at every start, which must not move them.
-    if (choice < 0.1) return this.#schedule(client, queue, this.#timings.get(queue) ?? this.#drawTiming(true));
-    if (choice < 0.2)
+    if (roll < 0.1) return this.#schedule(client, queue, this.#timings.get(queue) ?? this.#drawTiming(true));
+    if (roll < 0.2)
       return context.call(client, `schedules of ${queue}`, (options) =>
         client.read('queue.schedules', ['', 10], { ...options, queue }),
       );
-    if (choice < 0.35) return this.#produce(client);
-    if (choice < 0.6) return this.#consume(client);
-    if (choice < 0.7) return this.#setKey(client);
+    if (roll < 0.35) return this.#produce(client);
+    if (roll < 0.6) return this.#consume(client);
+    if (roll < 0.7) return this.#setKey(client);
     return this.#getKey(client);
   }
 
-  actPatiently(client: Cluster): Promise<string> {
-    return this.#produce(client, PATIENT_MS);
+  runWithLongTimeout(client: Cluster): Promise<string> {
+    return this.#produce(client, LONG_TIMEOUT_MS);
   }
 
-  serve(client: Cluster, timeout_ms: number): Promise<string> {
+  probe(client: Cluster, timeout_ms: number): Promise<string> {
     return this.#produce(client, timeout_ms);
   }
 
@@ -84,52 +88,53 @@ export class ScheduleWork implements Work {
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const context = this.#context;
     const { time } = context.cluster;
-    const end = time.now() + timeout_ms;
-    for (const name of SCHEDULED) {
+    const deadline = time.now() + timeout_ms;
+    for (const name of SCHEDULED_QUEUES) {
       const queue = client.queue(name);
       const before = await queue.size();
-      const isRunning = (await queue.schedules()).length > 0 && context.cluster.knowsDate(context.groupOf(name));
+      const isRunning =
+        (await queue.schedules()).length > 0 && context.cluster.hasAccurateClockQuorum(context.groupOf(name));
       while (isRunning && (await queue.size()) === before) {
-        if (time.now() > end) throw new BrokenPromise(`Schedules: ${name} has stopped`);
-        await context.pause(1000);
+        if (time.now() > deadline) throw new InvariantViolation(`Schedules: ${name} has stopped`);
+        await context.sleep(1000);
       }
       await queue.unschedule('s');
     }
-    await Promise.all(CROWD.map(([name]) => client.queue(CROWDED).unschedule(name)));
-    await client.queue(DELAYED).purge();
+    await Promise.all(CROWDED_SCHEDULES.map(([name]) => client.queue(CROWDED_QUEUE).unschedule(name)));
+    await client.queue(DELAYED_QUEUE).purge();
   }
 
   check(): void {
     const context = this.#context;
-    for (const queue of [...SCHEDULED, CROWDED]) {
-      const check = new ScheduleCheck(queue, this.#lag_ms);
-      const cronRuns = new CronRuns(queue);
+    for (const queue of [...SCHEDULED_QUEUES, CROWDED_QUEUE]) {
+      const check = new ScheduleChecker(queue, this.#lag_ms);
+      const cronRuns = new CronRunChecker(queue);
       let size = 0;
-      context.answers(context.groupOf(queue), (at, answers, machine) => {
+      context.completedCommands(context.groupOf(queue), (at, commands, machine) => {
         const outcome = machine.read(OPERATIONS['queue.size'].number, NO_ARGUMENT, queue);
         const before = size;
         size = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
-        cronRuns.applied(size - before, at.index, machine);
-        if (queue === CROWDED) return;
-        check.applied(size - before, at, machine.rules.version >= RULES_V4);
-        for (const { operation, name, argument } of answers) {
-          if (name === queue && operation === 'queue.schedule') check.set(timingOf(argument), at);
+        cronRuns.checkEntry(size - before, at.index, machine);
+        if (queue === CROWDED_QUEUE) return;
+        check.checkEntry(size - before, at, machine.rules.version >= RULES_V4);
+        for (const { operation, name, argument } of commands) {
+          if (name === queue && operation === 'queue.schedule') check.set(parseTiming(argument), at);
           if (name === queue && operation === 'queue.unschedule') check.set(undefined, at);
         }
       });
-      context.exercised('run of an interval schedule', check.runs.interval);
-      context.exercised('run of a cron schedule', check.runs.cron);
-      context.exercised('cron run in sequence', cronRuns.runs);
+      context.recordCoverage('run of an interval schedule', check.runs.interval);
+      context.recordCoverage('run of a cron schedule', check.runs.cron);
+      context.recordCoverage('cron run in sequence', cronRuns.runs);
     }
   }
 
-  #drawTiming(isCron: boolean): Timing {
+  #drawTiming(isCron: boolean): ScheduleTiming {
     const { dice } = this.#context;
-    const period_ms = isCron ? dice.one([1000, 3000, 10_000]) : dice.one([250, 1700, 7000]);
+    const period_ms = isCron ? dice.pick([1000, 3000, 10_000]) : dice.pick([250, 1700, 7000]);
     return { isCron, period_ms, skipsMissed: dice.happens(0.5) };
   }
 
-  #schedule(client: Cluster, queue: string, timing: Timing): Promise<unknown> {
+  #schedule(client: Cluster, queue: string, timing: ScheduleTiming): Promise<unknown> {
     const { isCron, period_ms, skipsMissed } = timing;
     const when = isCron ? { cron: `*/${period_ms / 1000} * * * * *` } : { every_ms: period_ms };
     this.#timings.set(queue, timing);
@@ -140,12 +145,12 @@ export class ScheduleWork implements Work {
 
   async #produce(client: Cluster, timeout_ms?: number): Promise<string> {
     const context = this.#context;
-    const delay_ms = context.dice.one(SPANS_MS);
-    const due = Math.floor(context.cluster.date) + delay_ms;
+    const delay_ms = context.dice.pick(DURATIONS_MS);
+    const due = Math.floor(context.cluster.wallTime) + delay_ms;
     const { code } = await context.call(
       client,
       `produce with a delay of ${delay_ms} ms`,
-      async (options) => (await client.queue(DELAYED).produce(due, { ...options, delay_ms })).id,
+      async (options) => (await client.queue(DELAYED_QUEUE).produce(due, { ...options, delay_ms })).id,
       { timeout_ms },
     );
     return code;
@@ -154,21 +159,23 @@ export class ScheduleWork implements Work {
   async #consume(client: Cluster): Promise<void> {
     const context = this.#context;
     const { value: messages = [] } = await context.call(client, 'consume delayed jobs', (options) =>
-      client.queue<number>(DELAYED).consume({ ...options, n: 10, visibility_ms: 3000 }),
+      client.queue<number>(DELAYED_QUEUE).consume({ ...options, n: 10, visibility_ms: 3000 }),
     );
-    for (const { id, body: due } of messages) this.#checkDue(`delayed job ${id} is delivered`, due);
-    context.exercised('delayed job', messages.length);
-    const terms = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
+    for (const { id, body: due } of messages) this.#checkNotEarly(`delayed job ${id} is delivered`, due);
+    context.recordCoverage('delayed job', messages.length);
+    const callLimits = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
     await Promise.all(
-      messages.map((one) => context.call(client, `ack ${one.id}`, (options) => one.ack(options), terms)),
+      messages.map((message) =>
+        context.call(client, `ack ${message.id}`, (options) => message.ack(options), callLimits),
+      ),
     );
   }
 
   async #setKey(client: Cluster): Promise<void> {
     const context = this.#context;
     const key = `key${this.#keyCount++}`;
-    const expire_ms = context.dice.one(SPANS_MS);
-    const expires = context.cluster.date + expire_ms;
+    const expire_ms = context.dice.pick(DURATIONS_MS);
+    const expires = context.cluster.wallTime + expire_ms;
     const { code } = await context.call(client, `set ${key} for ${expire_ms} ms`, (options) =>
       client.cache().set(key, 0, { ...options, expire_ms, durability: 'quorum' }),
     );
@@ -182,17 +189,18 @@ export class ScheduleWork implements Work {
     const [key, expires] = known;
     const { code, value } = await context.call(client, `get ${key}`, (options) => client.cache().get(key, options));
     if (code !== 'ok' || value !== undefined) return;
-    this.#checkDue(`${key} has expired`, expires);
-    context.exercised('expired key');
+    this.#checkNotEarly(`${key} has expired`, expires);
+    context.recordCoverage('expired key');
   }
 
-  #checkDue(what: string, due: number): void {
-    const early = due - this.#context.cluster.date;
-    if (early > EARLY_MS_MAX) throw new BrokenPromise(`Wall-clock time: ${what} ${early.toFixed(0)} ms early`);
+  #checkNotEarly(description: string, due: number): void {
+    const early_ms = due - this.#context.cluster.wallTime;
+    if (early_ms > EARLY_MS_MAX)
+      throw new InvariantViolation(`Wall-clock time: ${description} ${early_ms.toFixed(0)} ms early`);
   }
 }
 
-function timingOf([, , , cron, , every_ms, skipsMissed]: ArgumentOf<'queue.schedule'>): Timing {
+function parseTiming([, , , cron, , every_ms, skipsMissed]: ArgumentOf<'queue.schedule'>): ScheduleTiming {
   const isCron = cron !== '';
   return { isCron, period_ms: isCron ? 1000 * Number.parseInt(cron.slice('*/'.length), 10) : every_ms, skipsMissed };
 }

@@ -1,12 +1,12 @@
 /** A few seeds of each feature workload. Together they must put every guarantee of the workload to the test. */
 import { expect } from 'chai';
-import { explore, swarmOf } from '../scenario.js';
+import { generateSeedConfig, runSeed } from '../scenario.js';
 import { FEATURE_NAMES, type FeatureName } from '../swarm.js';
 
 /** Time limit for the seeds of a workload on a busy machine, ms. */
-const LIMIT_MS = 300_000;
+const TEST_TIMEOUT_MS = 300_000;
 
-const IDLE = [
+const IDLE_CHECKS = [
   'delayed job',
   'expiring job',
   'expiring key',
@@ -47,7 +47,7 @@ const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; r
   };
 
 describe('feature workloads under faults', function () {
-  this.timeout(LIMIT_MS);
+  this.timeout(TEST_TIMEOUT_MS);
   const { stackTraceLimit } = Error;
   before(() => {
     // Errors are ordinary responses here, and there are thousands.
@@ -57,23 +57,23 @@ describe('feature workloads under faults', function () {
     Error.stackTraceLimit = stackTraceLimit;
   });
 
-  for (const work of FEATURE_NAMES)
-    it(`passes and exercises every check of the "${work}" workload, including timers in an idle cluster`, async () => {
-      const { seeds, checks } = SEEDS[work];
+  for (const workload of FEATURE_NAMES)
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+      const { seeds, checks } = SEEDS[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
-        expect(swarmOf(seed).workload).to.equal(work);
-        const run = await explore(seed);
-        expect(run.void, `seed ${seed} is inconclusive`).to.equal(false);
+        expect(generateSeedConfig(seed).workload).to.equal(workload);
+        const run = await runSeed(seed);
+        expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
         for (const name of run.faults.keys()) counted.add(name);
       }
-      const unexercised = [...checks, ...IDLE].filter((check) => !counted.has(`checked: ${check}`));
+      const unexercised = [...checks, ...IDLE_CHECKS].filter((check) => !counted.has(`checked: ${check}`));
       expect(unexercised, 'never exercised').to.deep.equal([]);
     });
 
   it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
-    const swarms = Object.values(SEEDS).flatMap(({ seeds }) => seeds.map((seed) => swarmOf(seed)));
-    expect(swarms.map(({ skew_ms = 0 }) => Math.sign(skew_ms))).to.include.members([-1, 1]);
-    expect(swarms.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);
+    const configs = Object.values(SEEDS).flatMap(({ seeds }) => seeds.map((seed) => generateSeedConfig(seed)));
+    expect(configs.map(({ skew_ms = 0 }) => Math.sign(skew_ms))).to.include.members([-1, 1]);
+    expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);
   });
 });

@@ -7,11 +7,11 @@ import { COORDINATION_GROUP } from '../../../protocol/groups.js';
 import type { Permission } from '../../../protocol/rights.js';
 import { hashSecret } from '../../../protocol/secret.js';
 import { packPermissions, unpackPermissions } from '../../../protocol/services/users.js';
-import type { Calls } from '../calls.js';
-import { BrokenPromise } from '../promise.js';
-import type { Work } from '../workload.js';
-import { type Attempt, checkAttempt, type Grant } from './access-check.js';
-import { type FeatureContext, PATIENT_MS } from './context.js';
+import type { CallChecker } from '../calls.js';
+import { InvariantViolation } from '../promise.js';
+import type { ClientWorkload } from '../workload.js';
+import { type AccessAttempt, checkAccessAttempt, type PermissionGrant } from './access-check.js';
+import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
 const USERS = ['ann', 'bob'] as const;
 type Resource = Omit<Permission, 'level'>;
@@ -23,32 +23,32 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
 /** Users wait at this queue. Only the operator sends to it, after each change, so that it is mostly empty. */
 const INBOX: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
 /** The probability that an action waits at INBOX. */
-const WAITS = 0.05;
+const WAIT_PROBABILITY = 0.05;
 const WAIT_MS = 3000;
 /** The probability that an action is a change by the operator. */
-const CHANGES = 0.03;
+const CHANGE_PROBABILITY = 0.03;
 
 /** For each node, the highest index of `c` that it has ever applied. */
-type Progress = ReadonlyMap<string, number>;
+type AppliedIndexes = ReadonlyMap<string, number>;
 
-export class UserWork implements Work {
-  readonly calls: Calls;
-  readonly atOnce_max = 16;
+export class UserWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 16;
   kill: (client: Cluster) => void = () => {};
   readonly #context: FeatureContext;
-  readonly #logins = new Map<string, { readonly user: string; readonly progress: Progress }>();
-  readonly #attempts: (Attempt & { readonly user: string })[] = [];
+  readonly #logins = new Map<string, { readonly user: string; readonly progress: AppliedIndexes }>();
+  readonly #attempts: (AccessAttempt & { readonly user: string })[] = [];
   /** The values of writes that failed with a definite error. */
-  readonly #rejected = new Set<number>();
+  readonly #rejectedWrites = new Set<number>();
   readonly #progress = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
-  readonly #ranAt = new Map<string, number>();
+  readonly #lastRunAt = new Map<string, number>();
   /** For each message in INBOX, the time and the progress of the nodes before it was sent. */
-  readonly #sent = new Map<unknown, readonly [began: number, progress: Progress]>();
+  readonly #sentMessages = new Map<unknown, readonly [startedAt: number, progress: AppliedIndexes]>();
   /** Users whose removal was ever requested. */
-  readonly #removed = new Set<string>();
+  readonly #removedUsers = new Set<string>();
   #operator: Cluster | undefined;
-  #values = 0;
+  #valueCount = 0;
 
   constructor(context: FeatureContext) {
     this.#context = context;
@@ -58,36 +58,37 @@ export class UserWork implements Work {
 
   async prepare(client: Cluster): Promise<void> {
     this.#operator = client;
-    for (const user of USERS) await this.#grant(client, user, PATIENT_MS);
+    for (const user of USERS) await this.#grant(client, user, LONG_TIMEOUT_MS);
   }
 
   identityOf(client: string): ClientIdentity {
-    const user = this.#context.dice.one(USERS);
+    const user = this.#context.dice.pick(USERS);
     this.#logins.set(client, { user, progress: new Map(this.#progress) });
     return { user, secret: () => Buffer.from(secretOf(user)), trust: null };
   }
 
-  isDismissed(client: string): boolean {
-    return this.#removed.has(this.#logins.get(client)?.user ?? '');
+  isUserRemoved(client: string): boolean {
+    return this.#removedUsers.has(this.#logins.get(client)?.user ?? '');
   }
 
-  looked({ groups }: Node, id: string): void {
+  onNodeActivity({ groups }: Node, id: string): void {
     this.#progress.set(id, Math.max(this.#progress.get(id) ?? 0, groups.coordination.applied));
-    this.#ranAt.set(id, this.#context.cluster.time.now());
+    this.#lastRunAt.set(id, this.#context.cluster.time.now());
   }
 
-  act(client: Cluster): Promise<unknown> {
+  runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
-    if (this.#operator !== undefined && dice.happens(CHANGES)) return this.#change(this.#operator);
-    if (dice.happens(WAITS)) return this.#attempt(client, INBOX);
-    return this.#attempt(client, { ...dice.one(RESOURCES), level: dice.one(['read', 'write']) });
+    if (this.#operator !== undefined && dice.happens(CHANGE_PROBABILITY))
+      return this.#changePermissions(this.#operator);
+    if (dice.happens(WAIT_PROBABILITY)) return this.#attemptAccess(client, INBOX);
+    return this.#attemptAccess(client, { ...dice.pick(RESOURCES), level: dice.pick(['read', 'write']) });
   }
 
-  actPatiently(client: Cluster): Promise<unknown> {
-    return this.#attempt(client, { ...RESOURCES[0], level: 'write' }, PATIENT_MS);
+  runWithLongTimeout(client: Cluster): Promise<unknown> {
+    return this.#attemptAccess(client, { ...RESOURCES[0], level: 'write' }, LONG_TIMEOUT_MS);
   }
 
-  serve(client: Cluster, timeout_ms: number): Promise<string> {
+  probe(client: Cluster, timeout_ms: number): Promise<string> {
     return this.#grant(client, USERS[0], timeout_ms);
   }
 
@@ -98,44 +99,46 @@ export class UserWork implements Work {
 
   check(): void {
     const context = this.#context;
-    const grants = new Map<string, Grant[]>(USERS.map((user) => [user, []]));
-    const answers = context.cluster.groups.flatMap((group) => context.answers(group));
-    for (const { operation, name, argument, result, at } of answers) {
+    const grants = new Map<string, PermissionGrant[]>(USERS.map((user) => [user, []]));
+    const commands = context.cluster.groups.flatMap((group) => context.completedCommands(group));
+    for (const { operation, name, argument, result, at } of commands) {
       const { index } = at;
       if (operation === 'user.set') grants.get(argument[0])?.push({ index, rights: unpackPermissions(result[0]) });
       if (operation === 'user.remove') grants.get(argument[0])?.push({ index, rights: null });
       if (!RESOURCES.some(({ names }) => names === name)) continue;
       const written = operation === 'queue.enqueue' || operation === 'line.write' ? argument[0] : null;
-      if (written !== null && this.#rejected.has(Number(decode(written))))
-        throw new BrokenPromise(`Permissions: write ${decode(written)} failed with a definite error, but took effect`);
+      if (written !== null && this.#rejectedWrites.has(Number(decode(written))))
+        throw new InvariantViolation(
+          `Permissions: write ${decode(written)} failed with a definite error, but took effect`,
+        );
     }
     for (const attempt of this.#attempts) {
-      if (checkAttempt(grants.get(attempt.user) ?? [], attempt))
-        context.exercised(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
-      if (attempt.sentFrom) context.exercised('message for a waiting user');
+      if (checkAccessAttempt(grants.get(attempt.user) ?? [], attempt))
+        context.recordCoverage(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
+      if (attempt.sentFrom) context.recordCoverage('message for a waiting user');
     }
   }
 
-  async #change(operator: Cluster): Promise<void> {
+  async #changePermissions(operator: Cluster): Promise<void> {
     const context = this.#context;
-    const user = context.dice.one(USERS);
+    const user = context.dice.pick(USERS);
     if (context.dice.happens(0.1)) {
-      this.#removed.add(user);
+      this.#removedUsers.add(user);
       await context.call(operator, `remove ${user}`, (options) => operator.command('user.remove', [user], options));
-      await context.pause(context.dice.between(100, 2000));
+      await context.sleep(context.dice.between(100, 2000));
     }
     await this.#grant(operator, user);
-    await context.pause(context.dice.between(0, 300));
-    const value = this.#values++;
-    this.#sent.set(value, [context.cluster.time.now(), new Map(this.#progress)]);
+    await context.sleep(context.dice.between(0, 300));
+    const value = this.#valueCount++;
+    this.#sentMessages.set(value, [context.cluster.time.now(), new Map(this.#progress)]);
     await context.call(operator, `send #${value}`, (options) => operator.queue(INBOX.names).enqueue(value, options));
   }
 
   async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
     const { dice } = this.#context;
-    const draw = (resource: Resource): Permission[] =>
-      dice.happens(0.2) ? [] : [{ ...resource, level: dice.one(['read', 'write', 'write']) }];
-    const rights = packPermissions([...RESOURCES, INBOX].flatMap(draw));
+    const drawRights = (resource: Resource): Permission[] =>
+      dice.happens(0.2) ? [] : [{ ...resource, level: dice.pick(['read', 'write', 'write']) }];
+    const rights = packPermissions([...RESOURCES, INBOX].flatMap(drawRights));
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
@@ -145,17 +148,21 @@ export class UserWork implements Work {
     return code;
   }
 
-  async #attempt(client: Cluster, need: Permission, timeout_ms?: number): Promise<void> {
+  async #attemptAccess(client: Cluster, required: Permission, timeout_ms?: number): Promise<void> {
     const context = this.#context;
-    const { judge, time } = context.cluster;
+    const { raftChecker, time } = context.cluster;
     const login = this.#logins.get(client.clientId);
     if (login === undefined) throw new Error(`${client.clientId} has not logged in`);
     const { user } = login;
-    const value = this.#values++;
-    const what = `${user}: ${need.level} ${need.kind} ${need.names} #${value}`;
-    const [began, progress] = [time.now(), new Map(this.#progress)];
-    const terms = { timeout_ms, wait_ms: need === INBOX ? WAIT_MS : 0, allowed: ['FORBIDDEN', 'LOGIN_FAILED'] };
-    const canWait = need === INBOX;
+    const value = this.#valueCount++;
+    const description = `${user}: ${required.level} ${required.kind} ${required.names} #${value}`;
+    const [startedAt, progress] = [time.now(), new Map(this.#progress)];
+    const callLimits = {
+      timeout_ms,
+      wait_ms: required === INBOX ? WAIT_MS : 0,
+      allowed: ['FORBIDDEN', 'LOGIN_FAILED'],
+    };
+    const canWait = required === INBOX;
     let received: unknown;
     const wait = async ({ timeout_ms }: { readonly timeout_ms: number }) => {
       const options = { timeout_ms: timeout_ms + WAIT_MS, queue: INBOX.names };
@@ -164,23 +171,23 @@ export class UserWork implements Work {
     };
     const { code, isRejected } = await context.call(
       client,
-      what,
-      (options) => (canWait ? wait(options) : use(client, need, value, options)),
-      terms,
+      description,
+      (options) => (canWait ? wait(options) : accessResource(client, required, value, options)),
+      callLimits,
     );
-    if (isRejected) this.#rejected.add(value);
-    const from = this.#appliedEverywhere(began, progress);
-    const sent = this.#sent.get(received);
-    const sentFrom = sent === undefined ? 0 : this.#appliedEverywhere(...sent);
-    const connectedFrom = Math.min(...[...this.#ranAt.keys()].map((id) => login.progress.get(id) ?? 0));
+    if (isRejected) this.#rejectedWrites.add(value);
+    const from = this.#minAppliedIndex(startedAt, progress);
+    const sent = this.#sentMessages.get(received);
+    const sentFrom = sent === undefined ? 0 : this.#minAppliedIndex(...sent);
+    const connectedFrom = Math.min(...[...this.#lastRunAt.keys()].map((id) => login.progress.get(id) ?? 0));
     this.#attempts.push({
       user,
-      what,
-      need,
+      description,
+      required,
       code,
       from,
       connectedFrom,
-      to: judge.committed(COORDINATION_GROUP),
+      to: raftChecker.committed(COORDINATION_GROUP),
       canWait,
       sentFrom,
     });
@@ -188,8 +195,8 @@ export class UserWork implements Work {
   }
 
   /** The index of `c` that every node that has run since `began` had applied by then. */
-  #appliedEverywhere(began: number, progress: Progress): number {
-    const active = [...this.#ranAt].filter(([, at]) => at >= began);
+  #minAppliedIndex(startedAt: number, progress: AppliedIndexes): number {
+    const active = [...this.#lastRunAt].filter(([, at]) => at >= startedAt);
     return Math.min(...active.map(([id]) => progress.get(id) ?? 0));
   }
 }
@@ -198,7 +205,7 @@ function secretOf(user: string): string {
   return `${user}@sim/${user.padEnd(43, 'x')}`;
 }
 
-function use(
+function accessResource(
   client: Cluster,
   { level, kind, names }: Permission,
   value: number,

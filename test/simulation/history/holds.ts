@@ -1,5 +1,5 @@
 /** Operations on locks that owners hold, and what answers tell before any order is looked for. Several models use this. */
-import { isOk, type Operation } from './history.js';
+import { type HistoryOperation, isOk } from './history.js';
 
 /** s shared, u update, x exclusive. */
 export type HoldMode = 's' | 'u' | 'x';
@@ -16,13 +16,13 @@ export type HoldInput =
 /** For an acquire or a convert, the fencing token; for a release, whether there was anything to release. */
 export type HoldOutput = number | boolean;
 
-export type HoldOperation = Operation<HoldInput, HoldOutput>;
+export type HoldOperation = HistoryOperation<HoldInput, HoldOutput>;
 
 /**
  * Leaves out owners without any answer. Nothing shows that they held the lock, and everything that others did meanwhile is possible without them, because
  * tokens need not follow each other directly. This does not change the verdict, and spares the search hundreds of unknown ends.
  */
-export function seen(operations: readonly HoldOperation[]): readonly HoldOperation[] {
+export function dropUnobservedOwners(operations: readonly HoldOperation[]): readonly HoldOperation[] {
   const owners = new Set(operations.filter(isOk).map(({ input }) => input.owner));
   return operations.filter(({ input }) => owners.has(input.owner));
 }
@@ -31,7 +31,7 @@ export function seen(operations: readonly HoldOperation[]): readonly HoldOperati
  * The tokens in all answers, in the order in which they were given in any possible order of operations, because tokens never fall. A model that knows them need
  * not try other ones.
  */
-export function tokensOf(operations: readonly HoldOperation[]): number[] {
+export function collectTokens(operations: readonly HoldOperation[]): number[] {
   return operations
     .filter(isOk)
     .flatMap(({ input: { op }, output }) => (op === 'acquire' || op === 'convert' ? [Number(output)] : []))
@@ -39,7 +39,7 @@ export function tokensOf(operations: readonly HoldOperation[]): number[] {
 }
 
 /** True for an answer to an operation without effect: there was nothing to release. */
-export function isIdle({ op }: HoldInput, output: HoldOutput | undefined): boolean {
+export function isNoOpRelease({ op }: HoldInput, output: HoldOutput | undefined): boolean {
   return op === 'release' && output === false;
 }
 

@@ -1,6 +1,6 @@
 /** A model of an exclusive lock with fencing tokens, and of what the tokens protect. */
-import { isOk, type Operation } from './history.js';
-import type { Model, Settled } from './model.js';
+import { type HistoryOperation, isOk } from './history.js';
+import type { ReducedHistory, SequentialModel } from './model.js';
 
 export type LockInput =
   | { readonly op: 'acquire' }
@@ -12,89 +12,93 @@ export type LockInput =
 export type LockOutput = number | boolean | null;
 
 /** What the sessions of the holders can do. */
-export interface LockOptions {
+export interface LockModelOptions {
   /** True when a grant may end at any time without its holder, because the session has expired. */
   readonly may_expire: boolean;
 }
 
-export interface LockState {
+export interface LockModelState {
   /** How many of the tokens in answers have been given. */
-  readonly named: number;
+  readonly knownIssued: number;
   /** The last token, or the smallest that it can have been. The next one is greater. */
-  readonly granted: number;
+  readonly lastToken: number;
   /** Token of the holder, FREE or UNNAMED. */
   readonly holder: number;
   /** The greatest token that a check has shown. */
-  readonly seen: number;
+  readonly highestSeen: number;
 }
 
 /** The lock is free. Tokens are positive. */
 const FREE = 0;
 /** The lock is held by an owner that was never told its token. */
-const UNNAMED = -1;
+const UNKNOWN_HOLDER = -1;
 
-type LockModel = Model<LockState, LockInput, LockOutput>;
+type LockModel = SequentialModel<LockModelState, LockInput, LockOutput>;
 
 /**
  * A model of a lock that is free at first. Tokens are integers, and rise by at least one with each grant. A history must not have a release with a token that
  * no answer has given, because the model could not tell whose hold it ends.
  */
-export function lock(options: LockOptions): LockModel {
-  return lockModel(options, []);
+export function createLockModel(options: LockModelOptions): LockModel {
+  return modelWithTokens(options, []);
 }
 
 /** `tokens`: those in answers, in the order in which they were given. */
-function lockModel(options: LockOptions, tokens: readonly number[]): LockModel {
+function modelWithTokens(options: LockModelOptions, tokens: readonly number[]): LockModel {
   return {
     name: 'lock',
-    init: { named: 0, granted: 0, holder: FREE, seen: 0 },
+    init: { knownIssued: 0, lastToken: 0, holder: FREE, highestSeen: 0 },
     step: (state, input, output) => step(options, tokens, state, input, output),
-    key: ({ granted, holder, seen }) => `${granted},${holder},${seen}`,
+    key: ({ lastToken, holder, highestSeen }) => `${lastToken},${holder},${highestSeen}`,
     // A late release may have been the first to show that the grant had ended.
-    reads: ({ op }, output) => {
+    isReadOnly: ({ op }, output) => {
       if (op === 'acquire') return output === null;
       return output === false && (op === 'check' || !options.may_expire);
     },
-    alike: (input) => (input.op === 'acquire' ? input.op : `${input.op} ${input.token}`),
-    describe,
-    show,
-    settle: (history) => settle(options, history),
+    effectKey: (input) => (input.op === 'acquire' ? input.op : `${input.op} ${input.token}`),
+    formatOperation,
+    formatState,
+    reduceHistory: (history) => reduceHistory(options, history),
   };
 }
 
 function step(
-  { may_expire }: LockOptions,
+  { may_expire }: LockModelOptions,
   tokens: readonly number[],
-  state: LockState,
+  state: LockModelState,
   input: LockInput,
   output: LockOutput | undefined,
-): LockState | undefined {
-  const { named, granted, holder, seen } = state;
+): LockModelState | undefined {
+  const { knownIssued, lastToken, holder, highestSeen } = state;
   // Tokens rise, so before this one is given, no grant may have this or a greater token.
-  const due = tokens[named] ?? Number.POSITIVE_INFINITY;
+  const nextKnownToken = tokens[knownIssued] ?? Number.POSITIVE_INFINITY;
   switch (input.op) {
     case 'acquire':
       if (output === null) return holder === FREE ? undefined : state;
       if (holder !== FREE && !may_expire) return output === undefined ? state : undefined;
       if (output !== undefined)
-        return output === due && due > granted ? { named: named + 1, granted: due, holder: due, seen } : undefined;
+        return output === nextKnownToken && nextKnownToken > lastToken
+          ? { knownIssued: knownIssued + 1, lastToken: nextKnownToken, holder: nextKnownToken, highestSeen }
+          : undefined;
       // Give an unknown grant the smallest possible token, which leaves the most room for later ones.
-      return granted + 1 < due ? { named, granted: granted + 1, holder: UNNAMED, seen } : state;
+      return lastToken + 1 < nextKnownToken
+        ? { knownIssued, lastToken: lastToken + 1, holder: UNKNOWN_HOLDER, highestSeen }
+        : state;
     case 'release':
       if (holder !== input.token) return output === true ? undefined : state;
       if (output === false && !may_expire) return undefined;
       return { ...state, holder: FREE };
     case 'check':
-      if (input.token < seen) return output === true ? undefined : state;
+      if (input.token < highestSeen) return output === true ? undefined : state;
       if (output === false) return undefined;
-      return input.token === seen ? state : { ...state, seen: input.token };
+      return input.token === highestSeen ? state : { ...state, highestSeen: input.token };
   }
 }
 
-function settle(
-  options: LockOptions,
-  operations: readonly Operation<LockInput, LockOutput>[],
-): Settled<LockState, LockInput, LockOutput> {
+function reduceHistory(
+  options: LockModelOptions,
+  operations: readonly HistoryOperation<LockInput, LockOutput>[],
+): ReducedHistory<LockModelState, LockInput, LockOutput> {
   const tokens = new Set<number>();
   const contradictions: string[] = [];
   for (const { client, output } of operations.filter(isOk)) {
@@ -105,19 +109,20 @@ function settle(
   for (const { input } of operations)
     if (input.op === 'release' && !tokens.has(input.token))
       throw new RangeError(`token ${input.token} is released, but appears in no response`);
-  const model = lockModel(
+  const model = modelWithTokens(
     options,
     [...tokens].sort((a, b) => a - b),
   );
   return { model, operations, contradictions };
 }
 
-function describe(input: LockInput, output: LockOutput | undefined): string {
-  const asked = input.op === 'acquire' ? input.op : `${input.op} ${input.token}`;
-  return `${asked} -> ${output === undefined ? '?' : output}`;
+function formatOperation(input: LockInput, output: LockOutput | undefined): string {
+  const request = input.op === 'acquire' ? input.op : `${input.op} ${input.token}`;
+  return `${request} -> ${output === undefined ? '?' : output}`;
 }
 
-function show({ granted, holder, seen }: LockState): string {
-  const held = holder === FREE ? 'free' : holder === UNNAMED ? 'held by an unknown grant' : `held with token ${holder}`;
-  return `the lock is ${held}, the last issued token is ${granted}, and the highest presented token is ${seen}`;
+function formatState({ lastToken, holder, highestSeen }: LockModelState): string {
+  const held =
+    holder === FREE ? 'free' : holder === UNKNOWN_HOLDER ? 'held by an unknown grant' : `held with token ${holder}`;
+  return `the lock is ${held}, the last issued token is ${lastToken}, and the highest presented token is ${highestSeen}`;
 }

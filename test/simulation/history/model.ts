@@ -1,11 +1,11 @@
 /** The interface of a model for the checker: an object that does one operation after the other. */
-import type { Operation } from './history.js';
+import type { HistoryOperation } from './history.js';
 
 /**
  * A sequential object. Models are pure: states never change, and a step costs about the same however much the object holds. `Output` must exclude undefined,
  * which stands for an answer that never came.
  */
-export interface Model<State, Input, Output> {
+export interface SequentialModel<State, Input, Output> {
   readonly name: string;
   readonly init: State;
   /**
@@ -19,39 +19,39 @@ export interface Model<State, Input, Output> {
    * True when an operation with that answer never changes the state; if `output` is undefined, with any answer. Such an operation can go first wherever it
    * fits, and can be left out when its answer is unknown.
    */
-  reads(input: Input, output: Output | undefined): boolean;
+  isReadOnly(input: Input, output: Output | undefined): boolean;
   /**
    * True when `goal`, which is impossible in this state, may become possible after this operation (`output` undefined: its answer is unknown). Operations that
    * do not help `goal`, nor one without effect, are not tried yet: it must be possible to do them later. Without this function, all operations are tried.
    */
-  helps?(state: State, input: Input, output: Output | undefined, goal: Goal<Input, Output>): boolean;
+  canEnable?(state: State, input: Input, output: Output | undefined, goal: SearchGoal<Input, Output>): boolean;
   /** Equal for two inputs that have the same effect in every state, as long as both answers are unknown. */
-  alike(input: Input): string;
+  effectKey(input: Input): string;
   /** The operation in a few words. `output` is undefined when the answer is unknown. */
-  describe(input: Input, output: Output | undefined): string;
+  formatOperation(input: Input, output: Output | undefined): string;
   /** The state in a few words. */
-  show(state: State): string;
+  formatState(state: State): string;
   /**
    * The part of the object that the operation is about, if the parts are independent; undefined for an operation on all parts. If every operation of a history
    * has a part, the parts are checked one by one.
    */
-  part?(input: Input): string | undefined;
+  partitionOf?(input: Input): string | undefined;
   /** Reduces the history of one object by what its answers tell about each other, without changing the verdict. */
-  settle?(operations: readonly Operation<Input, Output>[]): Settled<State, Input, Output>;
+  reduceHistory?(operations: readonly HistoryOperation<Input, Output>[]): ReducedHistory<State, Input, Output>;
 }
 
 /** An answer that has to become possible. */
-export interface Goal<Input, Output> {
+export interface SearchGoal<Input, Output> {
   readonly input: Input;
   readonly output: Output;
 }
 
 /** The result of `settle`. */
-export interface Settled<State, Input, Output> {
+export interface ReducedHistory<State, Input, Output> {
   /** The model for the check. */
-  readonly model: Model<State, Input, Output>;
+  readonly model: SequentialModel<State, Input, Output>;
   /** The operations to explain. */
-  readonly operations: readonly Operation<Input, Output>[];
+  readonly operations: readonly HistoryOperation<Input, Output>[];
   /** Answers that no order can explain, in one line each. Empty when none was found so early. */
   readonly contradictions: readonly string[];
 }

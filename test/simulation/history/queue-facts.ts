@@ -1,5 +1,5 @@
 /** The operations of a queue, and what their answers tell about each other before any order is looked for. */
-import { deduced, isOk, type OkOperation, type Operation, UNKNOWN } from './history.js';
+import { deduced, type HistoryOperation, isOk, type OkOperation, UNKNOWN_ENDING } from './history.js';
 
 export type QueueInput =
   /** Every body in a history is unique, so it shows which call it came from. */
@@ -20,7 +20,7 @@ export interface QueueMessage {
 /** The id of an enqueue; the message of a dequeue, or null from an empty queue; the number of a size. */
 export type QueueOutput = number | QueueMessage | null;
 
-export type QueueOperation = Operation<QueueInput, QueueOutput>;
+export type QueueOperation = HistoryOperation<QueueInput, QueueOutput>;
 
 /** What the answers tell about messages, whatever their order. */
 export interface QueueFacts {
@@ -29,19 +29,19 @@ export interface QueueFacts {
   /** Ids that a dequeue has returned. */
   readonly received: ReadonlySet<number>;
   /** Greatest id in an answer; 0 when there is none. */
-  readonly last: number;
+  readonly highestId: number;
   /** True when an answer tells a size. */
-  readonly sized: boolean;
+  readonly hasSizeResponse: boolean;
 }
 
 /** The result of `gather`. */
-export interface Gathered {
+export interface QueueAnalysis {
   readonly facts: QueueFacts;
   readonly operations: readonly QueueOperation[];
   readonly contradictions: readonly string[];
 }
 
-type Ok = OkOperation<QueueInput, QueueOutput>;
+type OkQueueOperation = OkOperation<QueueInput, QueueOutput>;
 
 /**
  * Gathers the facts. In every order that explains the history, ids and bodies are paired one to one, and a message is received only if it was enqueued, and
@@ -50,17 +50,17 @@ type Ok = OkOperation<QueueInput, QueueOutput>;
  * for a while, so it counts as unknown. Nothing else is concluded here: a body that nobody has seen may still belong to a missing id.
  * @throws RangeError when two calls have the same body
  */
-export function gather(operations: readonly QueueOperation[], lends: boolean): Gathered {
-  const calls = callsByBody(operations);
-  const pairs = new Pairs();
+export function analyzeQueueHistory(operations: readonly QueueOperation[], redelivers: boolean): QueueAnalysis {
+  const calls = indexCallsByBody(operations);
+  const pairs = new IdBodyPairs();
   /** For each message, the first dequeue that received it, and the one that keeps it. */
-  const receipts = new Map<number, Ok>();
-  const keepers = new Map<number, Ok>();
+  const receipts = new Map<number, OkQueueOperation>();
+  const finalReceivers = new Map<number, OkQueueOperation>();
   const contradictions: string[] = [];
-  let sized = false;
+  let hasSizeResponse = false;
   for (const operation of operations.filter(isOk)) {
     const { input, output } = operation;
-    if (input.op === 'size') sized = true;
+    if (input.op === 'size') hasSizeResponse = true;
     if (input.op === 'enqueue' && typeof output === 'number') {
       if (pairs.enqueued.has(output))
         contradictions.push(`id ${output} was given twice, the second time to ${input.body}`);
@@ -70,29 +70,34 @@ export function gather(operations: readonly QueueOperation[], lends: boolean): G
     if (input.op === 'dequeue' && typeof output === 'object' && output !== null) {
       const { id, body } = output;
       const call = calls.get(body);
-      if (call === undefined) contradictions.push(`${told(operation)}, which nobody enqueued`);
-      else if (call.ending === 'refused') contradictions.push(`${told(operation)}, the enqueue of which was refused`);
-      const keeper = keepers.get(id);
-      const keeps = keeper !== undefined && !hasEnded(keeper);
-      if (keeps && !hasEnded(operation))
-        contradictions.push(`${told(operation)}, and so was ${keeper.client} at ${keeper.return} ms`);
-      if (!keeps) keepers.set(id, operation);
+      if (call === undefined) contradictions.push(`${describeDelivery(operation)}, which nobody enqueued`);
+      else if (call.ending === 'refused')
+        contradictions.push(`${describeDelivery(operation)}, the enqueue of which was refused`);
+      const finalReceiver = finalReceivers.get(id);
+      const isKept = finalReceiver !== undefined && !hasSessionEnded(finalReceiver);
+      if (isKept && !hasSessionEnded(operation))
+        contradictions.push(
+          `${describeDelivery(operation)}, and so was ${finalReceiver.client} at ${finalReceiver.return} ms`,
+        );
+      if (!isKept) finalReceivers.set(id, operation);
       const first = receipts.get(id);
       if (first === undefined || operation.returned < first.returned) receipts.set(id, operation);
       contradictions.push(...pairs.add(id, body));
     }
   }
-  const last = [...pairs.bodies.keys()].reduce((a, b) => Math.max(a, b), 0);
+  const highestId = [...pairs.bodies.keys()].reduce((a, b) => Math.max(a, b), 0);
   return {
-    facts: { bodies: pairs.bodies, received: new Set(receipts.keys()), last, sized },
+    facts: { bodies: pairs.bodies, received: new Set(receipts.keys()), highestId, hasSizeResponse },
     operations: operations.map((operation) =>
-      lends && operation.input.op === 'dequeue' ? kept(operation, keepers) : settled(operation, pairs, receipts),
+      redelivers && operation.input.op === 'dequeue'
+        ? markRedelivery(operation, finalReceivers)
+        : inferEnqueueOutcome(operation, pairs, receipts),
     ),
     contradictions,
   };
 }
 
-function callsByBody(operations: readonly QueueOperation[]): Map<string, QueueOperation> {
+function indexCallsByBody(operations: readonly QueueOperation[]): Map<string, QueueOperation> {
   const calls = new Map<string, QueueOperation>();
   for (const operation of operations) {
     if (operation.input.op !== 'enqueue') continue;
@@ -104,7 +109,7 @@ function callsByBody(operations: readonly QueueOperation[]): Map<string, QueueOp
 }
 
 /** Pairs of ids and bodies, one to one. */
-class Pairs {
+class IdBodyPairs {
   readonly bodies = new Map<number, string>();
   readonly ids = new Map<string, number>();
   /** Ids that an enqueue has returned. */
@@ -122,26 +127,33 @@ class Pairs {
   }
 }
 
-function told({ client, output, return: at }: Ok): string {
-  const what = typeof output === 'object' && output !== null ? `${output.id} ${output.body}` : '';
-  return `${client} was given ${what} at ${at} ms`;
+function describeDelivery({ client, output, return: at }: OkQueueOperation): string {
+  const message = typeof output === 'object' && output !== null ? `${output.id} ${output.body}` : '';
+  return `${client} was given ${message} at ${at} ms`;
 }
 
-function hasEnded({ output }: Ok): boolean {
+function hasSessionEnded({ output }: OkQueueOperation): boolean {
   return typeof output === 'object' && output?.ended === true;
 }
 
 /** A dequeue that only tells who keeps a message. */
-function kept(operation: QueueOperation, keepers: ReadonlyMap<number, Ok>): QueueOperation {
+function markRedelivery(
+  operation: QueueOperation,
+  finalReceivers: ReadonlyMap<number, OkQueueOperation>,
+): QueueOperation {
   const { client, object, input, call, called } = operation;
-  if (operation.ending === 'refused') return { client, object, input, call, called, ...UNKNOWN };
+  if (operation.ending === 'refused') return { client, object, input, call, called, ...UNKNOWN_ENDING };
   if (operation.ending === 'unknown' || typeof operation.output !== 'object' || operation.output === null)
     return operation;
-  if (keepers.get(operation.output.id) === operation) return operation;
+  if (finalReceivers.get(operation.output.id) === operation) return operation;
   return { ...operation, output: { ...operation.output, returns: true } };
 }
 
-function settled(operation: QueueOperation, { ids }: Pairs, receipts: ReadonlyMap<number, Ok>): QueueOperation {
+function inferEnqueueOutcome(
+  operation: QueueOperation,
+  { ids }: IdBodyPairs,
+  receipts: ReadonlyMap<number, OkQueueOperation>,
+): QueueOperation {
   if (operation.ending !== 'unknown' || operation.input.op !== 'enqueue') return operation;
   const id = ids.get(operation.input.body);
   const receipt = id === undefined ? undefined : receipts.get(id);

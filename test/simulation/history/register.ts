@@ -1,6 +1,6 @@
 /** A model of a register: read, write, compare-and-set. */
-import { deduced, isOk, type OkOperation, type Operation } from './history.js';
-import type { Model, Settled } from './model.js';
+import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
+import type { ReducedHistory, SequentialModel } from './model.js';
 
 /** The value of a register; null before the first write and after a deletion. */
 export type RegisterValue = string | null;
@@ -15,28 +15,28 @@ export type RegisterInput =
 /** For a read, the value; for a compare-and-set, whether it wrote; for a write, null. */
 export type RegisterOutput = RegisterValue | boolean;
 
-type RegisterModel = Model<RegisterValue, RegisterInput, RegisterOutput>;
-type RegisterOperation = Operation<RegisterInput, RegisterOutput>;
+type RegisterModel = SequentialModel<RegisterValue, RegisterInput, RegisterOutput>;
+type RegisterOperation = HistoryOperation<RegisterInput, RegisterOutput>;
 
 /** The model of a register that is null at first. */
-export const register: RegisterModel = registerModel(() => true);
+export const registerModel: RegisterModel = createRegisterModel(() => true);
 
 /** `noted`: true for values that an operation compares with or was told. All other values are equivalent. */
-function registerModel(noted: (value: RegisterValue) => boolean): RegisterModel {
-  const name = (value: RegisterValue) => JSON.stringify(noted(value) ? [value] : []);
+function createRegisterModel(isObserved: (value: RegisterValue) => boolean): RegisterModel {
+  const valueKey = (value: RegisterValue) => JSON.stringify(isObserved(value) ? [value] : []);
   return {
     name: 'register',
     init: null,
     step,
-    key: name,
-    reads: ({ op }, output) => op === 'read' || (op === 'cas' && output === false),
-    alike: (input) => {
+    key: valueKey,
+    isReadOnly: ({ op }, output) => op === 'read' || (op === 'cas' && output === false),
+    effectKey: (input) => {
       if (input.op === 'read') return 'read';
-      return `${input.op === 'cas' ? JSON.stringify([input.expected]) : ''} ${name(input.value)}`;
+      return `${input.op === 'cas' ? JSON.stringify([input.expected]) : ''} ${valueKey(input.value)}`;
     },
-    describe,
-    show: (value) => `the register holds ${value}`,
-    settle,
+    formatOperation,
+    formatState: (value) => `the register holds ${value}`,
+    reduceHistory,
   };
 }
 
@@ -57,44 +57,47 @@ function step(
 }
 
 // If an answer shows a value that only one operation writes, then that operation wrote it before the answer came.
-function settle(history: readonly RegisterOperation[]): Settled<RegisterValue, RegisterInput, RegisterOutput> {
-  const writers = new Map<RegisterValue, number>([[null, 1]]);
+function reduceHistory(
+  history: readonly RegisterOperation[],
+): ReducedHistory<RegisterValue, RegisterInput, RegisterOutput> {
+  const writerCounts = new Map<RegisterValue, number>([[null, 1]]);
   const observers = new Map<RegisterValue, OkOperation<RegisterInput, RegisterOutput>>();
-  const noted = new Set<RegisterValue>();
+  const observedValues = new Set<RegisterValue>();
   for (const operation of history) {
     const { input, ending } = operation;
-    if (input.op !== 'read' && ending !== 'refused') writers.set(input.value, (writers.get(input.value) ?? 0) + 1);
-    if (input.op === 'cas') noted.add(input.expected);
+    if (input.op !== 'read' && ending !== 'refused')
+      writerCounts.set(input.value, (writerCounts.get(input.value) ?? 0) + 1);
+    if (input.op === 'cas') observedValues.add(input.expected);
     if (!isOk(operation)) continue;
-    const seen = observed(operation);
-    if (seen === undefined) continue;
-    noted.add(seen);
-    const first = observers.get(seen);
-    if (first === undefined || operation.returned < first.returned) observers.set(seen, operation);
+    const observedValue = valueObservedBy(operation);
+    if (observedValue === undefined) continue;
+    observedValues.add(observedValue);
+    const first = observers.get(observedValue);
+    if (first === undefined || operation.returned < first.returned) observers.set(observedValue, operation);
   }
   const operations = history.map((operation) => {
     const { input, ending } = operation;
-    if (ending !== 'unknown' || input.op === 'read' || writers.get(input.value) !== 1) return operation;
+    if (ending !== 'unknown' || input.op === 'read' || writerCounts.get(input.value) !== 1) return operation;
     const observer = observers.get(input.value);
     return observer === undefined ? operation : deduced(operation, input.op === 'cas' ? true : null, observer);
   });
-  return { model: registerModel((value) => noted.has(value)), operations, contradictions: [] };
+  return { model: createRegisterModel((value) => observedValues.has(value)), operations, contradictions: [] };
 }
 
 // The value that the register must have had when the operation took effect.
-function observed({ input, output }: OkOperation<RegisterInput, RegisterOutput>): RegisterValue | undefined {
+function valueObservedBy({ input, output }: OkOperation<RegisterInput, RegisterOutput>): RegisterValue | undefined {
   if (input.op === 'read') return typeof output === 'boolean' ? undefined : output;
   return input.op === 'cas' && output === true ? input.expected : undefined;
 }
 
-function describe(input: RegisterInput, output: RegisterOutput | undefined): string {
-  const answer = output === undefined ? '?' : output;
+function formatOperation(input: RegisterInput, output: RegisterOutput | undefined): string {
+  const response = output === undefined ? '?' : output;
   switch (input.op) {
     case 'read':
-      return `read -> ${answer}`;
+      return `read -> ${response}`;
     case 'write':
       return `write ${input.value}${output === undefined ? ' -> ?' : ''}`;
     case 'cas':
-      return `cas ${input.expected} to ${input.value} -> ${answer}`;
+      return `cas ${input.expected} to ${input.value} -> ${response}`;
   }
 }

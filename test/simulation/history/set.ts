@@ -1,5 +1,5 @@
 /** A model of a set: add, remove, contains, members. */
-import type { Model } from './model.js';
+import type { SequentialModel } from './model.js';
 
 export type SetInput =
   | { readonly op: 'add' | 'remove' | 'contains'; readonly member: string }
@@ -12,38 +12,43 @@ export type SetOutput = boolean | readonly string[];
 export type SetState = bigint;
 
 /** A model of a set that is empty at first. It numbers members as it meets them, so make a new one for each check. */
-export function set(): Model<SetState, SetInput, SetOutput> {
-  const members = new Members();
+export function createSetModel(): SequentialModel<SetState, SetInput, SetOutput> {
+  const members = new MemberBits();
   return {
     name: 'set',
     init: 0n,
     step: (state, input, output) => step(members, state, input, output),
     key: (state) => state.toString(36),
-    reads: ({ op }, output) => op === 'contains' || op === 'members' || output === false,
-    alike: (input) => (input.op === 'members' ? input.op : `${input.op} ${input.member}`),
-    part: (input) => (input.op === 'members' ? undefined : input.member),
-    describe,
-    show: (state) => `the set is {${members.of(state).join(', ')}}`,
+    isReadOnly: ({ op }, output) => op === 'contains' || op === 'members' || output === false,
+    effectKey: (input) => (input.op === 'members' ? input.op : `${input.op} ${input.member}`),
+    partitionOf: (input) => (input.op === 'members' ? undefined : input.member),
+    formatOperation,
+    formatState: (state) => `the set is {${members.toMembers(state).join(', ')}}`,
   };
 }
 
-function step(members: Members, state: SetState, input: SetInput, output: SetOutput | undefined): SetState | undefined {
-  if (input.op === 'members') return output === undefined || members.all(output) === state ? state : undefined;
-  const bit = members.bit(input.member);
+function step(
+  members: MemberBits,
+  state: SetState,
+  input: SetInput,
+  output: SetOutput | undefined,
+): SetState | undefined {
+  if (input.op === 'members') return output === undefined || members.toState(output) === state ? state : undefined;
+  const bit = members.bitOf(input.member);
   const contained = (state & bit) !== 0n;
-  const answer = input.op === 'add' ? !contained : contained;
-  if (output !== undefined && output !== answer) return undefined;
-  if (input.op === 'contains' || !answer) return state;
+  const response = input.op === 'add' ? !contained : contained;
+  if (output !== undefined && output !== response) return undefined;
+  if (input.op === 'contains' || !response) return state;
   return state ^ bit;
 }
 
 /** The bit of each member, numbered as they are met. */
-class Members {
+class MemberBits {
   readonly #bits = new Map<string, bigint>();
   /** The sums of answers that were computed before. */
-  readonly #sums = new WeakMap<readonly string[], bigint>();
+  readonly #cachedStates = new WeakMap<readonly string[], bigint>();
 
-  bit(member: string): bigint {
+  bitOf(member: string): bigint {
     let bit = this.#bits.get(member);
     if (bit === undefined) {
       bit = 1n << BigInt(this.#bits.size);
@@ -53,23 +58,23 @@ class Members {
   }
 
   /** The state with these members; -1n when one is named twice, or when the answer is no list. */
-  all(answer: SetOutput): bigint {
-    if (typeof answer === 'boolean') return -1n;
-    let sum = this.#sums.get(answer);
-    if (sum === undefined) {
-      const unique = new Set(answer);
-      sum = unique.size < answer.length ? -1n : [...unique].reduce((bits, member) => bits | this.bit(member), 0n);
-      this.#sums.set(answer, sum);
+  toState(response: SetOutput): bigint {
+    if (typeof response === 'boolean') return -1n;
+    let state = this.#cachedStates.get(response);
+    if (state === undefined) {
+      const unique = new Set(response);
+      state = unique.size < response.length ? -1n : [...unique].reduce((bits, member) => bits | this.bitOf(member), 0n);
+      this.#cachedStates.set(response, state);
     }
-    return sum;
+    return state;
   }
 
-  of(state: SetState): string[] {
+  toMembers(state: SetState): string[] {
     return [...this.#bits].filter(([, bit]) => (state & bit) !== 0n).map(([member]) => member);
   }
 }
 
-function describe(input: SetInput, output: SetOutput | undefined): string {
-  const asked = input.op === 'members' ? input.op : `${input.op} ${input.member}`;
-  return `${asked} -> ${output === undefined ? '?' : typeof output === 'boolean' ? output : `{${output.join(', ')}}`}`;
+function formatOperation(input: SetInput, output: SetOutput | undefined): string {
+  const request = input.op === 'members' ? input.op : `${input.op} ${input.member}`;
+  return `${request} -> ${output === undefined ? '?' : typeof output === 'boolean' ? output : `{${output.join(', ')}}`}`;
 }

@@ -1,17 +1,17 @@
 /** A model of a key whose writes are numbered: a register that tells the version of its value too. */
-import { deduced, isOk, type OkOperation, type Operation } from './history.js';
-import type { Model, Settled } from './model.js';
+import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
+import type { ReducedHistory, SequentialModel } from './model.js';
 import type { RegisterInput, RegisterValue } from './register.js';
 
 /** What a client was told about a key. */
-export interface Version {
+export interface VersionedValue {
   /** null: there is no such key. */
   readonly value: RegisterValue;
   /** 0: the version was not told. */
   readonly version: number;
 }
 
-export type VersionsInput =
+export type VersionedKeyInput =
   /** Values are unique, except null. */
   | RegisterInput
   /** Writes `value` if the key still has the value of version `at`. */
@@ -22,61 +22,64 @@ export type VersionsInput =
 /** Most contradictions that are shown. */
 const CONTRADICTIONS_MAX = 5;
 
-type VersionsModel = Model<Version, VersionsInput, Version>;
-type VersionsOperation = Operation<VersionsInput, Version>;
-type Observer = OkOperation<VersionsInput, Version>;
+type VersionedKeyModel = SequentialModel<VersionedValue, VersionedKeyInput, VersionedValue>;
+type VersionedKeyOperation = HistoryOperation<VersionedKeyInput, VersionedValue>;
+type OkKeyOperation = OkOperation<VersionedKeyInput, VersionedValue>;
 
 /** Every write makes the next version, except when it deletes a key that does not exist. Every answer tells what the key has after the operation. */
-export const versions: VersionsModel = versionsModel(new Map(), () => true);
+export const versionedKeyModel: VersionedKeyModel = createVersionedKeyModel(new Map(), () => true);
 
 /**
  * `known`: the values of versions that a client was told: no other write can have made these versions. `noted`: true for values that an operation compares with
  * or was told. All other values are equivalent.
  */
-function versionsModel(
+function createVersionedKeyModel(
   known: ReadonlyMap<number, RegisterValue>,
-  noted: (value: RegisterValue) => boolean,
-): VersionsModel {
-  const name = (value: RegisterValue) => JSON.stringify(value === null || noted(value) ? [value] : []);
+  isObserved: (value: RegisterValue) => boolean,
+): VersionedKeyModel {
+  const valueKey = (value: RegisterValue) => JSON.stringify(value === null || isObserved(value) ? [value] : []);
   return {
     name: 'key',
     init: { value: null, version: 0 },
     step(state, input, output) {
-      if (output !== undefined && !wrote(input, output)) {
-        const isDue = input.op === 'cas' && holds(input, state) && input.value !== state.value;
-        return !isDue && fits(state, output) ? state : undefined;
+      if (output !== undefined && !hasWritten(input, output)) {
+        const mustWrite = input.op === 'cas' && isConditionMet(input, state) && input.value !== state.value;
+        return !mustWrite && matchesOutput(state, output) ? state : undefined;
       }
-      const next = after(state, input);
-      if (output !== undefined) return next !== undefined && fits(next, output) ? next : undefined;
+      const next = applyInput(state, input);
+      if (output !== undefined) return next !== undefined && matchesOutput(next, output) ? next : undefined;
       if (next === undefined) return state;
       return !known.has(next.version) || known.get(next.version) === next.value ? next : undefined;
     },
-    key: ({ value, version }) => `${version} ${name(value)}`,
-    reads: (input, output) => input.op === 'read' || (output !== undefined && !wrote(input, output)),
-    alike: (input) => {
+    key: ({ value, version }) => `${version} ${valueKey(value)}`,
+    isReadOnly: (input, output) => input.op === 'read' || (output !== undefined && !hasWritten(input, output)),
+    effectKey: (input) => {
       if (input.op === 'read') return 'read';
       if (input.op === 'reset') return `${input.version}`;
-      if (input.op === 'write') return name(input.value);
-      return `${JSON.stringify([input.expected, 'at' in input && input.at])} ${name(input.value)}`;
+      if (input.op === 'write') return valueKey(input.value);
+      return `${JSON.stringify([input.expected, 'at' in input && input.at])} ${valueKey(input.value)}`;
     },
-    describe,
-    show: ({ value, version }) => `the key has ${value} as version ${version}`,
-    settle,
+    formatOperation,
+    formatState: ({ value, version }) => `the key has ${value} as version ${version}`,
+    reduceHistory,
   };
 }
 
-function holds(input: VersionsInput & { readonly op: 'cas' }, { value, version }: Version): boolean {
+function isConditionMet(
+  input: VersionedKeyInput & { readonly op: 'cas' },
+  { value, version }: VersionedValue,
+): boolean {
   return input.expected === value && (!('at' in input) || input.at === version);
 }
 
 /** True when a compare-and-set has written: it is told its own value with the version. Otherwise it is told the value that it found. */
-function wrote(input: VersionsInput, { value, version }: Version): boolean {
+function hasWritten(input: VersionedKeyInput, { value, version }: VersionedValue): boolean {
   if (input.op === 'cas') return value === input.value && (value !== null || version > 0);
   return input.op !== 'read';
 }
 
 /** The state after an operation; undefined when the condition of a write does not hold. */
-function after(state: Version, input: VersionsInput): Version | undefined {
+function applyInput(state: VersionedValue, input: VersionedKeyInput): VersionedValue | undefined {
   const { value, version } = state;
   switch (input.op) {
     case 'read':
@@ -84,97 +87,105 @@ function after(state: Version, input: VersionsInput): Version | undefined {
     case 'reset':
       return input.version > version ? { value: input.value, version: input.version } : undefined;
     default:
-      if (input.op === 'cas' && !holds(input, state)) return undefined;
+      if (input.op === 'cas' && !isConditionMet(input, state)) return undefined;
       return input.value === null && value === null ? state : { value: input.value, version: version + 1 };
   }
 }
 
-function fits(state: Version, { value, version }: Version): boolean {
+function matchesOutput(state: VersionedValue, { value, version }: VersionedValue): boolean {
   return state.value === value && (version === 0 || state.version === version);
 }
 
 /** Proof that an unknown write was done: the first answer that needs it, and the version that it made; 0 when nobody was told that. */
-interface Proof {
-  readonly by: Observer;
+interface WriteEvidence {
+  readonly observer: OkKeyOperation;
   readonly version: number;
 }
 
 // An unknown write whose value was seen has run, and has made that version. If it was a compare-and-set, the write before it has run too.
-function settle(history: readonly VersionsOperation[]): Settled<Version, VersionsInput, Version> {
-  const unknown = new Map<RegisterValue, VersionsOperation>();
+function reduceHistory(
+  history: readonly VersionedKeyOperation[],
+): ReducedHistory<VersionedValue, VersionedKeyInput, VersionedValue> {
+  const unknown = new Map<RegisterValue, VersionedKeyOperation>();
   const resets = new Set<number>();
-  const noted = new Set<RegisterValue>();
+  const observedValues = new Set<RegisterValue>();
   for (const operation of history) {
     const { input, ending } = operation;
     if (input.op === 'reset') resets.add(input.version);
     else if (input.op !== 'read' && input.value !== null && ending === 'unknown') unknown.set(input.value, operation);
-    if (input.op === 'cas') noted.add(input.expected);
+    if (input.op === 'cas') observedValues.add(input.expected);
   }
-  const proofs = new Map<VersionsOperation, Proof>();
-  const see = (value: RegisterValue, version: number, by: Observer): void => {
-    noted.add(value);
+  const evidenceByWrite = new Map<VersionedKeyOperation, WriteEvidence>();
+  const recordObservation = (value: RegisterValue, version: number, observer: OkKeyOperation): void => {
+    observedValues.add(value);
     const writer = unknown.get(value);
     if (writer === undefined) return;
-    const before = proofs.get(writer) ?? { by, version: 0 };
-    const proof = {
-      by: by.returned < before.by.returned ? by : before.by,
+    const before = evidenceByWrite.get(writer) ?? { observer, version: 0 };
+    const evidence = {
+      observer: observer.returned < before.observer.returned ? observer : before.observer,
       version: before.version === 0 && !resets.has(version) ? version : before.version,
     };
-    if (proofs.has(writer) && proof.by === before.by && proof.version === before.version) return;
-    proofs.set(writer, proof);
-    if (writer.input.op === 'cas') see(writer.input.expected, Math.max(0, proof.version - 1), proof.by);
+    if (evidenceByWrite.has(writer) && evidence.observer === before.observer && evidence.version === before.version)
+      return;
+    evidenceByWrite.set(writer, evidence);
+    if (writer.input.op === 'cas')
+      recordObservation(writer.input.expected, Math.max(0, evidence.version - 1), evidence.observer);
   };
   for (const operation of history.filter(isOk)) {
     const { input, output } = operation;
-    if (!wrote(input, output)) see(output.value, output.version, operation);
-    else if (input.op === 'reset') see(input.value, input.former, operation);
-    else if (input.op === 'cas') see(input.expected, output.version - 1, operation);
+    if (!hasWritten(input, output)) recordObservation(output.value, output.version, operation);
+    else if (input.op === 'reset') recordObservation(input.value, input.former, operation);
+    else if (input.op === 'cas') recordObservation(input.expected, output.version - 1, operation);
   }
   const operations = history.map((operation) => {
-    const proof = proofs.get(operation);
-    if (proof === undefined || operation.input.op === 'read') return operation;
-    return deduced(operation, { value: operation.input.value, version: proof.version }, proof.by);
+    const evidence = evidenceByWrite.get(operation);
+    if (evidence === undefined || operation.input.op === 'read') return operation;
+    return deduced(operation, { value: operation.input.value, version: evidence.version }, evidence.observer);
   });
   const known = new Map<number, RegisterValue>();
   for (const { output } of operations.filter(isOk)) if (output.version > 0) known.set(output.version, output.value);
-  const contradictions = contradictionsIn(history.filter(isOk));
-  return { model: versionsModel(known, (value) => noted.has(value)), operations, contradictions };
+  const contradictions = findContradictions(history.filter(isOk));
+  return { model: createVersionedKeyModel(known, (value) => observedValues.has(value)), operations, contradictions };
 }
 
 /** Contradictions that can be found without a search: a version with two values, and a version that was told after a newer one. */
-function contradictionsIn(answers: readonly Observer[]): string[] {
-  const told = answers.filter(({ output }) => output.version > 0);
-  const returns = [...told].sort((a, b) => a.returned - b.returned);
-  const first = new Map<number, Observer>();
+function findContradictions(responses: readonly OkKeyOperation[]): string[] {
+  const versioned = responses.filter(({ output }) => output.version > 0);
+  const returns = [...versioned].sort((a, b) => a.returned - b.returned);
+  const first = new Map<number, OkKeyOperation>();
   const contradictions: string[] = [];
-  let newest: Observer | undefined;
+  let newest: OkKeyOperation | undefined;
   let before = 0;
-  for (const answer of told.sort((a, b) => a.called - b.called)) {
-    const { value, version } = answer.output;
-    const same = first.get(version) ?? answer;
+  for (const response of versioned.sort((a, b) => a.called - b.called)) {
+    const { value, version } = response.output;
+    const same = first.get(version) ?? response;
     first.set(version, same);
-    if (same.output.value !== value) contradictions.push(`${tell(answer)}, and ${tell(same)}`);
-    for (let one = returns[before]; one !== undefined && one.returned < answer.called; one = returns[++before])
-      if (one.output.version > (newest?.output.version ?? 0)) newest = one;
+    if (same.output.value !== value) contradictions.push(`${formatResponse(response)}, and ${formatResponse(same)}`);
+    for (
+      let earlier = returns[before];
+      earlier !== undefined && earlier.returned < response.called;
+      earlier = returns[++before]
+    )
+      if (earlier.output.version > (newest?.output.version ?? 0)) newest = earlier;
     if (newest !== undefined && newest.output.version > version)
-      contradictions.push(`${tell(answer)}, called after ${tell(newest)}`);
+      contradictions.push(`${formatResponse(response)}, called after ${formatResponse(newest)}`);
   }
   return contradictions.slice(0, CONTRADICTIONS_MAX);
 }
 
-function tell({ call, return: end, client, input, output }: Observer): string {
-  return `[${call} .. ${end} ms] ${client}: ${describe(input, output)}`;
+function formatResponse({ call, return: end, client, input, output }: OkKeyOperation): string {
+  return `[${call} .. ${end} ms] ${client}: ${formatOperation(input, output)}`;
 }
 
-function describe(input: VersionsInput, output: Version | undefined): string {
-  const told = output === undefined ? '?' : `${output.value}${output.version > 0 ? ` (${output.version})` : ''}`;
+function formatOperation(input: VersionedKeyInput, output: VersionedValue | undefined): string {
+  const result = output === undefined ? '?' : `${output.value}${output.version > 0 ? ` (${output.version})` : ''}`;
   switch (input.op) {
     case 'read':
-      return `read -> ${told}`;
+      return `read -> ${result}`;
     case 'write':
-      return `write ${input.value} -> ${told}`;
+      return `write ${input.value} -> ${result}`;
     case 'cas':
-      return `cas ${input.expected} to ${input.value} -> ${told}`;
+      return `cas ${input.expected} to ${input.value} -> ${result}`;
     case 'reset':
       return `reset to ${input.value} (${input.former}) as ${input.version}`;
   }
