@@ -10,7 +10,7 @@ import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
-import { isReady } from '../soak/ready.js';
+import { hasNodeCaughtUp } from '../soak/ready.js';
 import { Programs } from '../upgrade/programs.js';
 import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
@@ -51,7 +51,7 @@ await using prometheus = await Prometheus.start(directory, scrapeTargets(...INIT
 const sendAdmin = (node: string, request: string, argument: object) => client.admin(request, argument, { node });
 const start = async (...ids: string[]) => {
   await cluster.start(...ids);
-  for (const id of ids) await until(`${id} is ready`, () => isReady(client, id), undefined, READY_TIMEOUT_MS);
+  for (const id of ids) await until(`${id} is ready`, () => hasNodeCaughtUp(client, id), undefined, READY_TIMEOUT_MS);
 };
 const partitionLeader = async (way: 'both' | 'out') => {
   const leader = await cluster.leader('c');

@@ -1,8 +1,8 @@
 /** State beyond memory and log, on real processes: snapshots for who was away, and power cuts while everything moves. Longer: `soak:state`. */
 import { expect } from 'chai';
-import { AWAY, runAway } from '../soak/away.js';
+import { CATCH_UP_DEFAULTS, runCatchUp } from '../soak/away.js';
 import { MIB } from '../soak/figures.js';
-import { POWER, runPower } from '../soak/power.js';
+import { POWER_FAILURE_DEFAULTS, runPowerFailures } from '../soak/power.js';
 
 const NO_OUTPUT = () => {};
 
@@ -11,18 +11,21 @@ describe('state that outgrows the log', function () {
 
   it('catches up a lagging follower with a snapshot while clients keep working @long', async () => {
     const sizes = { live: MIB, log: 4 * MIB, memory_budget: 4 * MIB, log_budget: MIB, segment_bytes: 128 << 10 };
-    const plan = { ...AWAY, ...sizes, commands_per_s: 200, seconds: 0.2, kill: true };
-    const { installed, intact, during } = await runAway(plan, NO_OUTPUT);
+    const plan = { ...CATCH_UP_DEFAULTS, ...sizes, commands_per_s: 200, seconds: 0.2, kill: true };
+    const { installed, intactMessages, during } = await runCatchUp(plan, NO_OUTPUT);
     expect(installed?.bytes).to.be.above(plan.live / 2);
-    expect(intact).to.be.above(0);
-    expect(during.times.count, 'commands completed during the snapshot').to.be.above(0);
+    expect(intactMessages).to.be.above(0);
+    expect(during.histogram.count, 'commands completed during the snapshot').to.be.above(0);
   });
 
   it('loses and duplicates no acknowledged message in power cuts during checkpoints and snapshots @long', async () => {
-    const run = await runPower({ ...POWER, cuts: 3, seed: 3, pause_ms: 300, down_ms: 1200 }, NO_OUTPUT);
+    const run = await runPowerFailures(
+      { ...POWER_FAILURE_DEFAULTS, cuts: 3, seed: 3, pause_ms: 300, down_ms: 1200 },
+      NO_OUTPUT,
+    );
     expect(run.violations).to.deep.equal([]);
-    expect(run.out).to.be.at.least(run.acknowledged);
+    expect(run.dequeued).to.be.at.least(run.acknowledged);
     expect(run.checkpoint, 'no checkpoint was written').to.be.above(0);
-    expect(run.first, 'the log was never compacted').to.be.above(1);
+    expect(run.firstLogIndex, 'the log was never compacted').to.be.above(1);
   });
 });

@@ -1,29 +1,29 @@
 /** Locks on real processes: clients of their own at work while the leader is killed and a client sleeps through its lease. */
 import { expect } from 'chai';
-import { runLocks, TTL_MS } from '../soak/locks.js';
-import { runStuck } from '../soak/stuck.js';
+import { runLockSoak, TTL_MS } from '../soak/locks.js';
+import { runStuckHolders } from '../soak/stuck.js';
 
 describe('locks on real processes', function () {
   this.timeout(120_000);
 
   it('keeps mutual exclusion and increasing tokens, and leaks no lock, while the leader is killed and clients are paused', async () => {
-    const run = await runLocks(1, async (nemesis, cluster) => {
+    const run = await runLockSoak(1, async (nemesis, cluster) => {
       const leader = await cluster.leader('c');
       await Promise.all([
-        nemesis.strike({ kind: 'pause clients', place: 0 }, 1.5 * TTL_MS),
-        nemesis.strike({ kind: 'kill', nodes: [leader] }, TTL_MS / 2),
+        nemesis.inject({ kind: 'pause clients', place: 0 }, 1.5 * TTL_MS),
+        nemesis.inject({ kind: 'kill', nodes: [leader] }, TTL_MS / 2),
       ]);
-      await nemesis.strike({ kind: 'kill clients', place: 1 }, TTL_MS / 2);
+      await nemesis.inject({ kind: 'kill clients', place: 1 }, TTL_MS / 2);
     });
     expect(run.violations).to.deep.equal([]);
-    expect(run.fenced.lost).to.equal(0);
+    expect(run.fenced.lostUpdates).to.equal(0);
     expect(run.acquires.get(''), 'too few locks were granted').to.be.above(10);
-    expect(run.fenced.written, 'too few fenced writes succeeded').to.be.above(0);
+    expect(run.fenced.writes, 'too few fenced writes succeeded').to.be.above(0);
   });
 
   it('revokes locks that exceed their hold limit, grants them to waiters, and notifies the holders', async () => {
-    const { late_ms, aborted, news } = await runStuck(100, 300);
+    const { late_ms, aborted, lossEvents } = await runStuckHolders(100, 300);
     expect(late_ms).to.have.length(100);
-    expect({ aborted, news }).to.deep.equal({ aborted: 100, news: 100 });
+    expect({ aborted, news: lossEvents }).to.deep.equal({ aborted: 100, news: 100 });
   });
 });

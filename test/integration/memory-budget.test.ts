@@ -4,7 +4,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/codec.js';
 import type { ResultOf } from '../../protocol/operations.js';
 import { MIB } from '../soak/figures.js';
-import { Peaks } from '../soak/memory.js';
+import { PeakUsage } from '../soak/memory.js';
 import { TestCluster } from './cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
@@ -36,11 +36,11 @@ describe('memory_budget', function () {
   it('bounds results, message groups and schedules of 32 shards, while writing and after a restart @long', async () => {
     const flags = ['--memory-budget', `${BUDGET_BYTES}`, '--segment-bytes', `${16 * MIB}`];
     await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags });
-    using memory = Peaks.ofMemory(cluster);
+    using memory = PeakUsage.ofMemory(cluster);
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
     for (const queue of QUEUES) await fillQueue(client, queue);
-    expect(memory.greatest, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
+    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
 
     await cluster.stop('n1');
     memory.clear();
@@ -49,6 +49,6 @@ describe('memory_budget', function () {
       const { value } = await client.command('queue.listen', [0, 1000, 0], { queue });
       expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(RESULT);
     }
-    expect(memory.greatest, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
+    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
   });
 });

@@ -4,14 +4,14 @@ import type { Installed, NodeState } from '../../protocol/client/index.js';
 import { heapFlags } from '../../tui/cluster/node-process.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { Bodies } from './bodies.js';
-import { counted, MIB, mib, seconds } from './figures.js';
-import type { Finding } from './finding.js';
-import { Peaks } from './memory.js';
-import { type Latencies, SteadyLoad } from './steady.js';
-import { Stream } from './stream.js';
+import { MessageBodies } from './bodies.js';
+import { formatCount, formatMib, formatSeconds, MIB } from './figures.js';
+import type { CriterionResult } from './finding.js';
+import { PeakUsage } from './memory.js';
+import { type PhaseLatencies, SteadyLoad } from './steady.js';
+import { MessageStream } from './stream.js';
 
-export interface AwayPlan {
+export interface CatchUpConfig {
   /** In the queue all the time, bytes. */
   readonly live: number;
   /** Goes through it while the node is away, bytes. */
@@ -31,145 +31,153 @@ export interface AwayPlan {
 }
 
 /** Commands under way while the queue is filled and emptied, and while the log goes by. */
-const DEPTH = 256;
-const LOOK_MS = 20;
+const IN_FLIGHT = 256;
+const POLL_INTERVAL_MS = 20;
 /** Before the load is measured, ms. */
-const SETTLE_MS = 1000;
+const WARM_UP_MS = 1000;
 /** Until a node has caught up, ms. */
-const PATIENCE_MS = 600_000;
+const CATCH_UP_TIMEOUT_MS = 600_000;
 /** The memory that a node may take, bytes, and how many times as long commands may take meanwhile. */
-const MEMORY_MAX = 150e6;
-const TIMES_MAX = 2;
+const MEMORY_BYTES_MAX = 150e6;
+const LATENCY_FACTOR_MAX = 2;
 
 /** What a run came to. */
-export interface AwayRun {
+export interface CatchUpResult {
   /** The snapshot that the node got; null when there was none. */
   readonly installed: Installed | null;
   /** From its start until it had caught up, ms. */
   readonly caughtUp_ms: number;
   /** RssAnon of the node from its start until then, bytes. */
-  readonly peak: number;
+  readonly peakMemory: number;
   /** Of the steady load: with all nodes, while the node caught up, and after. */
-  readonly before: Latencies;
-  readonly during: Latencies;
-  readonly after: Latencies;
+  readonly before: PhaseLatencies;
+  readonly during: PhaseLatencies;
+  readonly after: PhaseLatencies;
   /** Messages that came out of the node at the end, each as it went in, with nothing left. */
-  readonly intact: number;
+  readonly intactMessages: number;
 }
 
 /** Goes through it and tells how it goes on. @throws Error when a message is lost or is not what it was */
-export async function runAway(plan: AwayPlan, tell: (line: string) => void): Promise<AwayRun> {
-  const { memory_budget, log_budget, segment_bytes, bytes_min, bytes_max } = plan;
-  const count = Math.ceil(plan.live / ((bytes_min + bytes_max) / 2));
-  const pairs = Math.ceil((plan.log / plan.live) * count);
+export async function runCatchUp(config: CatchUpConfig, report: (line: string) => void): Promise<CatchUpResult> {
+  const { memory_budget, log_budget, segment_bytes, bytes_min, bytes_max } = config;
+  const count = Math.ceil(config.live / ((bytes_min + bytes_max) / 2));
+  const pairs = Math.ceil((config.log / config.live) * count);
   const budgets = ['--memory-budget', `${memory_budget}`, '--log-budget', `${log_budget}`];
   const flags = [...budgets, '--segment-bytes', `${segment_bytes}`];
   const runtime = () => heapFlags(memory_budget);
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags, runtime });
-  using memory = Peaks.ofMemory(cluster);
+  using memory = PeakUsage.ofMemory(cluster);
   await cluster.start();
   const leader = await cluster.leader('s0');
-  const away = [...cluster.nodes.keys()].find((id) => id !== leader) ?? '';
-  const stream = new Stream(await cluster.client({ clientId: 'stream' }), new Bodies(bytes_min, bytes_max));
-  const phase = async (name: string, load: SteadyLoad, ends: Promise<unknown>): Promise<Latencies> => {
-    const latencies = load.begin();
-    await ends;
-    load.begin();
-    tell(`${name}: ${latencies}`);
+  const follower = [...cluster.nodes.keys()].find((id) => id !== leader) ?? '';
+  const stream = new MessageStream(
+    await cluster.client({ clientId: 'stream' }),
+    new MessageBodies(bytes_min, bytes_max),
+  );
+  const measurePhase = async (name: string, load: SteadyLoad, finished: Promise<unknown>): Promise<PhaseLatencies> => {
+    const latencies = load.startPhase();
+    await finished;
+    load.startPhase();
+    report(`${name}: ${latencies}`);
     return latencies;
   };
-  const measured = () => sleep(plan.seconds * 1000);
-  const settled = () => sleep(Math.min(SETTLE_MS, plan.seconds * 1000));
-  const progress = (what: string, of: number) => (done: number) =>
-    tell(`${what}: ${((done / of) * 100).toFixed(0)} %; peak RssAnon ${memory}`);
+  const waitForMeasurement = () => sleep(config.seconds * 1000);
+  const warmUp = () => sleep(Math.min(WARM_UP_MS, config.seconds * 1000));
+  const progress = (label: string, total: number) => (done: number) =>
+    report(`${label}: ${((done / total) * 100).toFixed(0)} %; peak RssAnon ${memory}`);
 
-  tell(`budgets: memory ${mib(memory_budget)}, log ${mib(log_budget)}; leader ${leader}`);
-  await stream.puts(count, DEPTH, progress(`enqueuing ${mib(plan.live)}`, count));
-  const first = new SteadyLoad(stream, plan.commands_per_s);
-  await settled();
-  const before = await phase('before', first, measured());
-  await first.stop();
+  report(`budgets: memory ${formatMib(memory_budget)}, log ${formatMib(log_budget)}; leader ${leader}`);
+  await stream.putMany(count, IN_FLIGHT, progress(`enqueuing ${formatMib(config.live)}`, count));
+  const initialLoad = new SteadyLoad(stream, config.commands_per_s);
+  await warmUp();
+  const before = await measurePhase('before', initialLoad, waitForMeasurement());
+  await initialLoad.stop();
 
-  if (plan.kill) await cluster.kill(away);
-  else await cluster.stop(away);
-  tell(`${away} is down`);
-  await stream.pairs(pairs, DEPTH, progress(`passing ${mib(plan.log)} through the queue`, pairs));
-  const load = new SteadyLoad(stream, plan.commands_per_s);
-  await settled();
-  await phase('with the follower down', load, measured());
+  if (config.kill) await cluster.kill(follower);
+  else await cluster.stop(follower);
+  report(`${follower} is down`);
+  await stream.putAndTakeMany(pairs, IN_FLIGHT, progress(`passing ${formatMib(config.log)} through the queue`, pairs));
+  const load = new SteadyLoad(stream, config.commands_per_s);
+  await warmUp();
+  await measurePhase('with the follower down', load, waitForMeasurement());
   memory.clear();
-  const begun = performance.now();
+  const restartedAt = performance.now();
   let ready_ms = 0;
-  const returned = async () => {
-    await cluster.start(away);
-    ready_ms = performance.now() - begun;
-    await caughtUp(cluster, away);
+  const restartFollower = async () => {
+    await cluster.start(follower);
+    ready_ms = performance.now() - restartedAt;
+    await waitForCatchUp(cluster, follower);
   };
-  const during = await phase('during catch-up', load, returned());
-  const ms = performance.now() - begun;
-  tell(`${away} is listening after ${seconds(ready_ms)} and caught up after ${seconds(ms)}; peak RssAnon ${memory}`);
-  const peak = memory.of(away);
-  const after = await phase('after', load, measured());
+  const during = await measurePhase('during catch-up', load, restartFollower());
+  const ms = performance.now() - restartedAt;
+  report(
+    `${follower} is listening after ${formatSeconds(ready_ms)} and caught up after ${formatSeconds(ms)}; peak RssAnon ${memory}`,
+  );
+  const peakMemory = memory.peakOf(follower);
+  const after = await measurePhase('after', load, waitForMeasurement());
   await load.stop();
-  const { installed } = await cluster.replica('s0', away);
+  const { installed } = await cluster.replica('s0', follower);
 
-  await makeLeader(cluster, away);
-  const intact = stream.length;
-  await stream.takes(intact, DEPTH, progress('draining the queue', intact));
-  const left = await (await cluster.client()).queue().size();
-  if (left > 0) throw new Error(`${left} unexpected messages remain in the queue`);
-  tell(`peak RssAnon since ${away} restarted: ${memory}`);
-  return { installed, caughtUp_ms: ms, peak, before, during, after, intact };
+  await makeLeader(cluster, follower);
+  const intactMessages = stream.length;
+  await stream.takeMany(intactMessages, IN_FLIGHT, progress('draining the queue', intactMessages));
+  const remaining = await (await cluster.client()).queue().size();
+  if (remaining > 0) throw new Error(`${remaining} unexpected messages remain in the queue`);
+  report(`peak RssAnon since ${follower} restarted: ${memory}`);
+  return { installed, caughtUp_ms: ms, peakMemory, before, during, after, intactMessages };
 }
 
 /** The rows for a table. */
-export function awayFindings(plan: AwayPlan, run: AwayRun): Finding[] {
-  const { installed, caughtUp_ms, peak, before, during, after, intact } = run;
-  const p99 = ({ times }: Latencies) => times.quantile(0.99);
-  const within = (phase: Latencies) => phase.skipped === 0 && p99(phase) <= p99(before) * TIMES_MAX;
-  const [first, ...others] = [before, during, after].map((phase) => p99(phase).toFixed(1));
+export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): CriterionResult[] {
+  const { installed, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
+  const p99 = ({ histogram }: PhaseLatencies) => histogram.quantile(0.99);
+  const isWithinLimit = (phase: PhaseLatencies) =>
+    phase.skipped === 0 && p99(phase) <= p99(before) * LATENCY_FACTOR_MAX;
+  const [baselineP99, ...laterP99s] = [before, during, after].map((phase) => p99(phase).toFixed(1));
   return [
     {
-      asked: `a follower that missed ${mib(plan.log)} of log catches up from a snapshot of ${mib(plan.live)} of live state`,
-      found:
+      criterion: `a follower that missed ${formatMib(config.log)} of log catches up from a snapshot of ${formatMib(config.live)} of live state`,
+      observed:
         installed === null
           ? 'no snapshot'
-          : `${mib(installed.bytes)} installed in ${seconds(installed.ms)}; caught up ${seconds(caughtUp_ms)} after its restart`,
-      kept: installed !== null,
+          : `${formatMib(installed.bytes)} installed in ${formatSeconds(installed.ms)}; caught up ${formatSeconds(caughtUp_ms)} after its restart`,
+      passed: installed !== null,
     },
     {
-      asked: `the follower's RssAnon stays under 150 MB (memory_budget ${mib(plan.memory_budget)})`,
-      found: `${(peak / 1e6).toFixed(0)} MB`,
-      kept: peak > 0 && peak < MEMORY_MAX,
+      criterion: `the follower's RssAnon stays under 150 MB (memory_budget ${formatMib(config.memory_budget)})`,
+      observed: `${(peakMemory / 1e6).toFixed(0)} MB`,
+      passed: peakMemory > 0 && peakMemory < MEMORY_BYTES_MAX,
     },
     {
-      asked: `p99 latency at ${counted(plan.commands_per_s)} commands/s stays within ${TIMES_MAX}x of the baseline`,
-      found: `${first} ms before, ${others.join(' and ')} ms during and after catch-up`,
-      kept: within(during) && within(after),
+      criterion: `p99 latency at ${formatCount(config.commands_per_s)} commands/s stays within ${LATENCY_FACTOR_MAX}x of the baseline`,
+      observed: `${baselineP99} ms before, ${laterP99s.join(' and ')} ms during and after catch-up`,
+      passed: isWithinLimit(during) && isWithinLimit(after),
     },
     {
-      asked: 'the follower has the same messages as the other replicas',
-      found: `${counted(intact)} messages were dequeued intact with the former follower as leader`,
-      kept: intact > 0,
+      criterion: 'the follower has the same messages as the other replicas',
+      observed: `${formatCount(intactMessages)} messages were dequeued intact with the former follower as leader`,
+      passed: intactMessages > 0,
     },
   ];
 }
 
 /** As far as the leader was when it was asked, in all groups. */
-async function caughtUp(cluster: TestCluster, id: string): Promise<void> {
+async function waitForCatchUp(cluster: TestCluster, id: string): Promise<void> {
   const client = await cluster.client({ nodes: [cluster.node(id).plan.listen], clientId: 'onlooker' });
-  const isThere = async () => {
+  const hasCaughtUp = async () => {
     const leader = await cluster.leader('s0');
-    const goal = leader === id ? null : await cluster.replica('s0', leader);
+    const leaderReplica = leader === id ? null : await cluster.replica('s0', leader);
     const { value } = await client.admin('status', {}, { node: id });
-    const own = (value as NodeState).groups['s0'];
-    return goal !== null && own !== undefined && !own.installing && own.applied >= goal.commit;
+    const replica = (value as NodeState).groups['s0'];
+    return (
+      leaderReplica !== null && replica !== undefined && !replica.installing && replica.applied >= leaderReplica.commit
+    );
   };
-  const patiently = async () => {
-    await sleep(LOOK_MS);
-    return isThere();
+  const poll = async () => {
+    await sleep(POLL_INTERVAL_MS);
+    return hasCaughtUp();
   };
-  await until(`${id} has caught up`, patiently, () => cluster.tail(), PATIENCE_MS);
+  await until(`${id} has caught up`, poll, () => cluster.tail(), CATCH_UP_TIMEOUT_MS);
 }
 
 async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
@@ -180,7 +188,7 @@ async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
 }
 
 /** A whole run. */
-export const AWAY: AwayPlan = {
+export const CATCH_UP_DEFAULTS: CatchUpConfig = {
   live: 256 * MIB,
   log: 1024 * MIB,
   memory_budget: 32 * MIB,

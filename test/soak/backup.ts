@@ -11,86 +11,93 @@ import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { ChildProgram } from '../integration/program.js';
 import { RealNode } from '../integration/real-node.js';
-import { counted, inFlight, MIB, mib, seconds } from './figures.js';
-import type { Finding } from './finding.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';
+import type { CriterionResult } from './finding.js';
 
-export interface BackupPlan {
+export interface BackupSoakConfig {
   /** Bytes of all files, and as many of messages. */
   readonly bytes: number;
 }
 
-export const BACKUP: BackupPlan = { bytes: 512 * MIB };
+export const BACKUP_DEFAULTS: BackupSoakConfig = { bytes: 512 * MIB };
 
-const TERMINAL = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const SHARDS = 4;
 const FILE_BYTES = 4 * MIB;
 const MESSAGE_BYTES = 256 << 10;
-const WINDOW = 8;
+const IN_FLIGHT = 8;
 /** Of each group; they write at the same time. */
-const WRITERS = 2;
-const PAUSE_MS = 5;
-const QUIET_MS = 1000;
+const WRITERS_PER_GROUP = 2;
+const WRITE_INTERVAL_MS = 5;
+const LOAD_MARGIN_MS = 1000;
 
 /** Something that was written while the backup was made. */
-interface Written {
+interface AcknowledgedWrite {
   readonly group: string;
   readonly name: string;
-  readonly asked_ms: number;
-  readonly told_ms: number;
+  readonly requested_ms: number;
+  readonly acknowledged_ms: number;
 }
 
-export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => void): Promise<Finding[]> {
+export async function runBackup(
+  { bytes }: BackupSoakConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
   const flags = ['--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ election_ms: null, shards: SHARDS, flags });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 60_000 });
-  const hashes = await fill(client, bytes);
-  tell(`stored ${mib(bytes)} of files and the same amount of messages`);
+  const hashes = await fillCluster(client, bytes);
+  report(`stored ${formatMib(bytes)} of files and the same amount of messages`);
 
-  const load = new Load(client);
-  await sleep(QUIET_MS);
+  const load = new BackupWriteLoad(client);
+  await sleep(LOAD_MARGIN_MS);
   const file = join(cluster.directory, 'all.backup');
-  const begun = performance.now();
-  const backup = new ChildProgram(TERMINAL, '--connect', cluster.addresses.join(), 'backup', file);
+  const startedAt = performance.now();
+  const backup = new ChildProgram(CLI_PATH, '--connect', cluster.addresses.join(), 'backup', file);
   if ((await backup.ended) !== 0) throw new Error(backup.stderr);
-  const backed = performance.now();
+  const backedUpAt = performance.now();
   const copy = `${file}.copy`;
   // By a program of its own: clients go on meanwhile.
   await promisify(execFile)('sh', ['-c', 'cp "$0" "$1" && sync "$1"', file, copy]);
-  const copied = performance.now();
-  await sleep(QUIET_MS);
-  const written = await load.stop();
-  tell(
-    `backup of ${mib(statSync(file).size)}: ${seconds(backed - begun)}; a plain copy of it: ${seconds(copied - backed)}`,
+  const copiedAt = performance.now();
+  await sleep(LOAD_MARGIN_MS);
+  const writes = await load.stop();
+  report(
+    `backup of ${formatMib(statSync(file).size)}: ${formatSeconds(backedUpAt - startedAt)}; a plain copy of it: ${formatSeconds(copiedAt - backedUpAt)}`,
   );
 
   const [listen = ''] = await findFreeAddresses(1);
   const { plan } = cluster.node('n1');
-  const own = { id: 'm1', listen, data: join(cluster.directory, 'm1'), peers: `m1=${listen}` };
-  const restored = new RealNode({ ...plan, ...own, flags: [...plan.flags, '--from', file] });
-  const started = performance.now();
+  const identity = { id: 'm1', listen, data: join(cluster.directory, 'm1'), peers: `m1=${listen}` };
+  const restored = new RealNode({ ...plan, ...identity, flags: [...plan.flags, '--from', file] });
+  const restoreStartedAt = performance.now();
   await restored.start();
   try {
-    await using after = await connect({ nodes: [listen], timeout_ms: 60_000 });
-    const names = await namesIn(after);
-    tell(`restored after ${seconds(performance.now() - started)}`);
-    const groups = [...new Set(written.map(({ group }) => group))].sort();
+    await using restoredClient = await connect({ nodes: [listen], timeout_ms: 60_000 });
+    const names = await readWrittenNames(restoredClient);
+    report(`restored after ${formatSeconds(performance.now() - restoreStartedAt)}`);
+    const groups = [...new Set(writes.map(({ group }) => group))].sort();
     const gaps = groups.flatMap((group) =>
-      gapsOf(
-        written.filter((one) => one.group === group),
+      findMissingWrites(
+        writes.filter((write) => write.group === group),
         names,
-        begun,
+        startedAt,
       ),
     );
-    const there = written.filter(({ name }) => names.has(name)).length;
-    const damaged = await damagedOf(after, hashes);
+    const restoredCount = writes.filter(({ name }) => names.has(name)).length;
+    const corruptCount = await countCorruptFiles(restoredClient, hashes);
     return [
       {
-        asked: 'each Raft group is restored as of a single instant after the backup was requested',
-        found: `${groups.join(' ')}: ${counted(there)} of ${counted(written.length)} writes restored, ${gaps.length} missing ${gaps.slice(0, 3).join(', ')}`,
-        kept: gaps.length === 0 && there > 0 && there < written.length,
+        criterion: 'each Raft group is restored as of a single instant after the backup was requested',
+        observed: `${groups.join(' ')}: ${formatCount(restoredCount)} of ${formatCount(writes.length)} writes restored, ${gaps.length} missing ${gaps.slice(0, 3).join(', ')}`,
+        passed: gaps.length === 0 && restoredCount > 0 && restoredCount < writes.length,
       },
-      { asked: 'all files are intact', found: `${hashes.size} files, ${damaged} corrupt`, kept: damaged === 0 },
+      {
+        criterion: 'all files are intact',
+        observed: `${hashes.size} files, ${corruptCount} corrupt`,
+        passed: corruptCount === 0,
+      },
     ];
   } finally {
     await restored.kill();
@@ -98,56 +105,56 @@ export async function runBackup({ bytes }: BackupPlan, tell: (line: string) => v
 }
 
 /** Returns the hashes of all files by their paths. */
-async function fill(client: Cluster, bytes: number): Promise<ReadonlyMap<string, string>> {
+async function fillCluster(client: Cluster, bytes: number): Promise<ReadonlyMap<string, string>> {
   const hashes = new Map<string, string>();
-  await inFlight(Math.ceil(bytes / FILE_BYTES), WINDOW / 2, async (i) => {
+  await runConcurrently(Math.ceil(bytes / FILE_BYTES), IN_FLIGHT / 2, async (i) => {
     const data = randomBytes(FILE_BYTES);
     hashes.set(`large/${i}`, hashOf(data));
     await client.files.put(`large/${i}`, data, { timeout_ms: 60_000 });
   });
-  await inFlight(Math.ceil(bytes / MESSAGE_BYTES), WINDOW, async (i) => {
+  await runConcurrently(Math.ceil(bytes / MESSAGE_BYTES), IN_FLIGHT, async (i) => {
     await client.queue(`large-${i % 16}`).produce(randomBytes(MESSAGE_BYTES));
   });
   return hashes;
 }
 
 /** Programs that write to every group: keys in each shard, and names of files, which `c` has. */
-class Load {
-  readonly #written: Written[] = [];
-  #isOver = false;
-  readonly #ended: Promise<unknown>;
+class BackupWriteLoad {
+  readonly #writes: AcknowledgedWrite[] = [];
+  #isStopped = false;
+  readonly #finished: Promise<unknown>;
 
   constructor(client: Cluster) {
     const shards = new Map<string, string>();
     for (let i = 0; shards.size < SHARDS; i++) shards.set(client.groupOf(`{${i}}`), `{${i}}`);
     const writers: Promise<void>[] = [];
-    for (let writer = 0; writer < WRITERS; writer++) {
+    for (let writer = 0; writer < WRITERS_PER_GROUP; writer++) {
       for (const [group, tag] of shards)
-        writers.push(this.#repeat(group, `${tag}${writer}`, (name) => client.queue(tag).produce(name)));
-      writers.push(this.#repeat('c', `new/${writer}`, (name) => client.files.put(name, Buffer.alloc(0))));
+        writers.push(this.#writeRepeatedly(group, `${tag}${writer}`, (name) => client.queue(tag).produce(name)));
+      writers.push(this.#writeRepeatedly('c', `new/${writer}`, (name) => client.files.put(name, Buffer.alloc(0))));
     }
-    this.#ended = Promise.all(writers);
+    this.#finished = Promise.all(writers);
   }
 
-  async stop(): Promise<readonly Written[]> {
-    this.#isOver = true;
-    await this.#ended;
-    return this.#written;
+  async stop(): Promise<readonly AcknowledgedWrite[]> {
+    this.#isStopped = true;
+    await this.#finished;
+    return this.#writes;
   }
 
-  async #repeat(group: string, beginning: string, write: (name: string) => Promise<unknown>): Promise<void> {
-    for (let n = 0; !this.#isOver; n++) {
-      const name = `${beginning}-${n}`;
-      const asked_ms = performance.now();
+  async #writeRepeatedly(group: string, prefix: string, write: (name: string) => Promise<unknown>): Promise<void> {
+    for (let n = 0; !this.#isStopped; n++) {
+      const name = `${prefix}-${n}`;
+      const requested_ms = performance.now();
       await write(name);
-      this.#written.push({ group, name, asked_ms, told_ms: performance.now() });
-      await sleep(PAUSE_MS);
+      this.#writes.push({ group, name, requested_ms, acknowledged_ms: performance.now() });
+      await sleep(WRITE_INTERVAL_MS);
     }
   }
 }
 
 /** What a cluster has of all that the load has written. */
-async function namesIn(cluster: Cluster): Promise<ReadonlySet<string>> {
+async function readWrittenNames(cluster: Cluster): Promise<ReadonlySet<string>> {
   const names = new Set<string>();
   for await (const { path } of cluster.files.list('new/')) names.add(path);
   const queues = new Map<string, string>();
@@ -165,22 +172,28 @@ async function namesIn(cluster: Cluster): Promise<ReadonlySet<string>> {
  * Writes of one group that are missing, though one that was asked for later is there, or the backup. Since nothing that was written goes away again, this is all
  * that a linearizable prefix demands.
  */
-function gapsOf(written: readonly Written[], names: ReadonlySet<string>, begun_ms: number): string[] {
-  const last = written.reduce(
-    (last, { name, asked_ms }) => (names.has(name) ? Math.max(last, asked_ms) : last),
-    begun_ms,
+function findMissingWrites(
+  writes: readonly AcknowledgedWrite[],
+  names: ReadonlySet<string>,
+  backupStart_ms: number,
+): string[] {
+  const last = writes.reduce(
+    (last, { name, requested_ms }) => (names.has(name) ? Math.max(last, requested_ms) : last),
+    backupStart_ms,
   );
-  return written.filter(({ name, told_ms }) => told_ms < last && !names.has(name)).map(({ name }) => name);
+  return writes
+    .filter(({ name, acknowledged_ms }) => acknowledged_ms < last && !names.has(name))
+    .map(({ name }) => name);
 }
 
-async function damagedOf(cluster: Cluster, hashes: ReadonlyMap<string, string>): Promise<number> {
-  let damaged = 0;
+async function countCorruptFiles(cluster: Cluster, hashes: ReadonlyMap<string, string>): Promise<number> {
+  let corruptCount = 0;
   for (const [path, hash] of hashes) {
-    const found = createHash('sha256');
-    for await (const piece of cluster.files.get(path, { timeout_ms: 60_000 })) found.update(piece);
-    if (found.digest('hex') !== hash) damaged++;
+    const actualHash = createHash('sha256');
+    for await (const piece of cluster.files.get(path, { timeout_ms: 60_000 })) actualHash.update(piece);
+    if (actualHash.digest('hex') !== hash) corruptCount++;
   }
-  return damaged;
+  return corruptCount;
 }
 
 function hashOf(data: Buffer): string {

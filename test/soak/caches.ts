@@ -10,131 +10,142 @@ import { TestCluster } from '../integration/cluster.js';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';
 import { type RegisterInput, type RegisterOutput, registerModel } from '../simulation/history/register.js';
-import { Dice } from './dice.js';
-import { counted, seconds } from './figures.js';
-import type { Finding } from './finding.js';
+import { SoakRandom } from './dice.js';
+import { formatCount, formatSeconds } from './figures.js';
+import type { CriterionResult } from './finding.js';
 
-export interface CachesPlan {
+export interface CacheSoakConfig {
   /** Faults of each kind. */
   readonly rounds: number;
   readonly seed: number;
 }
 
-export const CACHES: CachesPlan = { rounds: 10, seed: 1 };
+export const CACHE_SOAK_DEFAULTS: CacheSoakConfig = { rounds: 10, seed: 1 };
 
 const SHARDS = 8;
-const CLIENTS = 4;
+const CLIENT_COUNT = 4;
 /** Of one round; the next one has others, so that no history gets long. */
-const KEYS = 4;
+const KEYS_PER_ROUND = 4;
 /** Between two calls of a client: the histories have to be checked. */
-const PAUSE_MS = 4;
+const CALL_INTERVAL_MS = 4;
 /** Before a fault, and after the key was written again. */
-const CALM_MS = 1500;
+const FAULT_FREE_MS = 1500;
 /** A cache that stands still for so long has lost its session. */
-const BEYOND_MS = 5000;
+const NODE_PAUSE_MS = 5000;
 /** Until a write of the key succeeds again. */
-const PATIENCE_MS = 30_000;
-const CALL_MS = 8000;
+const RECOVERY_TIMEOUT_MS = 30_000;
+const CALL_TIMEOUT_MS = 8000;
 /** Of those that look for the end of a gap: a node that stands still does not answer. */
-const GAP_CALL_MS = 1000;
+const PROBE_TIMEOUT_MS = 1000;
 
 const ROLES = ['owner', 'backup', 'sharer', 'leader'] as const;
-const HOW = ['kill', 'pause'] as const;
-type Fault = { readonly role: (typeof ROLES)[number]; readonly how: (typeof HOW)[number] };
+const FAULT_ACTIONS = ['kill', 'pause'] as const;
+type CacheFault = { readonly role: (typeof ROLES)[number]; readonly action: (typeof FAULT_ACTIONS)[number] };
 
 /** What a run came to. */
-export interface CachesRun {
+export interface CacheSoakResult {
   readonly calls: number;
   readonly unknown: number;
   /** What no order explains, one key after the other; '' when all is well. */
   readonly violation: string;
   /** From each fault to the next write of the key that it concerned, ms. */
-  readonly gaps: readonly { readonly fault: string; readonly ms: number }[];
+  readonly outages: readonly { readonly fault: string; readonly ms: number }[];
 }
 
 /** Goes through it and tells of each fault. */
-export async function runCaches({ rounds, seed }: CachesPlan, tell: (line: string) => void): Promise<CachesRun> {
+export async function runCacheSoak(
+  { rounds, seed }: CacheSoakConfig,
+  report: (line: string) => void,
+): Promise<CacheSoakResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARDS });
   await cluster.start();
-  const dice = new Dice(seed);
-  const control = await cluster.client({ clientId: 'control', timeout_ms: GAP_CALL_MS });
+  const random = new SoakRandom(seed);
+  const control = await cluster.client({ clientId: 'control', timeout_ms: PROBE_TIMEOUT_MS });
   await cluster.leader(COORDINATION_GROUP);
-  const users = await Promise.all(
-    Array.from({ length: CLIENTS }, (_, i) => cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_MS })),
+  const clients = await Promise.all(
+    Array.from({ length: CLIENT_COUNT }, (_, i) =>
+      cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_TIMEOUT_MS }),
+    ),
   );
-  const kinds = HOW.flatMap((how) => ROLES.map((role): Fault => ({ role, how })));
+  const kinds = FAULT_ACTIONS.flatMap((action) => ROLES.map((role): CacheFault => ({ role, action })));
   const faults = kinds.flatMap((kind) => Array.from({ length: rounds }, () => kind));
-  const gaps: { fault: string; ms: number }[] = [];
+  const outages: { fault: string; ms: number }[] = [];
   let [calls, unknown, violation] = [0, 0, ''];
-  for (const [nth, fault] of faults.entries()) {
-    const keys = Array.from({ length: KEYS }, (_, i) => `k${nth}-${i}`);
-    const round = new Round(keys, dice);
-    const work = users.map((user, i) => round.work(user, `user-${i}`, i === 0));
-    await sleep(CALM_MS);
+  for (const [index, fault] of faults.entries()) {
+    const keys = Array.from({ length: KEYS_PER_ROUND }, (_, i) => `k${index}-${i}`);
+    const round = new CacheFaultRound(keys, random);
+    const clientRuns = clients.map((client, i) => round.runClient(client, `user-${i}`, i === 0));
+    await sleep(FAULT_FREE_MS);
     const [key = ''] = keys;
-    const gone = [...cluster.nodes].filter(([, { isActive }]) => !isActive).map(([id]) => id);
-    if (gone.length > 0) throw new Error(`${gone.join(' ')} exited unexpectedly\n${cluster.tail()}`);
+    const exitedNodes = [...cluster.nodes].filter(([, { isActive }]) => !isActive).map(([id]) => id);
+    if (exitedNodes.length > 0) throw new Error(`${exitedNodes.join(' ')} exited unexpectedly\n${cluster.tail()}`);
     const { group } = routeOperation('line.find', key, SHARDS);
-    const node = fault.role === 'leader' ? await cluster.leader(group) : await nodeOf(control, key, fault.role);
-    const began = performance.now();
-    if (fault.how === 'kill') await cluster.kill(node);
+    const node =
+      fault.role === 'leader' ? await cluster.leader(group) : await findNodeWithRole(control, key, fault.role);
+    const faultAt = performance.now();
+    if (fault.action === 'kill') await cluster.kill(node);
     else cluster.pause(node);
-    const ms = await untilWritten(control, `gap${nth}`, key, began, round);
-    gaps.push({ fault: `${fault.role} ${fault.how}`, ms });
-    tell(`${fault.role} of ${key} (${node}) ${fault.how}: writable again after ${seconds(ms)}`);
-    if (fault.how === 'kill') await cluster.start(node);
+    const ms = await writeUntilAccepted(control, `gap${index}`, key, faultAt, round);
+    outages.push({ fault: `${fault.role} ${fault.action}`, ms });
+    report(`${fault.role} of ${key} (${node}) ${fault.action}: writable again after ${formatSeconds(ms)}`);
+    if (fault.action === 'kill') await cluster.start(node);
     else {
-      await sleep(Math.max(0, BEYOND_MS - ms));
+      await sleep(Math.max(0, NODE_PAUSE_MS - ms));
       cluster.resume(node);
     }
-    await sleep(CALM_MS);
-    round.over = true;
-    await Promise.all(work);
+    await sleep(FAULT_FREE_MS);
+    round.isOver = true;
+    await Promise.all(clientRuns);
     calls += round.recorder.size;
     const history = round.recorder.history();
     unknown += history.filter(({ ending }) => ending === 'unknown').length;
     const { verdict, explanation } = checkLinearizable(registerModel, history);
     if (verdict !== 'ok') {
-      violation += `${fault.role} ${fault.how}: ${explanation}\n`;
-      tell(explanation);
+      violation += `${fault.role} ${fault.action}: ${explanation}\n`;
+      report(explanation);
     }
   }
-  return { calls, unknown, violation, gaps };
+  return { calls, unknown, violation, outages };
 }
 
 /** The work of all clients on the keys of one fault. */
-class Round {
+class CacheFaultRound {
   readonly recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
-  over = false;
+  isOver = false;
   readonly #keys: readonly string[];
-  readonly #dice: Dice;
-  #values = 0;
+  readonly #random: SoakRandom;
+  #lastValue = 0;
 
-  constructor(keys: readonly string[], dice: Dice) {
+  constructor(keys: readonly string[], random: SoakRandom) {
     this.#keys = keys;
-    this.#dice = dice;
+    this.#random = random;
   }
 
-  async work(client: Cluster, name: string, isNear: boolean): Promise<void> {
+  async runClient(client: Cluster, name: string, isNear: boolean): Promise<void> {
     const cache = isNear ? client.nearCache<string>() : client.cache<string>();
-    while (!this.over) {
-      await sleep(PAUSE_MS);
-      const key = this.#keys[this.#dice.below(this.#keys.length)] ?? '';
-      if (this.#dice.below(3) === 0) await this.write(cache, name, key);
-      else await this.#call(name, key, { op: 'read' }, async () => (await cache.get(key)) ?? null);
+    while (!this.isOver) {
+      await sleep(CALL_INTERVAL_MS);
+      const key = this.#keys[this.#random.below(this.#keys.length)] ?? '';
+      if (this.#random.below(3) === 0) await this.write(cache, name, key);
+      else await this.#recordCall(name, key, { op: 'read' }, async () => (await cache.get(key)) ?? null);
     }
   }
 
   /** Writes something that nobody else writes. True when that is certain. */
   write(cache: NearCache<string> | ReturnType<Cluster['cache']>, name: string, key: string): Promise<boolean> {
-    const value = `${++this.#values}`;
-    return this.#call(name, key, { op: 'write', value }, async () => {
+    const value = `${++this.#lastValue}`;
+    return this.#recordCall(name, key, { op: 'write', value }, async () => {
       await cache.set(key, value);
       return null;
     });
   }
 
-  async #call(name: string, key: string, input: RegisterInput, run: () => Promise<RegisterOutput>): Promise<boolean> {
+  async #recordCall(
+    name: string,
+    key: string,
+    input: RegisterInput,
+    run: () => Promise<RegisterOutput>,
+  ): Promise<boolean> {
     const { recorder } = this;
     const handle = recorder.call(name, key, input, performance.now());
     try {
@@ -150,14 +161,14 @@ class Round {
 }
 
 /** The node whose cache has this part in a key. */
-async function nodeOf(control: Cluster, key: string, role: Fault['role']): Promise<string> {
+async function findNodeWithRole(control: Cluster, key: string, role: CacheFault['role']): Promise<string> {
   const nodes = control.members.map(({ id }) => id);
-  for (const end = performance.now() + PATIENCE_MS; performance.now() < end; ) {
+  for (const end = performance.now() + RECOVERY_TIMEOUT_MS; performance.now() < end; ) {
     const lines = await Promise.all(
       nodes.map(async (node) => {
         // A link may just have been made anew.
-        const told = await control.admin('lines', { key }, { node }).catch(() => ({ value: [] }));
-        const [line] = told.value as (readonly [string, string, number, number])[];
+        const response = await control.admin('lines', { key }, { node }).catch(() => ({ value: [] }));
+        const [line] = response.value as (readonly [string, string, number, number])[];
         return { node, state: line?.[1] ?? 'I', backup: line?.[3] ?? 0 };
       }),
     );
@@ -175,47 +186,60 @@ async function nodeOf(control: Cluster, key: string, role: Fault['role']): Promi
 }
 
 /** How a key stands in its shard and on the nodes, for whoever has to find out why it is closed. */
-async function standOf(control: Cluster, key: string): Promise<string> {
-  const ask = (run: Promise<{ readonly value: unknown }>) =>
+async function describeKeyState(control: Cluster, key: string): Promise<string> {
+  const valueOrError = (run: Promise<{ readonly value: unknown }>) =>
     run.then(
       ({ value }) => value,
       (error: Error) => error.message,
     );
   const { group } = routeOperation('line.find', key, SHARDS);
-  const lines = control.members.map(({ id }) => ask(control.admin('lines', { key }, { node: id })));
+  const lines = control.members.map(({ id }) => valueOrError(control.admin('lines', { key }, { node: id })));
   const told = await Promise.all([
-    ask(control.read('line.find', [], { queue: key })),
-    ask(control.read('session.list', [])),
+    valueOrError(control.read('line.find', [], { queue: key })),
+    valueOrError(control.read('session.list', [])),
     ...lines,
   ]);
   return JSON.stringify({ group, leader: control.leaderOf(group), told });
 }
 
 /** Writes the key until that succeeds: how long after the fault that was, ms. */
-async function untilWritten(control: Cluster, name: string, key: string, began: number, round: Round): Promise<number> {
-  while (performance.now() - began < PATIENCE_MS) {
-    if (await round.write(control.cache<string>(), name, key)) return performance.now() - began;
-    await sleep(PAUSE_MS);
+async function writeUntilAccepted(
+  control: Cluster,
+  name: string,
+  key: string,
+  faultAt: number,
+  round: CacheFaultRound,
+): Promise<number> {
+  while (performance.now() - faultAt < RECOVERY_TIMEOUT_MS) {
+    if (await round.write(control.cache<string>(), name, key)) return performance.now() - faultAt;
+    await sleep(CALL_INTERVAL_MS);
   }
-  throw new Error(`${key} could not be written for ${seconds(PATIENCE_MS)}: ${await standOf(control, key)}`);
+  throw new Error(
+    `${key} could not be written for ${formatSeconds(RECOVERY_TIMEOUT_MS)}: ${await describeKeyState(control, key)}`,
+  );
 }
 
 /** The longest that a key may be closed: the session of its owner, and a new leader that counts anew. */
-const CLOSED_MS_MAX = 5000;
+const OUTAGE_MS_MAX = 5000;
 
 /** The rows for a table. */
-export function cachesFindings({ calls, unknown, violation, gaps }: CachesRun): Finding[] {
-  const longest = gaps.reduce((most, gap) => (gap.ms > most.ms ? gap : most), { fault: '', ms: 0 });
+export function evaluateCacheSoak({ calls, unknown, violation, outages }: CacheSoakResult): CriterionResult[] {
+  const longest = outages.reduce((longestSoFar, outage) => (outage.ms > longestSoFar.ms ? outage : longestSoFar), {
+    fault: '',
+    ms: 0,
+  });
   return [
     {
-      asked: `${gaps.length} faults: no stale read, and no acknowledged write lost or applied twice`,
-      found: violation || `${counted(calls)} calls, ${counted(unknown)} with an unknown outcome, all keys linearizable`,
-      kept: violation === '',
+      criterion: `${outages.length} faults: no stale read, and no acknowledged write lost or applied twice`,
+      observed:
+        violation ||
+        `${formatCount(calls)} calls, ${formatCount(unknown)} with an unknown outcome, all keys linearizable`,
+      passed: violation === '',
     },
     {
-      asked: `a failed node's key is writable again within ${seconds(CLOSED_MS_MAX)}`,
-      found: `${seconds(longest.ms)} at most (${longest.fault})`,
-      kept: longest.ms <= CLOSED_MS_MAX,
+      criterion: `a failed node's key is writable again within ${formatSeconds(OUTAGE_MS_MAX)}`,
+      observed: `${formatSeconds(longest.ms)} at most (${longest.fault})`,
+      passed: longest.ms <= OUTAGE_MS_MAX,
     },
   ];
 }

@@ -1,7 +1,7 @@
 /** A resource outside of the cluster that several clients change under a lock: one that looks at fencing tokens, or one that does not. */
 
 /** What a cell is asked: to tell its value, or to take a new one. */
-export interface CellRequest {
+export interface CounterRequest {
   readonly cell: string;
   /** The token of the lock that is held; a cell that does not look at tokens is told it all the same. */
   readonly token: number;
@@ -10,44 +10,44 @@ export interface CellRequest {
 }
 
 /** The value as it is now; null: refused, it has seen a greater token. */
-export type CellReply = number | null;
+export type CounterReply = number | null;
 
 /** A number that everybody raises by one. */
-export class Cell {
-  readonly #fenced: boolean;
+export class ExternalCounter {
+  readonly #isFenced: boolean;
   #value = 0;
-  #written = 0;
-  #refused = 0;
+  #writes = 0;
+  #rejections = 0;
   /** The greatest token seen, by readers too. */
-  #seen = 0;
+  #highestToken = 0;
 
-  constructor(fenced: boolean) {
-    this.#fenced = fenced;
+  constructor(isFenced: boolean) {
+    this.#isFenced = isFenced;
   }
 
-  ask({ token, value }: CellRequest): CellReply {
-    if (this.#fenced && token < this.#seen) {
-      this.#refused++;
+  handle({ token, value }: CounterRequest): CounterReply {
+    if (this.#isFenced && token < this.#highestToken) {
+      this.#rejections++;
       return null;
     }
-    this.#seen = Math.max(this.#seen, token);
+    this.#highestToken = Math.max(this.#highestToken, token);
     if (value !== null) {
       this.#value = value;
-      this.#written++;
+      this.#writes++;
     }
     return this.#value;
   }
 
-  get written(): number {
-    return this.#written;
+  get writes(): number {
+    return this.#writes;
   }
 
-  get refused(): number {
-    return this.#refused;
+  get rejections(): number {
+    return this.#rejections;
   }
 
   /** Writes that others wrote over without having read them. */
-  get lost(): number {
-    return this.#written - this.#value;
+  get lostUpdates(): number {
+    return this.#writes - this.#value;
   }
 }

@@ -4,12 +4,12 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { readProcessCpu, readRssAnon } from '../../tui/bench/proc.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { counted, inFlight, MIB, percentile } from './figures.js';
-import { sizeOf } from './memory.js';
-import { isReady } from './ready.js';
+import { formatCount, MIB, percentile, runConcurrently } from './figures.js';
+import { diskUsageOf } from './memory.js';
+import { hasNodeCaughtUp } from './ready.js';
 
-export interface CostsPlan {
-  readonly kinds: readonly Kind[];
+export interface CostsConfig {
+  readonly kinds: readonly ResourceKind[];
   /** How many there are when it is measured, ascending. */
   readonly levels: readonly number[];
   /** By how many more it is measured. */
@@ -17,58 +17,58 @@ export interface CostsPlan {
 }
 
 /** Of each kind, another one. */
-const KINDS = {
+const RESOURCE_CREATORS = {
   file: (client, n) => client.files.put(`file-${n}`, Buffer.from(`${n}`)),
   key: (client, n) => client.cache().set(`key-${n}`, n),
   queue: (client, n) => client.queue(`queue-${n}`).enqueue(n),
   message: (client, n) => client.queue('one').enqueue(n),
   lock: (client, n) => client.lock(`lock-${n}`).acquire(),
-  client: (_, n, cluster) => cluster.client({ clientId: `client-${n}` }).then((one) => one.queue().size()),
+  client: (_, n, cluster) => cluster.client({ clientId: `client-${n}` }).then((newClient) => newClient.queue().size()),
 } satisfies Record<string, (client: Cluster, n: number, cluster: TestCluster) => Promise<unknown>>;
 
-export type Kind = keyof typeof KINDS;
-export const COST_KINDS = Object.keys(KINDS) as readonly Kind[];
+export type ResourceKind = keyof typeof RESOURCE_CREATORS;
+export const RESOURCE_KINDS = Object.keys(RESOURCE_CREATORS) as readonly ResourceKind[];
 
 /** A whole run. */
-export const COSTS: CostsPlan = { kinds: COST_KINDS, levels: [10, 1000, 100_000], samples: 200 };
+export const COSTS_DEFAULTS: CostsConfig = { kinds: RESOURCE_KINDS, levels: [10, 1000, 100_000], samples: 200 };
 
 /** A cluster takes no more of these, but for some that are measured. */
-const MOST: { readonly [kind in Kind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
-const WINDOW = 64;
+const LEVEL_MAX: { readonly [kind in ResourceKind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
+const IN_FLIGHT = 64;
 /** After this, checkpoints are written and memory is given back, ms. */
-const REST_MS = 10_000;
+const IDLE_MS = 10_000;
 
 /** One row of the table. */
-interface Cost {
-  readonly kind: Kind;
+interface CostMeasurement {
+  readonly kind: ResourceKind;
   readonly count: number;
   /** One more, median. */
   readonly ms: number;
   /** Of all nodes together, for one more. */
-  readonly processor_ms: number;
+  readonly cpu_ms: number;
   /** Of the node that takes most. */
   readonly memory: number;
   /** Of one node. */
   readonly disk: number;
   /** From the start of a node until it takes part, and until it has what the others have. */
   readonly start_ms: number;
-  readonly whole_ms: number;
+  readonly caughtUp_ms: number;
 }
 
-export async function runCosts(plan: CostsPlan, tell: (line: string) => void): Promise<string> {
+export async function runCosts(config: CostsConfig, report: (line: string) => void): Promise<string> {
   const rows = [
     '| Resource | Count | Latency to add one | CPU time | Node memory | Node disk use | Time to start | Time to catch up |',
     '|---|---|---|---|---|---|---|---|',
   ];
-  for (const kind of plan.kinds)
-    for await (const cost of costsOf(kind, plan)) {
-      rows.push(rowOf(cost));
-      tell(rowOf(cost));
+  for (const kind of config.kinds)
+    for await (const cost of measureCosts(kind, config)) {
+      rows.push(formatRow(cost));
+      report(formatRow(cost));
     }
   return rows.join('\n');
 }
 
-async function* costsOf(kind: Kind, { levels, samples }: CostsPlan): AsyncGenerator<Cost> {
+async function* measureCosts(kind: ResourceKind, { levels, samples }: CostsConfig): AsyncGenerator<CostMeasurement> {
   await using cluster = await TestCluster.make({
     election_ms: null,
     shards: 32,
@@ -76,35 +76,39 @@ async function* costsOf(kind: Kind, { levels, samples }: CostsPlan): AsyncGenera
   });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 60_000 });
-  const add = KINDS[kind];
-  let there = 0;
+  const add = RESOURCE_CREATORS[kind];
+  let created = 0;
   for (const level of levels) {
-    const count = Math.min(level, MOST[kind] ?? level);
-    const from = there;
-    await inFlight(Math.max(0, count - from), WINDOW, async (i) => void (await add(client, from + i, cluster)));
-    there = Math.max(there, count);
-    await sleep(REST_MS);
+    const count = Math.min(level, LEVEL_MAX[kind] ?? level);
+    const from = created;
+    await runConcurrently(
+      Math.max(0, count - from),
+      IN_FLIGHT,
+      async (i) => void (await add(client, from + i, cluster)),
+    );
+    created = Math.max(created, count);
+    await sleep(IDLE_MS);
     const memory = Math.max(...[...cluster.nodes.values()].map(({ pid }) => readRssAnon(pid) ?? 0));
-    const disk = sizeOf(cluster.node('n2').plan.data);
-    const before = processorOf(cluster);
-    const times: number[] = [];
+    const disk = diskUsageOf(cluster.node('n2').plan.data);
+    const cpuBefore = totalCpuTime(cluster);
+    const latencies: number[] = [];
     for (let i = 0; i < samples && (kind !== 'client' || i < 10); i++) {
-      const begun = performance.now();
-      await add(client, there++, cluster);
-      times.push(performance.now() - begun);
+      const startedAt = performance.now();
+      await add(client, created++, cluster);
+      latencies.push(performance.now() - startedAt);
     }
-    const processor_ms = (processorOf(cluster) - before) / times.length;
+    const cpu_ms = (totalCpuTime(cluster) - cpuBefore) / latencies.length;
     await cluster.stop('n2');
-    const begun = performance.now();
+    const startedAt = performance.now();
     await cluster.start('n2');
-    const start_ms = performance.now() - begun;
-    await until('n2 has caught up', () => isReady(client, 'n2'));
-    const whole_ms = performance.now() - begun;
-    yield { kind, count, ms: percentile(times, 50), processor_ms, memory, disk, start_ms, whole_ms };
+    const start_ms = performance.now() - startedAt;
+    await until('n2 has caught up', () => hasNodeCaughtUp(client, 'n2'));
+    const caughtUp_ms = performance.now() - startedAt;
+    yield { kind, count, ms: percentile(latencies, 50), cpu_ms, memory, disk, start_ms, caughtUp_ms };
   }
 }
 
-function processorOf({ nodes }: TestCluster): number {
+function totalCpuTime({ nodes }: TestCluster): number {
   let used_us = 0;
   for (const { pid } of nodes.values()) {
     const { user_us = 0, system_us = 0 } = readProcessCpu(pid) ?? {};
@@ -113,16 +117,16 @@ function processorOf({ nodes }: TestCluster): number {
   return used_us / 1000;
 }
 
-function rowOf({ kind, count, ms, processor_ms, memory, disk, start_ms, whole_ms }: Cost): string {
+function formatRow({ kind, count, ms, cpu_ms, memory, disk, start_ms, caughtUp_ms }: CostMeasurement): string {
   const cells = [
     kind,
-    counted(count),
+    formatCount(count),
     `${ms.toFixed(1)} ms`,
-    `${processor_ms.toFixed(1)} ms`,
+    `${cpu_ms.toFixed(1)} ms`,
     `${Math.round(memory / MIB)} MB`,
     `${Math.round(disk / MIB)} MB`,
     `${(start_ms / 1000).toFixed(1)} s`,
-    `${(whole_ms / 1000).toFixed(1)} s`,
+    `${(caughtUp_ms / 1000).toFixed(1)} s`,
   ];
   return `| ${cells.join(' | ')} |`;
 }

@@ -1,19 +1,20 @@
 /** What the soak tells people. */
-import type { LockRun } from './locks.js';
+import type { LockSoakResult } from './locks.js';
 
 /** One line for a run, and one for each promise that was broken. */
-export function describeRun(seed: number, run: LockRun): string {
-  const { acts, acquires, toll, gap_ms, fenced, plain, empty_ms, violations, evidence } = run;
+export function formatLockSoakResult(seed: number, result: LockSoakResult): string {
+  const { operationCount, acquires, faultCounts, gap_ms, fenced, unfenced, allFree_ms, violations, evidencePath } =
+    result;
   const outcomes = [...acquires].sort(([, a], [, b]) => b - a).map(([code, count]) => `${code || 'granted'} ${count}`);
   const line = [
-    `run ${seed}: ${acts} operations`,
+    `run ${seed}: ${operationCount} operations`,
     `acquires ${outcomes.join(' ')}`,
-    `${toll.kills} kills ${toll.pauses} pauses ${toll.cuts} network faults`,
+    `${faultCounts.kills} kills ${faultCounts.pauses} pauses ${faultCounts.networkFaults} network faults`,
     `longest gap ${(gap_ms / 1000).toFixed(1)} s`,
-    `fenced updates ${fenced.written} (rejected ${fenced.refused}, lost ${fenced.lost})`,
-    `unfenced ${plain.written} (lost ${plain.lost})`,
-    `all locks free after ${empty_ms.toFixed(0)} ms`,
-    violations.length === 0 ? 'ok' : `FAILED, see ${evidence}`,
+    `fenced updates ${fenced.writes} (rejected ${fenced.rejections}, lost ${fenced.lostUpdates})`,
+    `unfenced ${unfenced.writes} (lost ${unfenced.lostUpdates})`,
+    `all locks free after ${allFree_ms.toFixed(0)} ms`,
+    violations.length === 0 ? 'ok' : `FAILED, see ${evidencePath}`,
   ].join(' | ');
-  return [line, ...violations.map(({ promise, what }) => `  ${promise}: ${what}`)].join('\n');
+  return [line, ...violations.map(({ guarantee, description }) => `  ${guarantee}: ${description}`)].join('\n');
 }

@@ -2,7 +2,7 @@
 import type { Random } from '../../protocol/env.js';
 import { seededRandom } from '../simulation/time.js';
 
-export class Dice {
+export class SoakRandom {
   readonly #random: Random;
 
   /** `seed`: a whole number of 0 or more. */
@@ -11,24 +11,24 @@ export class Dice {
   }
 
   /** 0 to `below` - 1. */
-  below(below: number): number {
-    return this.#random.uint32() % below;
+  below(limit: number): number {
+    return this.#random.uint32() % limit;
   }
 
   /** A whole number from `least` to `most`. */
-  between(least: number, most: number): number {
-    return least + this.below(most - least + 1);
+  between(min: number, max: number): number {
+    return min + this.below(max - min + 1);
   }
 
   /** True in so many of a hundred cases. */
-  percent(percent: number): boolean {
+  percentChance(percent: number): boolean {
     return this.below(100) < percent;
   }
 
   /** One of these. @throws RangeError when there is none */
-  one<T>(of: readonly T[]): T {
-    const [found] = of.slice(this.below(of.length));
-    if (found === undefined) throw new RangeError('cannot pick from an empty list');
-    return found;
+  pick<T>(items: readonly T[]): T {
+    const [item] = items.slice(this.below(items.length));
+    if (item === undefined) throw new RangeError('cannot pick from an empty list');
+    return item;
   }
 }

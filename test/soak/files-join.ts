@@ -5,15 +5,15 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { Bodies } from './bodies.js';
-import { counted, inFlight, MIB, mib, seconds } from './figures.js';
-import type { Finding } from './finding.js';
-import { Peaks } from './memory.js';
-import { hashAt } from './puts.js';
-import { type Latencies, SteadyLoad } from './steady.js';
-import { Stream } from './stream.js';
+import { MessageBodies } from './bodies.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';
+import type { CriterionResult } from './finding.js';
+import { PeakUsage } from './memory.js';
+import { readFileHash } from './puts.js';
+import { type PhaseLatencies, SteadyLoad } from './steady.js';
+import { MessageStream } from './stream.js';
 
-export interface FilesJoinPlan {
+export interface FilesJoinConfig {
   /** Of all files that are there before. */
   readonly bytes: number;
   /** Puts and gets of small files, and of messages in and out of a queue. */
@@ -23,36 +23,41 @@ export interface FilesJoinPlan {
   readonly seconds: number;
 }
 
-export const FILES_JOIN: FilesJoinPlan = { bytes: 2048 * MIB, files_per_s: 40, commands_per_s: 400, seconds: 10 };
+export const FILES_JOIN_DEFAULTS: FilesJoinConfig = {
+  bytes: 2048 * MIB,
+  files_per_s: 40,
+  commands_per_s: 400,
+  seconds: 10,
+};
 
 /** A quarter of the bytes is in files of each of these sizes, or in one file. */
-const SIZES = [256 * MIB, 16 * MIB, MIB, 64 << 10];
-const PUTS_MAX = 4;
-const GETS_MAX = 8;
+const FILE_SIZES = [256 * MIB, 16 * MIB, MIB, 64 << 10];
+const CONCURRENT_PUTS = 4;
+const CONCURRENT_GETS = 8;
 /** Small files that the load puts again and again, and their sizes. */
-const PATHS = 200;
-const SMALL = { least: 100, most: 8192 } as const;
-const MESSAGE = { least: 64, most: 1024 } as const;
-const CALL_MS = 60_000;
-const PATIENCE_MS = 900_000;
-const LOOK_MS = 200;
+const SMALL_FILE_COUNT = 200;
+const SMALL_FILE_BYTES = { min: 100, max: 8192 } as const;
+const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
+const CALL_TIMEOUT_MS = 60_000;
+const JOIN_TIMEOUT_MS = 900_000;
+const POLL_INTERVAL_MS = 200;
 /** What may be sent to the node, as a share of what it lacks; and the memory that a process may take, bytes. */
-const SENT_MAX = 1.05;
-const MEMORY_MAX = 200e6;
+const TRANSFER_RATIO_MAX = 1.05;
+const MEMORY_BYTES_MAX = 200e6;
 
 /** What a run came to. */
-interface FilesJoinRun {
+interface FilesJoinResult {
   readonly files: number;
   /** Of what the node got, and of what it has in the end. */
-  readonly sent: number;
-  readonly stored: number;
+  readonly receivedBytes: number;
+  readonly storedBytes: number;
   readonly joined_ms: number;
   /** The first command that failed; '' when none did. */
   readonly failure: string;
-  readonly before: readonly Latencies[];
-  readonly during: readonly Latencies[];
+  readonly before: readonly PhaseLatencies[];
+  readonly during: readonly PhaseLatencies[];
   /** Files that are at the node what they were when they were put. */
-  readonly right: number;
+  readonly intactFiles: number;
   /** What it says of its own chunks. */
   readonly checked: number;
   readonly bad: number;
@@ -60,166 +65,189 @@ interface FilesJoinRun {
 }
 
 /** Goes through it and tells how it goes on. */
-export async function runFilesJoin(plan: FilesJoinPlan, tell: (line: string) => void): Promise<FilesJoinRun> {
+export async function runFilesJoin(config: FilesJoinConfig, report: (line: string) => void): Promise<FilesJoinResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
-  using memory = Peaks.ofMemory(cluster);
+  using memory = PeakUsage.ofMemory(cluster);
   await cluster.start();
   await cluster.leader(COORDINATION_GROUP);
-  const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_MS });
-  const hashes = await fill(client, plan.bytes);
-  tell(`${counted(hashes.size)} files, ${mib(plan.bytes)}; peak RssAnon ${memory}`);
+  const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_TIMEOUT_MS });
+  const hashes = await storeFiles(client, config.bytes);
+  report(`${formatCount(hashes.size)} files, ${formatMib(config.bytes)}; peak RssAnon ${memory}`);
 
   const loads = [
-    new SteadyLoad(new SmallFiles(await cluster.client({ clientId: 'files' })), plan.files_per_s),
-    new SteadyLoad(new Stream(await cluster.client(), new Bodies(MESSAGE.least, MESSAGE.most)), plan.commands_per_s),
+    new SteadyLoad(new SmallFileLoad(await cluster.client({ clientId: 'files' })), config.files_per_s),
+    new SteadyLoad(
+      new MessageStream(await cluster.client(), new MessageBodies(MESSAGE_BYTES.min, MESSAGE_BYTES.max)),
+      config.commands_per_s,
+    ),
   ];
-  const measured = async (ends: Promise<unknown>) => {
-    const latencies = loads.map((load) => load.begin());
-    await ends;
-    for (const load of loads) load.begin();
+  const measureUntil = async (finished: Promise<unknown>) => {
+    const latencies = loads.map((load) => load.startPhase());
+    await finished;
+    for (const load of loads) load.startPhase();
     return latencies;
   };
-  const before = await measured(sleep(plan.seconds * 1000));
-  tell(`before: files ${before[0]}, messages ${before[1]}`);
+  const before = await measureUntil(sleep(config.seconds * 1000));
+  report(`before: files ${before[0]}, messages ${before[1]}`);
   memory.clear();
-  const begun = performance.now();
-  const during = await measured(join(cluster, client, 'n4', tell));
-  const joined_ms = performance.now() - begun;
-  tell(`n4 has all files after ${seconds(joined_ms)}; peak RssAnon ${memory}`);
-  tell(`during the join: files ${during[0]}, messages ${during[1]}`);
+  const startedAt = performance.now();
+  const during = await measureUntil(joinAndAwaitFiles(cluster, client, 'n4', report));
+  const joined_ms = performance.now() - startedAt;
+  report(`n4 has all files after ${formatSeconds(joined_ms)}; peak RssAnon ${memory}`);
+  report(`during the join: files ${during[0]}, messages ${during[1]}`);
   const failures = await Promise.all(loads.map((load) => load.stop().then(() => '', String)));
-  const { fetched, brought, stored } = await bytesOf(client, 'n4');
-  const { checked, bad } = await verified(client, 'n4');
-  let right = 0;
+  const { fetched, pushed, stored: storedBytes } = await readFileMetrics(client, 'n4');
+  const { checked, bad } = await verifyChunks(client, 'n4');
+  let intactFiles = 0;
   const all = [...hashes];
-  await inFlight(all.length, GETS_MAX, async (i) => {
+  await runConcurrently(all.length, CONCURRENT_GETS, async (i) => {
     const [path = '', hash] = all[i] ?? [];
-    if ((await hashAt(client, path, 'n4')) === hash) right++;
+    if ((await readFileHash(client, path, 'n4')) === hash) intactFiles++;
   });
   const failure = failures.find((message) => message !== '') ?? '';
   const files = hashes.size;
-  const sent = fetched + brought;
-  return { files, sent, stored, joined_ms, failure, before, during, right, checked, bad, memory: memory.greatest };
+  const receivedBytes = fetched + pushed;
+  return {
+    files,
+    receivedBytes,
+    storedBytes,
+    joined_ms,
+    failure,
+    before,
+    during,
+    intactFiles,
+    checked,
+    bad,
+    memory: memory.max,
+  };
 }
 
 /** The rows for a table. */
-export function filesJoinFindings({ bytes }: FilesJoinPlan, run: FilesJoinRun): Finding[] {
-  const { files, sent, stored, joined_ms, failure, before, during, right, checked, bad, memory } = run;
-  const p99 = (some: readonly Latencies[]) => some.map(({ times }) => times.quantile(0.99).toFixed(1)).join(' and ');
-  const commands = during.reduce((sum, { times }) => sum + times.count, 0);
+export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResult): CriterionResult[] {
+  const { files, receivedBytes, storedBytes, joined_ms, failure, before, during, intactFiles, checked, bad, memory } =
+    run;
+  const p99 = (latencies: readonly PhaseLatencies[]) =>
+    latencies.map(({ histogram }) => histogram.quantile(0.99).toFixed(1)).join(' and ');
+  const commands = during.reduce((sum, { histogram }) => sum + histogram.count, 0);
   return [
     {
-      asked: `no command fails while a fourth node joins a cluster with ${mib(bytes)} of files under constant load`,
-      found:
+      criterion: `no command fails while a fourth node joins a cluster with ${formatMib(bytes)} of files under constant load`,
+      observed:
         failure ||
-        `${counted(commands)} commands in ${seconds(joined_ms)}; p99 for files and messages ${p99(before)} ms before, ${p99(during)} ms during the join`,
-      kept: failure === '',
+        `${formatCount(commands)} commands in ${formatSeconds(joined_ms)}; p99 for files and messages ${p99(before)} ms before, ${p99(during)} ms during the join`,
+      passed: failure === '',
     },
     {
-      asked: `the new node receives at most ${SENT_MAX} times the bytes that it lacks`,
-      found: `${mib(sent)} received, ${mib(stored)} stored: ${(sent / stored).toFixed(3)}`,
-      kept: sent <= stored * SENT_MAX,
+      criterion: `the new node receives at most ${TRANSFER_RATIO_MAX} times the bytes that it lacks`,
+      observed: `${formatMib(receivedBytes)} received, ${formatMib(storedBytes)} stored: ${(receivedBytes / storedBytes).toFixed(3)}`,
+      passed: receivedBytes <= storedBytes * TRANSFER_RATIO_MAX,
     },
     {
-      asked: 'every file is intact on the new node',
-      found: `${counted(right)} of ${counted(files)} files read correctly; ${counted(bad)} of ${counted(checked)} chunks are missing or corrupt`,
-      kept: right === files && bad === 0,
+      criterion: 'every file is intact on the new node',
+      observed: `${formatCount(intactFiles)} of ${formatCount(files)} files read correctly; ${formatCount(bad)} of ${formatCount(checked)} chunks are missing or corrupt`,
+      passed: intactFiles === files && bad === 0,
     },
     {
-      asked: `no node uses more than ${mib(MEMORY_MAX)} of memory`,
-      found: `peak ${mib(memory)}`,
-      kept: memory > 0 && memory <= MEMORY_MAX,
+      criterion: `no node uses more than ${formatMib(MEMORY_BYTES_MAX)} of memory`,
+      observed: `peak ${formatMib(memory)}`,
+      passed: memory > 0 && memory <= MEMORY_BYTES_MAX,
     },
   ];
 }
 
 /** Puts so many bytes, in files of all sizes; the SHA-256 of each, by its path. */
-async function fill(client: Cluster, bytes: number): Promise<Map<string, string>> {
+async function storeFiles(client: Cluster, bytes: number): Promise<Map<string, string>> {
   const hashes = new Map<string, string>();
-  const part = bytes / SIZES.length;
-  for (const size of SIZES.map((one) => Math.min(one, part)))
-    await inFlight(part / size, size > MIB ? 1 : PUTS_MAX, async (i) => {
+  const bytesPerSize = bytes / FILE_SIZES.length;
+  for (const size of FILE_SIZES.map((fileSize) => Math.min(fileSize, bytesPerSize)))
+    await runConcurrently(bytesPerSize / size, size > MIB ? 1 : CONCURRENT_PUTS, async (i) => {
       const path = `store/${size}/${i}`;
       const hash = createHash('sha256');
       await client.files.put(
         path,
-        noise(size, (piece) => hash.update(piece)),
+        randomChunks(size, (piece) => hash.update(piece)),
       );
       hashes.set(path, hash.digest('hex'));
     });
   return hashes;
 }
 
-async function* noise(size: number, tell: (piece: Buffer) => void): AsyncGenerator<Buffer> {
+async function* randomChunks(size: number, onChunk: (piece: Buffer) => void): AsyncGenerator<Buffer> {
   for (let left = size; left > 0; left -= MIB) {
     const piece = randomBytes(Math.min(left, MIB));
-    tell(piece);
+    onChunk(piece);
     yield piece;
   }
 }
 
 /** Resolves when the node has all that the others have. */
-async function join(cluster: TestCluster, client: Cluster, id: string, tell: (line: string) => void): Promise<void> {
+async function joinAndAwaitFiles(
+  cluster: TestCluster,
+  client: Cluster,
+  id: string,
+  report: (line: string) => void,
+): Promise<void> {
   await cluster.join(id);
-  let told = 0;
-  const hasAll = async () => {
-    await sleep(LOOK_MS);
-    const { stored, missing } = await bytesOf(client, id);
-    if (Math.floor(stored / (256 * MIB)) > told) tell(`${id} has ${mib(stored)}`);
-    told = Math.floor(stored / (256 * MIB));
+  let reportedSteps = 0;
+  const hasAllFiles = async () => {
+    await sleep(POLL_INTERVAL_MS);
+    const { stored, missing } = await readFileMetrics(client, id);
+    if (Math.floor(stored / (256 * MIB)) > reportedSteps) report(`${id} has ${formatMib(stored)}`);
+    reportedSteps = Math.floor(stored / (256 * MIB));
     if (missing > 0) return false;
     for await (const file of client.files.list('store/')) if (file.missing.includes(id)) return false;
     return true;
   };
-  await until(`${id} has all files`, hasAll, () => cluster.tail(), PATIENCE_MS);
+  await until(`${id} has all files`, hasAllFiles, () => cluster.tail(), JOIN_TIMEOUT_MS);
 }
 
 /** Bytes of chunks that a node asked for and that others brought it, and of those that it has; and versions that it lacks. */
-async function bytesOf(client: Cluster, node: string) {
+async function readFileMetrics(client: Cluster, node: string) {
   const { value } = await client.admin('metrics', { pattern: 'concord_*' }, { node });
   const rows = value as readonly (readonly [string, unknown, number])[];
-  const of = (name: string) => rows.find(([one]) => one === `concord_${name}`)?.[2] ?? Number.NaN;
+  const metric = (name: string) => rows.find(([metricName]) => metricName === `concord_${name}`)?.[2] ?? Number.NaN;
   return {
-    fetched: of('file_fetched_bytes_total'),
-    brought: of('client_received_bytes_total'),
-    stored: of('file_chunk_bytes'),
-    missing: of('file_versions_missing'),
+    fetched: metric('file_fetched_bytes_total'),
+    pushed: metric('client_received_bytes_total'),
+    stored: metric('file_chunk_bytes'),
+    missing: metric('file_versions_missing'),
   };
 }
 
-async function verified(client: Cluster, node: string): Promise<{ checked: number; bad: number }> {
+async function verifyChunks(client: Cluster, node: string): Promise<{ checked: number; bad: number }> {
   for (;;) {
-    const { value } = await client.admin('verify', {}, { node, timeout_ms: CALL_MS });
-    const found = value as { readonly checked: number; readonly bad: number; readonly done: boolean };
-    if (found.done) return found;
+    const { value } = await client.admin('verify', {}, { node, timeout_ms: CALL_TIMEOUT_MS });
+    const progress = value as { readonly checked: number; readonly bad: number; readonly done: boolean };
+    if (progress.done) return progress;
   }
 }
 
 /** A few small files that are put again and again, and read. What comes out has to be something that went in there. */
-class SmallFiles {
-  readonly #bodies = new Bodies(SMALL.least, SMALL.most);
+class SmallFileLoad {
+  readonly #bodies = new MessageBodies(SMALL_FILE_BYTES.min, SMALL_FILE_BYTES.max);
   readonly #client: Cluster;
-  #sent = 0;
+  #lastNumber = 0;
   /** Those that were put and not read since. */
-  readonly #there: number[] = [];
+  readonly #unread: number[] = [];
 
   constructor(client: Cluster) {
     this.#client = client;
   }
 
   async put(): Promise<void> {
-    const number = ++this.#sent;
-    const place = number % PATHS;
-    await this.#client.files.put(`load/${place}`, this.#bodies.of(number), { timeout_ms: CALL_MS });
-    this.#there.push(place);
+    const number = ++this.#lastNumber;
+    const fileIndex = number % SMALL_FILE_COUNT;
+    await this.#client.files.put(`load/${fileIndex}`, this.#bodies.generate(number), { timeout_ms: CALL_TIMEOUT_MS });
+    this.#unread.push(fileIndex);
   }
 
   async take(): Promise<void> {
-    const place = this.#there.shift();
+    const fileIndex = this.#unread.shift();
     const pieces: Buffer[] = [];
-    for await (const piece of this.#client.files.get(`load/${place}`, { timeout_ms: CALL_MS })) pieces.push(piece);
-    const number = this.#bodies.read(Buffer.concat(pieces));
-    if (number % PATHS !== place)
-      throw new Error(`file ${place} has content that was written to file ${number % PATHS}`);
+    for await (const piece of this.#client.files.get(`load/${fileIndex}`, { timeout_ms: CALL_TIMEOUT_MS }))
+      pieces.push(piece);
+    const number = this.#bodies.verify(Buffer.concat(pieces));
+    if (number % SMALL_FILE_COUNT !== fileIndex)
+      throw new Error(`file ${fileIndex} has content that was written to file ${number % SMALL_FILE_COUNT}`);
   }
 }

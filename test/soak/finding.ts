@@ -1,20 +1,22 @@
 /** What was asked of a cluster and what was found: one line each, as rows of a table in Markdown. */
 
 /** A promise, and what became of it. */
-export interface Finding {
-  readonly asked: string;
-  readonly found: string;
-  readonly kept: boolean;
+export interface CriterionResult {
+  readonly criterion: string;
+  readonly observed: string;
+  readonly passed: boolean;
 }
 
 /** The rows of a table. */
-export function table(findings: readonly Finding[]): string {
-  const rows = findings.map(({ asked, found, kept }) => `| ${asked} | ${found} | ${kept ? 'yes' : '**NO**'} |`);
+export function formatResultTable(results: readonly CriterionResult[]): string {
+  const rows = results.map(
+    ({ criterion, observed, passed }) => `| ${criterion} | ${observed} | ${passed ? 'yes' : '**NO**'} |`,
+  );
   return ['| Criterion | Observed | Passed |', '|---|---|---|', ...rows].join('\n');
 }
 
 /** Says something of how a run goes on, with the time since it began. */
-export function teller(): (line: string) => void {
-  const begun = performance.now();
-  return (line) => console.log(`${((performance.now() - begun) / 1000).toFixed(0).padStart(5)} s  ${line}`);
+export function createProgressReporter(): (line: string) => void {
+  const startedAt = performance.now();
+  return (line) => console.log(`${((performance.now() - startedAt) / 1000).toFixed(0).padStart(5)} s  ${line}`);
 }

@@ -6,48 +6,48 @@ import { seededRandom } from '../simulation/time.js';
 import { JobClient } from '../simulation/work-client.js';
 import type { JobJournalLine } from '../simulation/work-record.js';
 import { Journal } from './journal.js';
-import type { FromWorker, ToWorker, WorkerPlan } from './lock-worker.js';
-import { worldOf } from './work-world.js';
+import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
+import { createJobEnvironment } from './work-world.js';
 
 /** Time for a first connection, ms: nodes may be down for a while. */
-const CONNECT_MS = 60_000;
+const CONNECT_TIMEOUT_MS = 60_000;
 /** Things that one client does at a time. */
-const AT_ONCE = 8;
+const CONCURRENCY = 8;
 /** Between two of them, at most, ms. */
-const PAUSE_MS = 200;
+const DELAY_MS_MAX = 200;
 
-async function work({ nodes, ttl_ms, clients, seed, journal: path }: WorkerPlan): Promise<void> {
+async function runWorker({ nodes, ttl_ms, clients, seed, journal: path }: WorkerProcessConfig): Promise<void> {
   const journal = new Journal<JobJournalLine>(path);
-  const connected = await Promise.all(
-    clients.map((clientId) => connect({ nodes, ttl_ms, clientId, timeout_ms: CONNECT_MS })),
+  const clusters = await Promise.all(
+    clients.map((clientId) => connect({ nodes, ttl_ms, clientId, timeout_ms: CONNECT_TIMEOUT_MS })),
   );
-  let isOver = false;
+  let isStopped = false;
   process.on('disconnect', () => process.exit(0));
-  process.on('message', (message: ToWorker) => {
-    if (message.say === 'stop') isOver = true;
-    else void Promise.all(connected.map((cluster) => cluster.close())).then(() => process.exit(0));
+  process.on('message', (message: MessageToWorker) => {
+    if (message.say === 'stop') isStopped = true;
+    else void Promise.all(clusters.map((cluster) => cluster.close())).then(() => process.exit(0));
   });
-  const live = async (cluster: Cluster, nth: number) => {
-    const dice = new Dice(seededRandom(seed + nth));
+  const runClient = async (cluster: Cluster, index: number) => {
+    const random = new Dice(seededRandom(seed + index));
     const client = new JobClient(
       cluster,
-      worldOf(dice, (line) => journal.write(line)),
+      createJobEnvironment(random, (line) => journal.write(line)),
     );
     const loop = async () => {
-      while (!isOver) {
+      while (!isStopped) {
         await client.runRandomAction();
-        await sleep(dice.below(PAUSE_MS));
+        await sleep(random.below(DELAY_MS_MAX));
       }
     };
-    await Promise.all(Array.from({ length: AT_ONCE }, loop));
+    await Promise.all(Array.from({ length: CONCURRENCY }, loop));
   };
-  tell({ say: 'ready' });
-  await Promise.all(connected.map(live));
-  tell({ say: 'idle' });
+  sendToParent({ say: 'ready' });
+  await Promise.all(clusters.map(runClient));
+  sendToParent({ say: 'idle' });
 }
 
-function tell(message: FromWorker): void {
+function sendToParent(message: MessageFromWorker): void {
   process.send?.(message);
 }
 
-await work(JSON.parse(process.argv[2] ?? '') as WorkerPlan);
+await runWorker(JSON.parse(process.argv[2] ?? '') as WorkerProcessConfig);

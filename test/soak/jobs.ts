@@ -15,26 +15,26 @@ import { seededRandom } from '../simulation/time.js';
 import { ALL_QUEUES, JOB_QUEUES, JobClient } from '../simulation/work-client.js';
 import { checkJobHistory, type JobCheckResult, type RedeliveryCause } from '../simulation/work-judge.js';
 import { JobJournal, type JobJournalLine } from '../simulation/work-record.js';
-import { Dice } from './dice.js';
-import { counted, seconds } from './figures.js';
-import type { Finding } from './finding.js';
+import { SoakRandom } from './dice.js';
+import { formatCount, formatSeconds } from './figures.js';
+import type { CriterionResult } from './finding.js';
 import { now, readJournal } from './journal.js';
-import { type Mischief, Nemesis } from './nemesis.js';
-import { worldOf } from './work-world.js';
-import { Workers } from './workers.js';
+import { type SoakFault, SoakFaultInjector } from './nemesis.js';
+import { createJobEnvironment } from './work-world.js';
+import { WorkerProcesses } from './workers.js';
 
-export interface JobsPlan {
+export interface JobSoakConfig {
   readonly fault: JobFault;
   readonly seconds: number;
   readonly seed: number;
 }
 
 /** What a run came to. */
-export interface JobsRun extends JobCheckResult {
+export interface JobSoakResult extends JobCheckResult {
   readonly fault: JobFault;
-  readonly strikes: number;
+  readonly faultCount: number;
   /** Processes of workers that were killed. */
-  readonly killed: number;
+  readonly killedProcesses: number;
   readonly produced: number;
   readonly deliveries: number;
   readonly acknowledged: number;
@@ -43,104 +43,105 @@ export interface JobsRun extends JobCheckResult {
 }
 
 const SHARDS = 8;
-const PROCESSES = 4;
-const CLIENTS_EACH = 2;
+const PROCESS_COUNT = 4;
+const CLIENTS_PER_PROCESS = 2;
 /** Sessions of the clients, ms. */
 const TTL_MS = 2000;
 /** What a fault takes, and the calm after it, ms. */
-const STRIKE_MS = [1000, 4000] as const;
-const CALM_MS = [1000, 3000] as const;
+const FAULT_DURATION_MS = [1000, 4000] as const;
+const FAULT_FREE_MS = [1000, 3000] as const;
 /** Between two processes of workers that are killed, ms. */
-const KILL_MS = [3000, 8000] as const;
+const KILL_INTERVAL_MS = [3000, 8000] as const;
 /** Until everything is done once all is well, ms: what failed waits for longer each time. */
-const EMPTY_MS = 120_000;
-const CALL_MS = 10_000;
-const LOOK_MS = 100;
-const SESSIONS_MS = 300;
+const DRAIN_TIMEOUT_MS = 120_000;
+const CALL_TIMEOUT_MS = 10_000;
+const POLL_INTERVAL_MS = 100;
+const SESSION_POLL_INTERVAL_MS = 300;
 
 /** The node that leads the shard of a queue, and all nodes. */
-interface Stage {
-  readonly dice: Dice;
+interface FaultContext {
+  readonly random: SoakRandom;
   readonly leader: string;
   readonly nodes: readonly string[];
 }
 
 /** One fault after the other, each of that kind. */
-const FAULTS = {
-  'leader killed': ({ leader }: Stage): Mischief => ({ kind: 'kill', nodes: [leader] }),
-  'follower cut off': ({ dice, leader, nodes }: Stage): Mischief => ({
+const FAULT_GENERATORS = {
+  'leader killed': ({ leader }: FaultContext): SoakFault => ({ kind: 'kill', nodes: [leader] }),
+  'follower cut off': ({ random, leader, nodes }: FaultContext): SoakFault => ({
     kind: 'cut',
-    nodes: [dice.one(nodes.filter((id) => id !== leader))],
+    nodes: [random.pick(nodes.filter((id) => id !== leader))],
     way: 'both',
   }),
-  halves: ({ dice, nodes }: Stage): Mischief => {
-    const half = nodes.toSorted(() => dice.below(3) - 1).slice(0, Math.floor(nodes.length / 2));
+  halves: ({ random, nodes }: FaultContext): SoakFault => {
+    const half = nodes.toSorted(() => random.below(3) - 1).slice(0, Math.floor(nodes.length / 2));
     return { kind: 'cut', nodes: half, peers: nodes.filter((id) => !half.includes(id)), way: 'both' };
   },
-  'one-way cut': ({ dice, leader }: Stage): Mischief => ({
+  'one-way cut': ({ random, leader }: FaultContext): SoakFault => ({
     kind: 'cut',
     nodes: [leader],
-    way: dice.one(['in', 'out']),
+    way: random.pick(['in', 'out']),
   }),
-  pause: ({ dice, nodes }: Stage): Mischief => ({ kind: 'pause', nodes: [dice.one(nodes)] }),
-  'power cut of all': ({ nodes }: Stage): Mischief => ({ kind: 'kill', nodes }),
+  pause: ({ random, nodes }: FaultContext): SoakFault => ({ kind: 'pause', nodes: [random.pick(nodes)] }),
+  'power cut of all': ({ nodes }: FaultContext): SoakFault => ({ kind: 'kill', nodes }),
   'join and leave': null,
 } as const;
-export type JobFault = keyof typeof FAULTS;
-export const JOB_FAULTS = Object.keys(FAULTS) as JobFault[];
+export type JobFault = keyof typeof FAULT_GENERATORS;
+export const JOB_FAULTS = Object.keys(FAULT_GENERATORS) as JobFault[];
 
 /** Goes through it and tells of each fault. */
-export async function runJobs(
-  { fault, seconds: length, seed }: JobsPlan,
-  tell: (line: string) => void,
-): Promise<JobsRun> {
+export async function runJobSoak(
+  { fault, seconds: duration_s, seed }: JobSoakConfig,
+  report: (line: string) => void,
+): Promise<JobSoakResult> {
   const flags = ['--faults', ...(fault === 'power cut of all' ? ['--faults-hold-writes'] : [])];
   const nodes = fault === 'halves' ? 5 : 3;
   const failures: string[] = [];
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', nodes, shards: SHARDS, flags });
   await cluster.start();
-  const control = await cluster.client({ clientId: 'control', timeout_ms: CALL_MS });
+  const control = await cluster.client({ clientId: 'control', timeout_ms: CALL_TIMEOUT_MS });
   await cluster.leader('c');
-  await using workers = new Workers(
+  await using workers = new WorkerProcesses(
     { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: [], seed: seed * 1000 },
     cluster.directory,
-    CLIENTS_EACH,
+    CLIENTS_PER_PROCESS,
     (what) => failures.push(what),
     'job-worker.js',
   );
-  await workers.start(PROCESSES);
-  const nemesis = new Nemesis(cluster, control, workers);
-  const dice = new Dice(seed);
-  const over = AbortSignal.timeout(length * 1000);
-  const calm = ([least, most]: readonly [number, number]) =>
-    sleep(dice.between(least, most), undefined, { signal: over }).catch(() => {});
-  const killing = (async () => {
-    for (await calm(KILL_MS); !over.aborted; await calm(KILL_MS)) workers.replace(dice.below(PROCESSES));
+  await workers.start(PROCESS_COUNT);
+  const nemesis = new SoakFaultInjector(cluster, control, workers);
+  const random = new SoakRandom(seed);
+  const deadline = AbortSignal.timeout(duration_s * 1000);
+  const sleepBetween = ([min, max]: readonly [number, number]) =>
+    sleep(random.between(min, max), undefined, { signal: deadline }).catch(() => {});
+  const killLoop = (async () => {
+    for (await sleepBetween(KILL_INTERVAL_MS); !deadline.aborted; await sleepBetween(KILL_INTERVAL_MS))
+      workers.replace(random.below(PROCESS_COUNT));
   })();
-  const sessions = new Sessions(control);
-  const watching = sessions.watch(over);
-  let strikes = 0;
-  for (await calm(CALM_MS); !over.aborted; await calm(CALM_MS)) {
-    strikes++;
+  const sessions = new SessionTracker(control);
+  const pollLoop = sessions.pollUntil(deadline);
+  let faultCount = 0;
+  for (await sleepBetween(FAULT_FREE_MS); !deadline.aborted; await sleepBetween(FAULT_FREE_MS)) {
+    faultCount++;
     const ids = [...cluster.nodes.keys()];
-    const leader = control.leaderOf(routeQueue(dice.one(JOB_QUEUES), SHARDS).group) || dice.one(ids);
-    const next = FAULTS[fault];
-    if (next === null) tell(await replaced(cluster, control, dice));
+    const leader = control.leaderOf(routeQueue(random.pick(JOB_QUEUES), SHARDS).group) || random.pick(ids);
+    const nextFault = FAULT_GENERATORS[fault];
+    if (nextFault === null) report(await replaceMember(cluster, control, random));
     else {
-      const mischief = next({ dice, leader, nodes: ids });
-      tell(`${fault}: ${mischief.kind} ${'nodes' in mischief ? mischief.nodes.join(' ') : ''}`);
-      await nemesis.strike(mischief, dice.between(...STRIKE_MS), over);
+      const injectedFault = nextFault({ random, leader, nodes: ids });
+      report(`${fault}: ${injectedFault.kind} ${'nodes' in injectedFault ? injectedFault.nodes.join(' ') : ''}`);
+      await nemesis.inject(injectedFault, random.between(...FAULT_DURATION_MS), deadline);
     }
   }
-  await Promise.all([killing, watching]);
+  await Promise.all([killLoop, pollLoop]);
   await workers.stop();
   const record = new JobJournal();
-  const drainedAt = await empty(control, record);
+  const drainedAt = await drainQueues(control, record);
   // One that was killed early has written none.
-  for (const path of workers.journals.filter((one) => existsSync(one)))
+  for (const path of workers.journals.filter((journal) => existsSync(journal)))
     for (const line of readJournal<JobJournalLine>(path)) record.add(line);
   const { history } = record;
-  await sessions.look(EMPTY_MS);
+  await sessions.poll(DRAIN_TIMEOUT_MS);
   const verdict = checkJobHistory({
     ...history,
     drainedAt,
@@ -149,15 +150,15 @@ export async function runJobs(
   });
   const violations = [...failures, ...verdict.violations];
   if (violations.length > 0)
-    tell(`the full history is in ${keep({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
+    report(`the full history is in ${saveEvidence({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
   const acks = history.actions.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
   acks.sort((a, b) => a - b);
   return {
     ...verdict,
     violations,
     fault,
-    strikes,
-    killed: workers.journals.length - PROCESSES,
+    faultCount,
+    killedProcesses: workers.journals.length - PROCESS_COUNT,
     produced: history.produces.filter(({ ending, duplicate }) => ending === 'ok' && duplicate !== true).length,
     deliveries: history.deliveries.length,
     acknowledged: acks.length,
@@ -166,85 +167,93 @@ export async function runJobs(
 }
 
 /** The rows for a table. */
-export function jobsFinding({ violations, lost, unexpected, redeliveries: again, ...run }: JobsRun): Finding {
+export function evaluateJobSoak({
+  violations,
+  lost,
+  unexpected,
+  redeliveries: again,
+  ...run
+}: JobSoakResult): CriterionResult {
   const causes = Object.entries(again) as [RedeliveryCause, number][];
-  const twice = causes.filter(([, count]) => count > 0).map(([cause, count]) => `${cause} ${counted(count)}`);
-  const figures = `${counted(run.produced)} produced, ${counted(run.deliveries)} delivered, ${counted(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; redelivered: ${twice.join(', ')}; longest gap ${seconds(run.gap_ms)}`;
+  const redeliveries = causes
+    .filter(([, count]) => count > 0)
+    .map(([cause, count]) => `${cause} ${formatCount(count)}`);
+  const summary = `${formatCount(run.produced)} produced, ${formatCount(run.deliveries)} delivered, ${formatCount(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; redelivered: ${redeliveries.join(', ')}; longest gap ${formatSeconds(run.gap_ms)}`;
   return {
-    asked: `${run.fault} (${run.strikes} times), ${run.killed} worker processes killed: no lost job, no unexpected job, every redelivery explained`,
-    found: [figures, ...violations.slice(0, 5)].join('; '),
-    kept: violations.length === 0,
+    criterion: `${run.fault} (${run.faultCount} times), ${run.killedProcesses} worker processes killed: no lost job, no unexpected job, every redelivery explained`,
+    observed: [summary, ...violations.slice(0, 5)].join('; '),
+    passed: violations.length === 0,
   };
 }
 
 /** Writes down all that is known, for whoever has to find out what went wrong. Returns the file. */
-function keep(facts: object, { deeds }: Nemesis, cluster: TestCluster): string {
+function saveEvidence(facts: object, { faultLog }: SoakFaultInjector, cluster: TestCluster): string {
   const path = join(tmpdir(), `concord-soak-workers-${process.pid}.json`);
-  writeFileSync(path, JSON.stringify({ ...facts, deeds, nodes: cluster.tail().split('\n') }, null, 1));
+  writeFileSync(path, JSON.stringify({ ...facts, deeds: faultLog, nodes: cluster.tail().split('\n') }, null, 1));
   return path;
 }
 
 /** A node joins, and another one leaves once that has its share. */
-async function replaced(cluster: TestCluster, control: Cluster, dice: Dice): Promise<string> {
+async function replaceMember(cluster: TestCluster, control: Cluster, random: SoakRandom): Promise<string> {
   const members = [...cluster.nodes.keys()];
   const id = `n${members.length + 1}`;
   await cluster.join(id);
-  const leaves = dice.one(await membersOf(control));
-  await control.command('member.leave', [leaves], { timeout_ms: EMPTY_MS });
-  const isGone = async () => {
-    await sleep(LOOK_MS);
-    return !(await membersOf(control)).includes(leaves);
+  const leaver = random.pick(await listMembers(control));
+  await control.command('member.leave', [leaver], { timeout_ms: DRAIN_TIMEOUT_MS });
+  const hasLeft = async () => {
+    await sleep(POLL_INTERVAL_MS);
+    return !(await listMembers(control)).includes(leaver);
   };
-  await until(`${leaves} has left`, isGone, () => cluster.tail(), EMPTY_MS);
-  return `${id} joined and ${leaves} left`;
+  await until(`${leaver} has left`, hasLeft, () => cluster.tail(), DRAIN_TIMEOUT_MS);
+  return `${id} joined and ${leaver} left`;
 }
 
-async function membersOf(control: Cluster): Promise<string[]> {
-  const { value } = await control.read('member.list', [], { timeout_ms: EMPTY_MS });
+async function listMembers(control: Cluster): Promise<string[]> {
+  const { value } = await control.read('member.list', [], { timeout_ms: DRAIN_TIMEOUT_MS });
   return (value as string[][]).filter(([, , , state]) => state === 'member').map(([id = '']) => id);
 }
 
 /** Takes all that is left and acknowledges it: when nothing was there any more. */
-async function empty(control: Cluster, record: JobJournal): Promise<number> {
-  const world = worldOf(new WorkDice(seededRandom(1)), (line) => record.add(line));
-  const worker = new JobClient(control, world);
+async function drainQueues(control: Cluster, record: JobJournal): Promise<number> {
+  const env = createJobEnvironment(new WorkDice(seededRandom(1)), (line) => record.add(line));
+  const worker = new JobClient(control, env);
   for (const queue of ALL_QUEUES) {
-    let left: unknown[] = [];
+    let remaining: unknown[] = [];
     const isEmpty = async () => {
-      await worker.redrive(queue, CALL_MS);
-      await worker.consumeAndAck(queue, CALL_MS);
-      const options = { queue, timeout_ms: EMPTY_MS };
-      left = (await control.read('queue.look', ['', 9, 0, 1], options)).value as unknown[];
-      return left.length === 0;
+      await worker.redrive(queue, CALL_TIMEOUT_MS);
+      await worker.consumeAndAck(queue, CALL_TIMEOUT_MS);
+      const options = { queue, timeout_ms: DRAIN_TIMEOUT_MS };
+      remaining = (await control.read('queue.look', ['', 9, 0, 1], options)).value as unknown[];
+      return remaining.length === 0;
     };
-    await until(`${queue} is empty`, isEmpty, () => JSON.stringify(left), EMPTY_MS);
+    await until(`${queue} is empty`, isEmpty, () => JSON.stringify(remaining), DRAIN_TIMEOUT_MS);
   }
   return now();
 }
 
 /** When sessions were last known to live. */
-class Sessions {
+class SessionTracker {
   readonly #control: Cluster;
-  readonly #seen = new Map<number, number>();
+  readonly #lastSeenAt = new Map<number, number>();
 
   constructor(control: Cluster) {
     this.#control = control;
   }
 
   /** Looks now and then until `signal` is aborted. While nobody answers nothing is known. */
-  async watch(signal: AbortSignal): Promise<void> {
+  async pollUntil(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      await this.look(CALL_MS).catch(() => {});
-      await sleep(SESSIONS_MS);
+      await this.poll(CALL_TIMEOUT_MS).catch(() => {});
+      await sleep(SESSION_POLL_INTERVAL_MS);
     }
   }
 
-  async look(timeout_ms: number): Promise<void> {
-    const asked = now();
+  async poll(timeout_ms: number): Promise<void> {
+    const requestedAt = now();
     const { value } = await this.#control.read('session.list', [], { timeout_ms });
-    for (const [id] of value as [number][]) this.#seen.set(id, asked);
+    for (const [id] of value as [number][]) this.#lastSeenAt.set(id, requestedAt);
   }
 
   /** It may have ended by that time: it was not seen after it. */
-  readonly mayHaveEnded = (session: number, by: number): boolean => (this.#seen.get(session) ?? 0) < by;
+  readonly mayHaveEnded = (session: number, by: number): boolean => (this.#lastSeenAt.get(session) ?? 0) < by;
 }

@@ -6,7 +6,7 @@ import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import type { HoldMode } from '../simulation/history/holds.js';
 
 /** A client asks for something. All times in ms, taken before. */
-export interface Asked {
+export interface RequestRecord {
   readonly kind: 'asked';
   /** Unique in its journal. */
   readonly op: number;
@@ -21,7 +21,7 @@ export interface Asked {
 }
 
 /** It was told what came of it, in the words of the catalogue. The time is taken after. */
-export interface Told {
+export interface ResponseRecord {
   readonly kind: 'told';
   readonly op: number;
   readonly at: number;
@@ -33,7 +33,7 @@ export interface Told {
 }
 
 /** A client asked its handle, after the time noted, and was told that the lock is held. */
-export interface Saw {
+export interface ObservationRecord {
   readonly kind: 'saw';
   readonly at: number;
   readonly owner: string;
@@ -42,7 +42,7 @@ export interface Saw {
   readonly token: number;
 }
 
-export type Line = Asked | Told | Saw;
+export type JournalRecord = RequestRecord | ResponseRecord | ObservationRecord;
 
 /** ms, the same in all processes. */
 export function now(): number {
@@ -50,15 +50,15 @@ export function now(): number {
 }
 
 /** Writes a journal, of locks or of something else. */
-export class Journal<L = Line> {
+export class Journal<L = JournalRecord> {
   readonly #file: number;
 
   constructor(path: string) {
     this.#file = openSync(path, 'a');
   }
 
-  write(line: L): void {
-    writeSync(this.#file, `${JSON.stringify(line)}\n`);
+  write(record: L): void {
+    writeSync(this.#file, `${JSON.stringify(record)}\n`);
   }
 
   close(): void {
@@ -67,7 +67,7 @@ export class Journal<L = Line> {
 }
 
 /** All lines of a journal whose writer may have been killed. */
-export function readJournal<L = Line>(path: string): L[] {
-  const whole = readFileSync(path, 'utf8').split('\n').slice(0, -1);
-  return whole.map((line) => JSON.parse(line) as L);
+export function readJournal<L = JournalRecord>(path: string): L[] {
+  const completeLines = readFileSync(path, 'utf8').split('\n').slice(0, -1);
+  return completeLines.map((line) => JSON.parse(line) as L);
 }

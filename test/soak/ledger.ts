@@ -3,161 +3,167 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, Queue } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { until } from '../integration/until.js';
-import type { Bodies } from './bodies.js';
+import type { MessageBodies } from './bodies.js';
 
 /** Longer than any fault lasts, ms. */
 const TIMEOUT_MS = 60_000;
-const PUTS = 32;
-const TAKES = 32;
+const CONCURRENT_ENQUEUES = 32;
+const CONCURRENT_DEQUEUES = 32;
 /** A client that has nothing to do looks again after this, ms. */
-const IDLE_MS = 5;
+const POLL_INTERVAL_MS = 5;
 /** More of them tell nothing new. */
 const VIOLATIONS_MAX = 20;
 
 /** What became of a dequeue: a message, nothing in the queue, or nobody knows. */
-type Taken = { readonly number: number; readonly id: number } | 'empty' | 'refused' | 'unknown' | 'open';
+type DequeueOutcome = { readonly number: number; readonly id: number } | 'empty' | 'refused' | 'unknown' | 'open';
 
 /** Enqueues 1, 2, 3, ... from when it is made until `stop`, and dequeues what is too much. */
-export class Ledger {
+export class CheckedQueueLoad {
   /** Messages that may be in the queue before one is dequeued. */
-  level = 0;
+  targetLength = 0;
   /** Id of the message, by number. */
   readonly acknowledged = new Map<number, number>();
-  readonly #bodies: Bodies;
+  readonly #bodies: MessageBodies;
   readonly #consumer: Queue;
   /** By number. */
-  readonly #failed = new Map<number, ConcordError>();
+  readonly #enqueueErrors = new Map<number, ConcordError>();
   /** In the order in which they were asked for. */
-  readonly #taken: Taken[] = [];
-  readonly #wrong: string[] = [];
-  #sent = 0;
-  #out = 0;
-  #stopped = false;
-  readonly #ended: Promise<unknown>;
+  readonly #dequeueOutcomes: DequeueOutcome[] = [];
+  readonly #bodyErrors: string[] = [];
+  #lastNumber = 0;
+  #dequeuedCount = 0;
+  #isStopped = false;
+  readonly #finished: Promise<unknown>;
 
-  constructor(producer: Cluster, consumer: Cluster, bodies: Bodies) {
+  constructor(producer: Cluster, consumer: Cluster, bodies: MessageBodies) {
     this.#bodies = bodies;
     this.#consumer = consumer.queue();
     const queue = producer.queue();
-    const puts = Array.from({ length: PUTS }, () => this.#keepPutting(queue));
-    const takes = Array.from({ length: TAKES }, () => this.#keepTaking());
-    this.#ended = Promise.all([...puts, ...takes]);
+    const enqueueLoops = Array.from({ length: CONCURRENT_ENQUEUES }, () => this.#enqueueUntilStopped(queue));
+    const dequeueLoops = Array.from({ length: CONCURRENT_DEQUEUES }, () => this.#dequeueUntilStopped());
+    this.#finished = Promise.all([...enqueueLoops, ...dequeueLoops]);
   }
 
   /** Messages that came out. */
-  get out(): number {
-    return this.#out;
+  get dequeuedCount(): number {
+    return this.#dequeuedCount;
   }
 
   /** Commands of which nobody knows whether they were carried out. */
-  get unknown(): number {
-    const puts = [...this.#failed.values()].filter(({ definite }) => !definite).length;
-    return puts + this.#taken.filter((taken) => taken === 'unknown').length;
+  get unknownOutcomes(): number {
+    const unknownEnqueues = [...this.#enqueueErrors.values()].filter(({ definite }) => !definite).length;
+    return unknownEnqueues + this.#dequeueOutcomes.filter((outcome) => outcome === 'unknown').length;
   }
 
   /** Resolves when so many more were acknowledged: the cluster works. */
-  async flows(count: number): Promise<void> {
-    const goal = this.acknowledged.size + count;
-    await until(`${count} more acknowledgements`, () => this.acknowledged.size >= goal);
+  async awaitAcknowledgements(count: number): Promise<void> {
+    const target = this.acknowledged.size + count;
+    await until(`${count} more acknowledgements`, () => this.acknowledged.size >= target);
   }
 
   /** Resolves when all that was asked has been answered, and no more is asked. */
   async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#ended;
+    this.#isStopped = true;
+    await this.#finished;
   }
 
   /** Dequeues so many, or all that there are. After `stop`. */
   async drain(count = Number.POSITIVE_INFINITY): Promise<void> {
-    let left = count;
-    let over = false;
-    const place = async () => {
-      while (!over && left-- > 0) {
-        const taken = await this.#take();
+    let remaining = count;
+    let isDone = false;
+    const dequeueLoop = async () => {
+      while (!isDone && remaining-- > 0) {
+        const outcome = await this.#dequeueAndRecord();
         // Empty; or the queue cannot be emptied, which shows in what is lost then.
-        if (typeof taken === 'string') over = true;
+        if (typeof outcome === 'string') isDone = true;
       }
     };
-    await Promise.all(Array.from({ length: TAKES }, place));
+    await Promise.all(Array.from({ length: CONCURRENT_DEQUEUES }, dequeueLoop));
   }
 
   /** What cannot be, once the queue is empty. */
   violations(): string[] {
-    const wrong = [...this.#wrong];
+    const problems = [...this.#bodyErrors];
     const seen = new Set<number>();
     let last = 0;
-    for (const taken of this.#taken) {
-      if (typeof taken === 'string') continue;
-      const { number, id } = taken;
-      const told = this.acknowledged.get(number);
-      if (seen.has(number)) wrong.push(`message ${number} was dequeued twice`);
-      else if (number < last) wrong.push(`message ${number} was dequeued after message ${last}`);
-      if (number > this.#sent) wrong.push(`message ${number} was dequeued but never enqueued`);
-      if (this.#failed.get(number)?.definite === true)
-        wrong.push(`message ${number} was dequeued although its enqueue was rejected`);
-      if (told !== undefined && told !== id)
-        wrong.push(`message ${number} has ID ${id}, but its enqueue returned ID ${told}`);
+    for (const outcome of this.#dequeueOutcomes) {
+      if (typeof outcome === 'string') continue;
+      const { number, id } = outcome;
+      const acknowledgedId = this.acknowledged.get(number);
+      if (seen.has(number)) problems.push(`message ${number} was dequeued twice`);
+      else if (number < last) problems.push(`message ${number} was dequeued after message ${last}`);
+      if (number > this.#lastNumber) problems.push(`message ${number} was dequeued but never enqueued`);
+      if (this.#enqueueErrors.get(number)?.definite === true)
+        problems.push(`message ${number} was dequeued although its enqueue was rejected`);
+      if (acknowledgedId !== undefined && acknowledgedId !== id)
+        problems.push(`message ${number} has ID ${id}, but its enqueue returned ID ${acknowledgedId}`);
       seen.add(number);
       last = Math.max(last, number);
     }
     const missing = [...this.acknowledged.keys()].filter((number) => !seen.has(number));
     // A dequeue whose end nobody knows may have taken one of them.
-    const may = this.#taken.filter((taken) => taken === 'unknown').length;
-    const some = missing.slice(0, VIOLATIONS_MAX).join(' ');
-    if (missing.length > may) wrong.push(`${missing.length} acknowledged messages were lost: ${some}`);
-    const refused = this.#taken.filter((taken) => taken === 'refused').length;
-    const [number, error] = [...this.#failed][0] ?? [];
+    const unknownDequeues = this.#dequeueOutcomes.filter((outcome) => outcome === 'unknown').length;
+    const examples = missing.slice(0, VIOLATIONS_MAX).join(' ');
+    if (missing.length > unknownDequeues)
+      problems.push(`${missing.length} acknowledged messages were lost: ${examples}`);
+    const rejectedCount = this.#dequeueOutcomes.filter((outcome) => outcome === 'refused').length;
+    const [number, error] = [...this.#enqueueErrors][0] ?? [];
     if (error !== undefined)
-      wrong.push(`${this.#failed.size} enqueues failed, first message ${number}: ${error.code} ${error.message}`);
-    if (refused > 0) wrong.push(`${refused} dequeues were rejected`);
-    return wrong.slice(0, VIOLATIONS_MAX);
+      problems.push(
+        `${this.#enqueueErrors.size} enqueues failed, first message ${number}: ${error.code} ${error.message}`,
+      );
+    if (rejectedCount > 0) problems.push(`${rejectedCount} dequeues were rejected`);
+    return problems.slice(0, VIOLATIONS_MAX);
   }
 
-  async #keepPutting(queue: Queue): Promise<void> {
-    while (!this.#stopped) {
-      const number = ++this.#sent;
+  async #enqueueUntilStopped(queue: Queue): Promise<void> {
+    while (!this.#isStopped) {
+      const number = ++this.#lastNumber;
       try {
-        this.acknowledged.set(number, await queue.enqueue(this.#bodies.of(number), { timeout_ms: TIMEOUT_MS }));
+        this.acknowledged.set(number, await queue.enqueue(this.#bodies.generate(number), { timeout_ms: TIMEOUT_MS }));
       } catch (error) {
-        this.#failed.set(number, known(error));
-        await sleep(IDLE_MS);
+        this.#enqueueErrors.set(number, toConcordError(error));
+        await sleep(POLL_INTERVAL_MS);
       }
     }
   }
 
-  async #keepTaking(): Promise<void> {
-    while (!this.#stopped)
-      if (this.acknowledged.size - this.#out <= this.level || typeof (await this.#take()) === 'string')
-        await sleep(IDLE_MS);
+  async #dequeueUntilStopped(): Promise<void> {
+    while (!this.#isStopped)
+      if (
+        this.acknowledged.size - this.#dequeuedCount <= this.targetLength ||
+        typeof (await this.#dequeueAndRecord()) === 'string'
+      )
+        await sleep(POLL_INTERVAL_MS);
   }
 
-  async #take(): Promise<Taken> {
-    const place = this.#taken.push('open') - 1;
-    const taken = await this.#ask();
-    this.#taken[place] = taken;
-    if (typeof taken !== 'string') this.#out++;
-    return taken;
+  async #dequeueAndRecord(): Promise<DequeueOutcome> {
+    const index = this.#dequeueOutcomes.push('open') - 1;
+    const outcome = await this.#dequeue();
+    this.#dequeueOutcomes[index] = outcome;
+    if (typeof outcome !== 'string') this.#dequeuedCount++;
+    return outcome;
   }
 
-  async #ask(): Promise<Taken> {
+  async #dequeue(): Promise<DequeueOutcome> {
     try {
       const message = await this.#consumer.dequeue({ timeout_ms: TIMEOUT_MS });
-      return message === undefined ? 'empty' : { number: this.#read(message.body), id: message.id };
+      return message === undefined ? 'empty' : { number: this.#verifyBody(message.body), id: message.id };
     } catch (error) {
-      return known(error).definite ? 'refused' : 'unknown';
+      return toConcordError(error).definite ? 'refused' : 'unknown';
     }
   }
 
-  #read(body: unknown): number {
+  #verifyBody(body: unknown): number {
     try {
-      return this.#bodies.read(body);
+      return this.#bodies.verify(body);
     } catch (error) {
-      this.#wrong.push((error as Error).message);
+      this.#bodyErrors.push((error as Error).message);
       return 0;
     }
   }
 }
 
-function known(error: unknown): ConcordError {
+function toConcordError(error: unknown): ConcordError {
   return error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
 }

@@ -3,16 +3,16 @@
  * nothing is held any more, keeps its sessions, and ends when it is told "end" or its parent is gone.
  */
 import { connect } from '../../protocol/client/index.js';
-import type { CellReply, CellRequest } from './cell.js';
-import { Dice } from './dice.js';
+import type { CounterReply, CounterRequest } from './cell.js';
+import { SoakRandom } from './dice.js';
 import { Journal } from './journal.js';
-import { LockClient } from './lock-client.js';
+import { SoakLockClient } from './lock-client.js';
 
 /** Time for a first connection, ms: nodes may be down for a while. */
-const CONNECT_MS = 60_000;
+const CONNECT_TIMEOUT_MS = 60_000;
 
 /** What a worker is started with. */
-export interface WorkerPlan {
+export interface WorkerProcessConfig {
   readonly nodes: readonly string[];
   readonly ttl_ms: number;
   readonly clients: readonly string[];
@@ -23,46 +23,54 @@ export interface WorkerPlan {
 }
 
 /** What a worker tells its parent. */
-export type FromWorker =
+export type MessageFromWorker =
   | { readonly say: 'ready' | 'idle' }
-  | { readonly say: 'cell'; readonly id: number; readonly request: CellRequest };
+  | { readonly say: 'cell'; readonly id: number; readonly request: CounterRequest };
 
 /** What it is told. */
-export type ToWorker =
+export type MessageToWorker =
   | { readonly say: 'stop' | 'end' }
-  | { readonly say: 'cell'; readonly id: number; readonly reply: CellReply };
+  | { readonly say: 'cell'; readonly id: number; readonly reply: CounterReply };
 
-async function work({ nodes, ttl_ms, clients, locks, seed, journal: path }: WorkerPlan): Promise<void> {
+async function runWorker({ nodes, ttl_ms, clients, locks, seed, journal: path }: WorkerProcessConfig): Promise<void> {
   const journal = new Journal(path);
-  const asked = new Map<number, (reply: CellReply) => void>();
-  let requests = 0;
-  let ops = 0;
-  const cell = (request: CellRequest) =>
-    new Promise<CellReply>((resolve) => {
-      asked.set(++requests, resolve);
-      tell({ say: 'cell', id: requests, request });
+  const pendingReplies = new Map<number, (reply: CounterReply) => void>();
+  let lastRequestId = 0;
+  let lastOp = 0;
+  const callCounter = (request: CounterRequest) =>
+    new Promise<CounterReply>((resolve) => {
+      pendingReplies.set(++lastRequestId, resolve);
+      sendToParent({ say: 'cell', id: lastRequestId, request });
     });
-  const connected = await Promise.all(
-    clients.map((clientId) => connect({ nodes, ttl_ms, clientId, timeout_ms: CONNECT_MS })),
+  const clusters = await Promise.all(
+    clients.map((clientId) => connect({ nodes, ttl_ms, clientId, timeout_ms: CONNECT_TIMEOUT_MS })),
   );
-  const running = connected.map(
-    (cluster, i) => new LockClient({ cluster, locks, dice: new Dice(seed + i), journal, nextOp: () => ++ops, cell }),
+  const lockClients = clusters.map(
+    (cluster, i) =>
+      new SoakLockClient({
+        cluster,
+        locks,
+        random: new SoakRandom(seed + i),
+        journal,
+        nextOp: () => ++lastOp,
+        callCounter,
+      }),
   );
   process.on('disconnect', () => process.exit(0));
-  process.on('message', (message: ToWorker) => {
+  process.on('message', (message: MessageToWorker) => {
     if (message.say === 'cell') {
-      asked.get(message.id)?.(message.reply);
-      asked.delete(message.id);
-    } else if (message.say === 'stop') for (const client of running) client.stop();
-    else void Promise.all(connected.map((cluster) => cluster.close())).then(() => process.exit(0));
+      pendingReplies.get(message.id)?.(message.reply);
+      pendingReplies.delete(message.id);
+    } else if (message.say === 'stop') for (const client of lockClients) client.stop();
+    else void Promise.all(clusters.map((cluster) => cluster.close())).then(() => process.exit(0));
   });
-  tell({ say: 'ready' });
-  await Promise.all(running.map((client) => client.run()));
-  tell({ say: 'idle' });
+  sendToParent({ say: 'ready' });
+  await Promise.all(lockClients.map((client) => client.run()));
+  sendToParent({ say: 'idle' });
 }
 
-function tell(message: FromWorker): void {
+function sendToParent(message: MessageFromWorker): void {
   process.send?.(message);
 }
 
-await work(JSON.parse(process.argv[2] ?? '') as WorkerPlan);
+await runWorker(JSON.parse(process.argv[2] ?? '') as WorkerProcessConfig);

@@ -6,129 +6,142 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
 import { now, readJournal } from './journal.js';
-import { excerpt, judge, type Violation } from './judge.js';
-import { Nemesis, type Toll } from './nemesis.js';
-import { type Story, storyOf } from './story.js';
-import { Workers } from './workers.js';
+import { checkLockHistory, formatExcerpt, type LockViolation } from './judge.js';
+import { type FaultCounts, SoakFaultInjector } from './nemesis.js';
+import { type LockHistory, mergeJournals } from './story.js';
+import { WorkerProcesses } from './workers.js';
 
 /** Sessions of the clients, ms. */
 export const TTL_MS = 2000;
-const LOCKS = ['alpha', 'beta', 'gamma', 'delta'];
-const PROCESSES = 4;
-const CLIENTS_EACH = 2;
+const LOCK_NAMES = ['alpha', 'beta', 'gamma', 'delta'];
+const PROCESS_COUNT = 4;
+const CLIENTS_PER_PROCESS = 2;
 /** Besides the TTL, until nothing is held by anybody, ms. */
-const LEAK_MS = 2000;
+const LEAK_GRACE_MS = 2000;
 /** Longer than any call may take, ms. */
-const IDLE_MS = 60_000;
-const LOOK_MS = 50;
+const STOP_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 50;
 const LIST_MAX = 100;
 
 /** What a run came to. */
-export interface LockRun {
-  readonly acts: number;
+export interface LockSoakResult {
+  readonly operationCount: number;
   /** Acquires, by how they ended: the code, '' for granted. */
   readonly acquires: ReadonlyMap<string, number>;
-  readonly toll: Toll;
+  readonly faultCounts: FaultCounts;
   /** Longest time between two grants, ms. */
   readonly gap_ms: number;
   /** Updates of the resource that looks at tokens, and what it refused. */
-  readonly fenced: { readonly written: number; readonly refused: number; readonly lost: number };
+  readonly fenced: { readonly writes: number; readonly rejections: number; readonly lostUpdates: number };
   /** The same updates of the one that does not, and those that were lost there. */
-  readonly plain: { readonly written: number; readonly lost: number };
+  readonly unfenced: { readonly writes: number; readonly lostUpdates: number };
   /** Until no lock was held after all were released, ms. */
-  readonly empty_ms: number;
-  readonly violations: readonly Violation[];
+  readonly allFree_ms: number;
+  readonly violations: readonly LockViolation[];
   /** The file with the part of the history that shows the violations; '' when there are none. */
-  readonly evidence: string;
+  readonly evidencePath: string;
 }
 
 /** Lets clients work while `rage` does its mischief; resolves with what came of it. */
-export async function runLocks(
+export async function runLockSoak(
   seed: number,
-  rage: (nemesis: Nemesis, cluster: TestCluster) => Promise<void>,
-): Promise<LockRun> {
-  const violations: Violation[] = [];
-  const failed = (what: string) => violations.push({ promise: 'process', what, lock: '', at: null });
+  injectFaults: (nemesis: SoakFaultInjector, cluster: TestCluster) => Promise<void>,
+): Promise<LockSoakResult> {
+  const violations: LockViolation[] = [];
+  const onProcessFailure = (description: string) =>
+    violations.push({ guarantee: 'process', description, lock: '', at: null });
   await using cluster = await TestCluster.make({ election_ms: null, flags: ['--faults'], name: 'soak' });
   await cluster.start();
   await cluster.leader('c');
   const control = await cluster.client({ clientId: 'control' });
-  await using workers = new Workers(
-    { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: LOCKS, seed: seed * 1000 },
+  await using workers = new WorkerProcesses(
+    { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: LOCK_NAMES, seed: seed * 1000 },
     cluster.directory,
-    CLIENTS_EACH,
-    failed,
+    CLIENTS_PER_PROCESS,
+    onProcessFailure,
   );
-  await workers.start(PROCESSES);
-  const nemesis = new Nemesis(cluster, control, workers);
-  await rage(nemesis, cluster);
+  await workers.start(PROCESS_COUNT);
+  const nemesis = new SoakFaultInjector(cluster, control, workers);
+  await injectFaults(nemesis, cluster);
   await cluster.leader('c');
-  const idle = await Promise.race([workers.stop().then(() => true), sleep(IDLE_MS, false, { ref: false })]);
-  if (!idle) failed(`a call is still pending ${IDLE_MS} ms after all faults were removed`);
-  const empty_ms = await emptied(control, violations);
-  const story = storyOf(workers.journals.map(readJournal));
-  violations.push(...judge(story));
-  const cells = cellsOf(workers, violations);
-  const evidence = keep(seed, story, nemesis, cluster, violations);
-  return { ...figuresOf(story), toll: nemesis.toll, ...cells, empty_ms, violations, evidence };
+  const isIdle = await Promise.race([workers.stop().then(() => true), sleep(STOP_TIMEOUT_MS, false, { ref: false })]);
+  if (!isIdle) onProcessFailure(`a call is still pending ${STOP_TIMEOUT_MS} ms after all faults were removed`);
+  const allFree_ms = await waitUntilAllFree(control, violations);
+  const history = mergeJournals(workers.journals.map(readJournal));
+  violations.push(...checkLockHistory(history));
+  const counterTotals = sumCounters(workers, violations);
+  const evidencePath = saveEvidence(seed, history, nemesis, cluster, violations);
+  return {
+    ...summarizeHistory(history),
+    faultCounts: nemesis.faultCounts,
+    ...counterTotals,
+    allFree_ms,
+    violations,
+    evidencePath,
+  };
 }
 
 /** Resolves when nobody holds or waits for any lock, with how long that took. */
-async function emptied(control: Cluster, violations: Violation[]): Promise<number> {
-  const begun = now();
+async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): Promise<number> {
+  const startedAt = now();
   for (;;) {
     const { value } = await control.read('lock.list', ['*', 0, LIST_MAX], { timeout_ms: 30_000 });
-    const waited = now() - begun;
+    const waited = now() - startedAt;
     const rows = value as readonly (readonly [string, ...unknown[]])[];
     const [first] = rows;
     if (first === undefined) return waited;
-    if (waited > TTL_MS + LEAK_MS) {
-      const found = await control.read('lock.find', [first[0]]);
-      const what = `${waited.toFixed(0)} ms after all locks were released: ${JSON.stringify(rows)}, ${JSON.stringify(found.value)}`;
-      violations.push({ promise: 'leak', what, lock: first[0], at: null });
+    if (waited > TTL_MS + LEAK_GRACE_MS) {
+      const details = await control.read('lock.find', [first[0]]);
+      const description = `${waited.toFixed(0)} ms after all locks were released: ${JSON.stringify(rows)}, ${JSON.stringify(details.value)}`;
+      violations.push({ guarantee: 'leak', description, lock: first[0], at: null });
       return waited;
     }
-    await sleep(LOOK_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
 }
 
-function cellsOf({ cells }: Workers, violations: Violation[]): Pick<LockRun, 'fenced' | 'plain'> {
-  const fenced = { written: 0, refused: 0, lost: 0 };
-  const plain = { written: 0, lost: 0 };
-  for (const lock of LOCKS) {
-    const [looks, blind] = [cells.get(`${lock} fenced`), cells.get(`${lock} plain`)];
-    if (looks === undefined || blind === undefined) continue;
-    fenced.written += looks.written;
-    fenced.refused += looks.refused;
-    fenced.lost += looks.lost;
-    plain.written += blind.written;
-    plain.lost += blind.lost;
-    const what = `${looks.lost} of ${looks.written} updates under ${lock} were lost despite fencing`;
-    if (looks.lost !== 0) violations.push({ promise: 'lost update', what, lock, at: null });
+function sumCounters(
+  { counters }: WorkerProcesses,
+  violations: LockViolation[],
+): Pick<LockSoakResult, 'fenced' | 'unfenced'> {
+  const fenced = { writes: 0, rejections: 0, lostUpdates: 0 };
+  const unfenced = { writes: 0, lostUpdates: 0 };
+  for (const lock of LOCK_NAMES) {
+    const [fencedCounter, unfencedCounter] = [counters.get(`${lock} fenced`), counters.get(`${lock} plain`)];
+    if (fencedCounter === undefined || unfencedCounter === undefined) continue;
+    fenced.writes += fencedCounter.writes;
+    fenced.rejections += fencedCounter.rejections;
+    fenced.lostUpdates += fencedCounter.lostUpdates;
+    unfenced.writes += unfencedCounter.writes;
+    unfenced.lostUpdates += unfencedCounter.lostUpdates;
+    const description = `${fencedCounter.lostUpdates} of ${fencedCounter.writes} updates under ${lock} were lost despite fencing`;
+    if (fencedCounter.lostUpdates !== 0) violations.push({ guarantee: 'lost update', description, lock, at: null });
   }
-  return { fenced, plain };
+  return { fenced, unfenced };
 }
 
-function figuresOf({ acts }: Story): Pick<LockRun, 'acts' | 'acquires' | 'gap_ms'> {
+function summarizeHistory({ operations }: LockHistory): Pick<LockSoakResult, 'operationCount' | 'acquires' | 'gap_ms'> {
   const acquires = new Map<string, number>();
-  for (const { verb, code } of acts) if (verb === 'acquire') acquires.set(code, (acquires.get(code) ?? 0) + 1);
-  const grants = acts.filter(({ verb, ending }) => verb === 'acquire' && ending === 'ok').map(({ told }) => told);
+  for (const { verb, code } of operations) if (verb === 'acquire') acquires.set(code, (acquires.get(code) ?? 0) + 1);
+  const grants = operations
+    .filter(({ verb, ending }) => verb === 'acquire' && ending === 'ok')
+    .map(({ respondedAt }) => respondedAt);
   grants.sort((a, b) => a - b);
   const gap_ms = grants.reduce((gap, at, i) => Math.max(gap, at - (grants[i - 1] ?? at)), 0);
-  return { acts: acts.length, acquires, gap_ms };
+  return { operationCount: operations.length, acquires, gap_ms };
 }
 
 /** Writes down what shows the violations. Returns the file. */
-function keep(
+function saveEvidence(
   seed: number,
-  story: Story,
-  { deeds }: Nemesis,
+  history: LockHistory,
+  { faultLog }: SoakFaultInjector,
   cluster: TestCluster,
-  violations: readonly Violation[],
+  violations: readonly LockViolation[],
 ): string {
   if (violations.length === 0) return '';
   const path = join(tmpdir(), `concord-soak-${seed}-${process.pid}.txt`);
-  const parts = violations.map((violation) => excerpt(story, violation));
-  writeFileSync(path, [...parts, 'Injected faults:', ...deeds, '', cluster.tail(), ''].join('\n'));
+  const excerpts = violations.map((violation) => formatExcerpt(history, violation));
+  writeFileSync(path, [...excerpts, 'Injected faults:', ...faultLog, '', cluster.tail(), ''].join('\n'));
   return path;
 }

@@ -5,35 +5,35 @@
 import { createWriteStream } from 'node:fs';
 
 /** From one moment to the next, ms. */
-export const LOOK_MS = 2;
-const WRITE_MS = 500;
+export const SAMPLE_INTERVAL_MS = 2;
+const FLUSH_INTERVAL_MS = 500;
 
 /** A line of the file. */
-export interface Looks {
+export interface DelaySamples {
   /** The first of the moments, Unix time, ms. */
   readonly from: number;
   /** How late each of them was met, ms. */
   readonly late: readonly number[];
 }
 
-function probe(path: string): void {
+function startProbe(path: string): void {
   const file = createWriteStream(path, { flags: 'a' });
-  let due = performance.now() + LOOK_MS;
+  let due = performance.now() + SAMPLE_INTERVAL_MS;
   let from = due;
   let late: number[] = [];
-  const look = () => {
+  const takeSamples = () => {
     const now = performance.now();
-    for (; due <= now; due += LOOK_MS) late.push(Math.round((now - due) * 100) / 100);
-    if (now - from > WRITE_MS) {
-      const looks: Looks = { from: performance.timeOrigin + from, late };
-      file.write(`${JSON.stringify(looks)}\n`);
+    for (; due <= now; due += SAMPLE_INTERVAL_MS) late.push(Math.round((now - due) * 100) / 100);
+    if (now - from > FLUSH_INTERVAL_MS) {
+      const samples: DelaySamples = { from: performance.timeOrigin + from, late };
+      file.write(`${JSON.stringify(samples)}\n`);
       from = due;
       late = [];
     }
-    setTimeout(look, Math.max(1, Math.ceil(due - now))).unref();
+    setTimeout(takeSamples, Math.max(1, Math.ceil(due - now))).unref();
   };
-  setTimeout(look, LOOK_MS).unref();
+  setTimeout(takeSamples, SAMPLE_INTERVAL_MS).unref();
 }
 
-const to = new URL(import.meta.url).searchParams.get('to');
-if (to !== null) probe(to);
+const outputPath = new URL(import.meta.url).searchParams.get('to');
+if (outputPath !== null) startProbe(outputPath);

@@ -5,13 +5,13 @@ import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { SHARDS_DEFAULT } from '../../protocol/shards.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { Bodies } from './bodies.js';
-import { counted, seconds } from './figures.js';
-import type { Finding } from './finding.js';
+import { MessageBodies } from './bodies.js';
+import { formatCount, formatSeconds } from './figures.js';
+import type { CriterionResult } from './finding.js';
 import { SteadyLoad } from './steady.js';
-import { Stream } from './stream.js';
+import { MessageStream } from './stream.js';
 
-export interface MembersPlan {
+export interface MembershipSoakConfig {
   /** Of all queues together. */
   readonly commands_per_s: number;
   readonly queues: number;
@@ -20,65 +20,74 @@ export interface MembersPlan {
 }
 
 /** A step, and how long it took until every shard was where it was wanted, ms. */
-interface Step {
-  readonly what: string;
+interface MembershipStep {
+  readonly label: string;
   readonly ms: number;
 }
 
 /** What a run came to. */
-export interface MembersRun {
-  readonly steps: readonly Step[];
+export interface MembershipSoakResult {
+  readonly steps: readonly MembershipStep[];
   readonly commands: number;
   /** The first command that failed, or what was lost or doubled; '' when nothing was. */
   readonly failure: string;
   /** Of a shard's replicas and leaderships on the nodes at the end: the greatest share, and the mean. */
-  readonly replicas: { readonly most: number; readonly mean: number };
+  readonly replicas: { readonly max: number; readonly mean: number };
 }
 
-const BYTES = { least: 64, most: 1024 } as const;
+const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
 /** Until a step is done, ms. */
-const PATIENCE_MS = 300_000;
-const LOOK_MS = 50;
+const SETTLE_TIMEOUT_MS = 300_000;
+const POLL_INTERVAL_MS = 50;
 
-type MapRow = readonly [group: string, replicas: readonly string[], leader: string, epoch: number, settled: boolean];
+type ShardMapRow = readonly [
+  group: string,
+  replicas: readonly string[],
+  leader: string,
+  epoch: number,
+  settled: boolean,
+];
 
 /** Goes through it and tells of each step. */
-export async function runMembers(plan: MembersPlan, tell: (line: string) => void): Promise<MembersRun> {
+export async function runMembershipSoak(
+  config: MembershipSoakConfig,
+  report: (line: string) => void,
+): Promise<MembershipSoakResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARDS_DEFAULT });
   await cluster.start();
   const control = await cluster.client({ clientId: 'control' });
   const client = await cluster.client({ clientId: 'stream' });
   const streams = Array.from(
-    { length: plan.queues },
-    (_, i) => new Stream(client, new Bodies(BYTES.least, BYTES.most), `q${i}`),
+    { length: config.queues },
+    (_, i) => new MessageStream(client, new MessageBodies(MESSAGE_BYTES.min, MESSAGE_BYTES.max), `q${i}`),
   );
-  const loads = streams.map((stream) => new SteadyLoad(stream, plan.commands_per_s / plan.queues));
-  const steps: Step[] = [];
-  const step = async (what: string, members: readonly string[], change: () => Promise<unknown>) => {
-    await sleep(plan.seconds * 1000);
-    const begun = performance.now();
+  const loads = streams.map((stream) => new SteadyLoad(stream, config.commands_per_s / config.queues));
+  const steps: MembershipStep[] = [];
+  const runStep = async (label: string, members: readonly string[], change: () => Promise<unknown>) => {
+    await sleep(config.seconds * 1000);
+    const startedAt = performance.now();
     await change();
     await until(
-      `${what}: shards are on ${members.join(' ')}`,
+      `${label}: shards are on ${members.join(' ')}`,
       () => isSettled(control, members),
       () => cluster.tail(),
-      PATIENCE_MS,
+      SETTLE_TIMEOUT_MS,
     );
-    const ms = performance.now() - begun;
-    steps.push({ what, ms });
-    tell(`${what}: settled after ${seconds(ms)}`);
+    const ms = performance.now() - startedAt;
+    steps.push({ label, ms });
+    report(`${label}: settled after ${formatSeconds(ms)}`);
   };
-  await step('3 nodes', ['n1', 'n2', 'n3'], async () => {});
-  await step('n4 joins', ['n1', 'n2', 'n3', 'n4'], () => cluster.join('n4'));
-  await step('n5 joins', ['n1', 'n2', 'n3', 'n4', 'n5'], () => cluster.join('n5'));
+  await runStep('3 nodes', ['n1', 'n2', 'n3'], async () => {});
+  await runStep('n4 joins', ['n1', 'n2', 'n3', 'n4'], () => cluster.join('n4'));
+  await runStep('n5 joins', ['n1', 'n2', 'n3', 'n4', 'n5'], () => cluster.join('n5'));
   const leader = await cluster.leader(COORDINATION_GROUP);
-  const other = ['n2', 'n3'].find((id) => id !== leader) ?? '';
-  const left = [...cluster.nodes.keys()].filter((id) => id !== leader);
+  const secondLeaver = ['n2', 'n3'].find((id) => id !== leader) ?? '';
+  const withoutLeader = [...cluster.nodes.keys()].filter((id) => id !== leader);
   const leave = (id: string) => () => control.command('member.leave', [id]);
-  await step(`${leader}, the leader of ${COORDINATION_GROUP}, leaves`, left, leave(leader));
-  const stay = left.filter((id) => id !== other);
-  await step(`${other} leaves`, stay, leave(other));
-  await sleep(plan.seconds * 1000);
+  await runStep(`${leader}, the leader of ${COORDINATION_GROUP}, leaves`, withoutLeader, leave(leader));
+  const finalMembers = withoutLeader.filter((id) => id !== secondLeaver);
+  await runStep(`${secondLeaver} leaves`, finalMembers, leave(secondLeaver));
+  await sleep(config.seconds * 1000);
   const failures = await Promise.all(
     loads.map((load) =>
       load.stop().then(
@@ -88,50 +97,60 @@ export async function runMembers(plan: MembersPlan, tell: (line: string) => void
     ),
   );
   const lengths = await Promise.all(streams.map((_, i) => control.queue(`q${i}`).size()));
-  const more = lengths.findIndex((length) => length > 0);
-  const doubled = more < 0 ? '' : `${lengths[more]} unexpected messages remain in q${more}`;
-  const rows = await mapOf(control);
-  const held = stay.map((id) => rows.filter(([, replicas]) => replicas.includes(id)).length);
+  const nonEmptyIndex = lengths.findIndex((length) => length > 0);
+  const duplicateError =
+    nonEmptyIndex < 0 ? '' : `${lengths[nonEmptyIndex]} unexpected messages remain in q${nonEmptyIndex}`;
+  const rows = await readShardMap(control);
+  const replicaCounts = finalMembers.map((id) => rows.filter(([, replicas]) => replicas.includes(id)).length);
   return {
     steps,
-    commands: streams.reduce((sum, { sent, asked }) => sum + sent + asked, 0),
-    failure: failures.find((message) => message !== '') ?? doubled,
-    replicas: { most: Math.max(...held), mean: held.reduce((sum, count) => sum + count, 0) / held.length },
+    commands: streams.reduce((sum, { enqueueCount, dequeueCount }) => sum + enqueueCount + dequeueCount, 0),
+    failure: failures.find((message) => message !== '') ?? duplicateError,
+    replicas: {
+      max: Math.max(...replicaCounts),
+      mean: replicaCounts.reduce((sum, count) => sum + count, 0) / replicaCounts.length,
+    },
   };
 }
 
 /** The rows for a table. */
-export function membersFindings({ steps, commands, failure, replicas }: MembersRun): Finding[] {
+export function evaluateMembershipSoak({
+  steps,
+  commands,
+  failure,
+  replicas,
+}: MembershipSoakResult): CriterionResult[] {
   return [
     {
-      asked: 'from 3 to 5 nodes and back to 3 under constant load: no command fails, no message is lost or duplicated',
-      found:
+      criterion:
+        'from 3 to 5 nodes and back to 3 under constant load: no command fails, no message is lost or duplicated',
+      observed:
         failure ||
-        `${counted(commands)} commands; ${steps.map(({ what, ms }) => `${what}: ${seconds(ms)}`).join(', ')}`,
-      kept: failure === '',
+        `${formatCount(commands)} commands; ${steps.map(({ label, ms }) => `${label}: ${formatSeconds(ms)}`).join(', ')}`,
+      passed: failure === '',
     },
     {
-      asked: 'no node has more than 1.25 times the mean number of replicas, rounded up',
-      found: `maximum ${replicas.most}, mean ${replicas.mean.toFixed(1)}`,
-      kept: replicas.most <= Math.ceil(replicas.mean * 1.25),
+      criterion: 'no node has more than 1.25 times the mean number of replicas, rounded up',
+      observed: `maximum ${replicas.max}, mean ${replicas.mean.toFixed(1)}`,
+      passed: replicas.max <= Math.ceil(replicas.mean * 1.25),
     },
   ];
 }
 
 /** These are the members, each has its share, and every shard is where it is wanted. */
 async function isSettled(control: Cluster, members: readonly string[]): Promise<boolean> {
-  await sleep(LOOK_MS);
+  await sleep(POLL_INTERVAL_MS);
   const { value } = await control.read('member.list', []);
   const current = (value as [string, string, string, string][]).filter(([, , , state]) => state !== 'removed');
   if (current.map(([id]) => id).join() !== members.join()) return false;
-  const rows = await mapOf(control);
+  const rows = await readShardMap(control);
   const used = new Set(rows.flatMap(([, replicas]) => replicas));
   return used.size === members.length && rows.every(([, , , , settled]) => settled);
 }
 
-async function mapOf(control: Cluster): Promise<readonly MapRow[]> {
-  return (await control.read('shard.map', [])).value as readonly MapRow[];
+async function readShardMap(control: Cluster): Promise<readonly ShardMapRow[]> {
+  return (await control.read('shard.map', [])).value as readonly ShardMapRow[];
 }
 
 /** A whole run. */
-export const MEMBERS: MembersPlan = { commands_per_s: 2000, queues: 4, seconds: 5 };
+export const MEMBERSHIP_SOAK_DEFAULTS: MembershipSoakConfig = { commands_per_s: 2000, queues: 4, seconds: 5 };

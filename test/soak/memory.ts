@@ -3,41 +3,41 @@ import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readRssAnon } from '../../tui/bench/proc.js';
 import type { TestCluster } from '../integration/cluster.js';
-import { mib } from './figures.js';
+import { formatMib } from './figures.js';
 
-const MEMORY_LOOK_MS = 25;
-const DISK_LOOK_MS = 500;
+const MEMORY_SAMPLE_INTERVAL_MS = 25;
+const DISK_SAMPLE_INTERVAL_MS = 500;
 /** What the file system counts in, whatever its blocks are. */
 const BLOCK_BYTES = 512;
 
 /** The greatest value for each node since it was last cleared. */
-export class Peaks implements Disposable {
+export class PeakUsage implements Disposable {
   readonly #peaks = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
 
-  private constructor(look: (peaks: Map<string, number>) => void, interval_ms: number) {
-    this.#timer = setInterval(() => look(this.#peaks), interval_ms);
+  private constructor(sample: (peaks: Map<string, number>) => void, interval_ms: number) {
+    this.#timer = setInterval(() => sample(this.#peaks), interval_ms);
   }
 
   /** RssAnon: what a process allocated, without files that are mapped. */
-  static ofMemory({ nodes }: TestCluster): Peaks {
-    return new Peaks((peaks) => {
-      for (const { id, pid } of nodes.values()) keep(peaks, id, pid === 0 ? 0 : (readRssAnon(pid) ?? 0));
-    }, MEMORY_LOOK_MS);
+  static ofMemory({ nodes }: TestCluster): PeakUsage {
+    return new PeakUsage((peaks) => {
+      for (const { id, pid } of nodes.values()) recordPeak(peaks, id, pid === 0 ? 0 : (readRssAnon(pid) ?? 0));
+    }, MEMORY_SAMPLE_INTERVAL_MS);
   }
 
   /** Everything in the folder of a node, as the file system counts it. */
-  static ofDisk({ nodes }: TestCluster): Peaks {
-    return new Peaks((peaks) => {
-      for (const { id, plan } of nodes.values()) keep(peaks, id, sizeOf(plan.data));
-    }, DISK_LOOK_MS);
+  static ofDisk({ nodes }: TestCluster): PeakUsage {
+    return new PeakUsage((peaks) => {
+      for (const { id, plan } of nodes.values()) recordPeak(peaks, id, diskUsageOf(plan.data));
+    }, DISK_SAMPLE_INTERVAL_MS);
   }
 
-  of(node: string): number {
+  peakOf(node: string): number {
     return this.#peaks.get(node) ?? 0;
   }
 
-  get greatest(): number {
+  get max(): number {
     return Math.max(0, ...this.#peaks.values());
   }
 
@@ -46,7 +46,7 @@ export class Peaks implements Disposable {
   }
 
   toString(): string {
-    return [...this.#peaks].map(([id, bytes]) => `${id} ${mib(bytes)}`).join(', ');
+    return [...this.#peaks].map(([id, bytes]) => `${id} ${formatMib(bytes)}`).join(', ');
   }
 
   [Symbol.dispose](): void {
@@ -55,14 +55,14 @@ export class Peaks implements Disposable {
 }
 
 /** Bytes on disk of all files in a folder and below. */
-export function sizeOf(folder: string): number {
+export function diskUsageOf(directory: string): number {
   let bytes = 0;
   try {
-    for (const entry of readdirSync(folder, { withFileTypes: true })) {
-      const path = join(folder, entry.name);
+    for (const entry of readdirSync(directory, { withFileTypes: true })) {
+      const path = join(directory, entry.name);
       // What goes meanwhile counts nothing.
       bytes += entry.isDirectory()
-        ? sizeOf(path)
+        ? diskUsageOf(path)
         : (statSync(path, { throwIfNoEntry: false })?.blocks ?? 0) * BLOCK_BYTES;
     }
   } catch {
@@ -71,6 +71,6 @@ export function sizeOf(folder: string): number {
   return bytes;
 }
 
-function keep(peaks: Map<string, number>, node: string, bytes: number): void {
+function recordPeak(peaks: Map<string, number>, node: string, bytes: number): void {
   peaks.set(node, Math.max(peaks.get(node) ?? 0, bytes));
 }

@@ -3,15 +3,21 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
-import { Bodies } from './bodies.js';
-import { counted, MIB, mib, percentile, seconds } from './figures.js';
-import type { Finding } from './finding.js';
-import { CheckpointTimes, type Delays, delaysOf, describe, probed } from './loop-delay.js';
-import { Peaks } from './memory.js';
-import { SteadyLoad, UNDER_WAY_MAX } from './steady.js';
-import { Stream } from './stream.js';
+import { MessageBodies } from './bodies.js';
+import { formatCount, formatMib, formatSeconds, MIB, percentile } from './figures.js';
+import type { CriterionResult } from './finding.js';
+import {
+  CheckpointTracker,
+  type DelayPercentiles,
+  formatDelays,
+  loopProbeFlags,
+  readLoopDelays,
+} from './loop-delay.js';
+import { PeakUsage } from './memory.js';
+import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady.js';
+import { MessageStream } from './stream.js';
 
-export interface MillionPlan {
+export interface LargeQueueConfig {
   readonly messages: number;
   /** Of a message. */
   readonly bytes: number;
@@ -24,15 +30,15 @@ export interface MillionPlan {
   readonly commands_per_s: number;
 }
 
-const DEPTH = 512;
+const IN_FLIGHT = 512;
 /** What a run has to keep to: memory beside the budget, bytes; a start, ms; rates beside those of an empty queue; stalls, ms. */
-const BESIDE_BYTES = 150e6;
-const SERVING_MS_MAX = 5000;
-const RATE_MIN = 0.7;
+const MEMORY_OVERHEAD_BYTES = 150e6;
+const RESTART_MS_MAX = 5000;
+const RATE_RATIO_MIN = 0.7;
 const DELAY_MS_MAX = 50;
-const DELAY_TIMES_MAX = 2;
+const DELAY_FACTOR_MAX = 2;
 /** Moments without which nothing can be told. Of fewer than a thousand the greatest delay counts as the one in a thousand. */
-const LOOKS_MIN = 100;
+const DELAY_SAMPLES_MIN = 100;
 
 /** Commands a second, of each round. */
 interface Rates {
@@ -41,141 +47,159 @@ interface Rates {
 }
 
 /** Goes through it and tells how it goes on. */
-export async function runMillion(plan: MillionPlan, tell: (line: string) => void): Promise<Finding[]> {
-  const { messages, bytes, memory_budget } = plan;
+export async function runLargeQueueSoak(
+  config: LargeQueueConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
+  const { messages, bytes, memory_budget } = config;
   const flags = ['--segment-bytes', `${16 * MIB}`, '--memory-budget', `${memory_budget}`];
   const options = { election_ms: null, flags } as const;
-  const loops = (id: string, folder: string) => join(folder, `${id}.loop`);
+  const delayFileOf = (id: string, directory: string) => join(directory, `${id}.loop`);
   await using bare = await TestCluster.make({ ...options, name: 'bare' });
   await using full = await TestCluster.make({
     ...options,
     name: 'full',
-    runtime: (id, folder) => probed(loops(id, folder)),
+    runtime: (id, directory) => loopProbeFlags(delayFileOf(id, directory)),
   });
-  using memory = Peaks.ofMemory(full);
+  using memory = PeakUsage.ofMemory(full);
   await Promise.all([bare.start(), full.start()]);
-  const bodies = new Bodies(bytes, bytes);
-  const stream = new Stream(await full.client({ clientId: 'stream' }), bodies);
-  const other = new Stream(await bare.client({ clientId: 'stream' }), bodies);
-  const progress = (what: string) => (done: number) =>
-    tell(`${counted(done)} messages ${what}; peak RssAnon ${memory}`);
+  const bodies = new MessageBodies(bytes, bytes);
+  const stream = new MessageStream(await full.client({ clientId: 'stream' }), bodies);
+  const baselineStream = new MessageStream(await bare.client({ clientId: 'stream' }), bodies);
+  const progress = (label: string) => (done: number) =>
+    report(`${formatCount(done)} messages ${label}; peak RssAnon ${memory}`);
 
   await full.leader('s0');
-  const filled = await stream.puts(messages, DEPTH, progress('enqueued'));
-  tell(`filled in ${seconds(filled)}`);
+  const fill_ms = await stream.putMany(messages, IN_FLIGHT, progress('enqueued'));
+  report(`filled in ${formatSeconds(fill_ms)}`);
   const produce = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
   const dequeue = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
-  const rate = (ms: number) => (plan.commands / ms) * 1000;
+  const rate = (ms: number) => (config.commands / ms) * 1000;
   // One more, that does not count: code gets compiled. The full queue has room for what was taken from it only.
-  for (let round = 0; round <= plan.rounds; round++) {
-    const counts = round > 0;
-    const turns = [
-      async () => note(produce.bare, counts, rate(await other.puts(plan.commands, DEPTH))),
-      async () => note(dequeue.full, counts, rate(await stream.takes(plan.commands, DEPTH))),
-      async () => note(produce.full, counts, rate(await stream.puts(plan.commands, DEPTH))),
-      async () => note(dequeue.bare, counts, rate(await other.takes(plan.commands, DEPTH))),
+  for (let round = 0; round <= config.rounds; round++) {
+    const isCounted = round > 0;
+    const measurements = [
+      async () => recordRate(produce.bare, isCounted, rate(await baselineStream.putMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(produce.full, isCounted, rate(await stream.putMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(dequeue.bare, isCounted, rate(await baselineStream.takeMany(config.commands, IN_FLIGHT))),
     ] as const;
     const order = round % 2 === 0 ? [0, 1, 2, 3] : [1, 0, 3, 2];
-    for (const turn of order) await turns[turn as 0 | 1 | 2 | 3]();
-    if (counts) tell(`round ${round}: ${told('produce', produce)}, ${told('dequeue', dequeue)}`);
+    for (const index of order) await measurements[index as 0 | 1 | 2 | 3]();
+    if (isCounted) report(`round ${round}: ${formatRates('produce', produce)}, ${formatRates('dequeue', dequeue)}`);
   }
   await bare.kill();
 
   const leader = await full.leader('s0');
-  const times = new CheckpointTimes(await full.client({ clientId: 'onlooker' }), leader);
+  const checkpointTracker = new CheckpointTracker(await full.client({ clientId: 'onlooker' }), leader);
   // The queue needs room for what is under way.
-  await stream.takes(UNDER_WAY_MAX, DEPTH);
-  const load = new SteadyLoad(stream, plan.commands_per_s);
-  const latencies = load.begin();
-  await sleep(plan.seconds * 1000);
-  await times.stop();
+  await stream.takeMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  const load = new SteadyLoad(stream, config.commands_per_s);
+  const latencies = load.startPhase();
+  await sleep(config.seconds * 1000);
+  await checkpointTracker.stop();
   await load.stop();
-  await stream.puts(UNDER_WAY_MAX, DEPTH);
-  const [during, without] = delaysOf(loops(leader, full.directory), times);
-  tell(`${counted(plan.commands_per_s)} commands/s: ${latencies}; ${times.spans.length} checkpoints on ${leader}`);
-  tell(`event loop delay during checkpoints ${describe(during)}, otherwise ${describe(without)}`);
+  await stream.putMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  const [during, otherwise] = readLoopDelays(delayFileOf(leader, full.directory), checkpointTracker);
+  report(
+    `${formatCount(config.commands_per_s)} commands/s: ${latencies}; ${checkpointTracker.spans.length} checkpoints on ${leader}`,
+  );
+  report(`event loop delay during checkpoints ${formatDelays(during)}, otherwise ${formatDelays(otherwise)}`);
 
-  const peak = memory.greatest;
-  tell(`peak RssAnon ${memory}`);
+  const peak = memory.max;
+  report(`peak RssAnon ${memory}`);
   memory.clear();
   await full.kill();
-  const begun = performance.now();
+  const restartedAt = performance.now();
   await full.start();
-  const listening = performance.now() - begun;
-  const client = await connected(full);
-  stream.use(client);
+  const listening_ms = performance.now() - restartedAt;
+  const client = await connectNewClient(full);
+  stream.setClient(client);
   await stream.take();
-  const serving = performance.now() - begun;
+  const serving_ms = performance.now() - restartedAt;
   await stream.put();
-  tell(
-    `after killing all nodes: listening after ${seconds(listening)}, serving after ${seconds(serving)}; peak RssAnon ${memory}`,
+  report(
+    `after killing all nodes: listening after ${formatSeconds(listening_ms)}, serving after ${formatSeconds(serving_ms)}; peak RssAnon ${memory}`,
   );
-  await stream.takes(stream.length, DEPTH, progress('dequeued'));
+  await stream.takeMany(stream.length, IN_FLIGHT, progress('dequeued'));
   await client.close();
   return [
-    memoryFinding(`${counted(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.greatest),
+    evaluateMemory(`${formatCount(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.max),
     {
-      asked: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
-      found: seconds(serving),
-      kept: serving < SERVING_MS_MAX,
+      criterion: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
+      observed: formatSeconds(serving_ms),
+      passed: serving_ms < RESTART_MS_MAX,
     },
-    rateFinding('produce', produce),
-    rateFinding('dequeue', dequeue),
-    ...delayFindings(plan.commands_per_s, times.spans.length, during, without),
+    evaluateRate('produce', produce),
+    evaluateRate('dequeue', dequeue),
+    ...evaluateLoopDelay(config.commands_per_s, checkpointTracker.spans.length, during, otherwise),
   ];
 }
 
 /** A client that nobody has told anything yet. */
-function connected(cluster: TestCluster): Promise<Cluster> {
+function connectNewClient(cluster: TestCluster): Promise<Cluster> {
   return connect({ nodes: cluster.addresses, timeout_ms: 30_000, clientId: 'again' });
 }
 
-function note(rates: number[], counts: boolean, rate: number): void {
-  if (counts) rates.push(rate);
+function recordRate(rates: number[], isCounted: boolean, rate: number): void {
+  if (isCounted) rates.push(rate);
 }
 
-function told(what: keyof Rates, { bare, full }: Record<'bare' | 'full', readonly number[]>): string {
-  return `${what} ${counted(full.at(-1) ?? 0)}/s (empty ${counted(bare.at(-1) ?? 0)}/s)`;
+function formatRates(label: keyof Rates, { bare, full }: Record<'bare' | 'full', readonly number[]>): string {
+  return `${label} ${formatCount(full.at(-1) ?? 0)}/s (empty ${formatCount(bare.at(-1) ?? 0)}/s)`;
 }
 
 /** `restarted`: after a restart. */
-export function memoryFinding(what: string, peak: number, memory_budget: number, restarted = 0): Finding {
-  const after = restarted === 0 ? '' : `, ${(restarted / 1e6).toFixed(0)} MB after the restart`;
+export function evaluateMemory(
+  label: string,
+  peak: number,
+  memory_budget: number,
+  peakAfterRestart = 0,
+): CriterionResult {
+  const after = peakAfterRestart === 0 ? '' : `, ${(peakAfterRestart / 1e6).toFixed(0)} MB after the restart`;
   return {
-    asked: `${what}: RssAnon under memory_budget (${mib(memory_budget)}) + 150 MB`,
-    found: `peak ${(peak / 1e6).toFixed(0)} MB${after}`,
-    kept: Math.max(peak, restarted) < memory_budget + BESIDE_BYTES,
+    criterion: `${label}: RssAnon under memory_budget (${formatMib(memory_budget)}) + 150 MB`,
+    observed: `peak ${(peak / 1e6).toFixed(0)} MB${after}`,
+    passed: Math.max(peak, peakAfterRestart) < memory_budget + MEMORY_OVERHEAD_BYTES,
   };
 }
 
-export function rateFinding(what: string, { bare, full }: Record<'bare' | 'full', readonly number[]>): Finding {
-  const [mine, its] = [percentile(full, 50), percentile(bare, 50)];
+export function evaluateRate(
+  label: string,
+  { bare, full }: Record<'bare' | 'full', readonly number[]>,
+): CriterionResult {
+  const [fullRate, emptyRate] = [percentile(full, 50), percentile(bare, 50)];
   return {
-    asked: `${what} rate within 30 % of the empty queue's`,
-    found: `${counted(mine)}/s, empty ${counted(its)}/s: ${((mine / its) * 100).toFixed(0)} % (medians of ${full.length})`,
-    kept: mine / its >= RATE_MIN,
+    criterion: `${label} rate within 30 % of the empty queue's`,
+    observed: `${formatCount(fullRate)}/s, empty ${formatCount(emptyRate)}/s: ${((fullRate / emptyRate) * 100).toFixed(0)} % (medians of ${full.length})`,
+    passed: fullRate / emptyRate >= RATE_RATIO_MIN,
   };
 }
 
-function delayFindings(rate: number, checkpoints: number, during: Delays, without: Delays): Finding[] {
-  const enough = Math.min(during.count, without.count) >= LOOKS_MIN;
-  const found = `${during.p999.toFixed(1)} ms, otherwise ${without.p999.toFixed(1)} ms (${checkpoints} checkpoints${enough ? '' : ': TOO FEW SAMPLES'})`;
+function evaluateLoopDelay(
+  rate: number,
+  checkpoints: number,
+  during: DelayPercentiles,
+  otherwise: DelayPercentiles,
+): CriterionResult[] {
+  const hasEnoughSamples = Math.min(during.count, otherwise.count) >= DELAY_SAMPLES_MIN;
+  const observed = `${during.p999.toFixed(1)} ms, otherwise ${otherwise.p999.toFixed(1)} ms (${checkpoints} checkpoints${hasEnoughSamples ? '' : ': TOO FEW SAMPLES'})`;
   return [
     {
-      asked: `p99.9 event loop delay during a checkpoint is at most 50 ms (${counted(rate)} commands/s)`,
-      found,
-      kept: enough && during.p999 <= DELAY_MS_MAX,
+      criterion: `p99.9 event loop delay during a checkpoint is at most 50 ms (${formatCount(rate)} commands/s)`,
+      observed,
+      passed: hasEnoughSamples && during.p999 <= DELAY_MS_MAX,
     },
     {
-      asked: 'p99.9 event loop delay during a checkpoint is at most 2x the delay at other times',
-      found: `${(during.p999 / without.p999).toFixed(1)}x`,
-      kept: enough && during.p999 <= DELAY_TIMES_MAX * without.p999,
+      criterion: 'p99.9 event loop delay during a checkpoint is at most 2x the delay at other times',
+      observed: `${(during.p999 / otherwise.p999).toFixed(1)}x`,
+      passed: hasEnoughSamples && during.p999 <= DELAY_FACTOR_MAX * otherwise.p999,
     },
   ];
 }
 
 /** A whole run. */
-export const MILLION: MillionPlan = {
+export const LARGE_QUEUE_DEFAULTS: LargeQueueConfig = {
   messages: 1_000_000,
   bytes: 256,
   memory_budget: 256 * MIB,

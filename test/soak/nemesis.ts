@@ -2,16 +2,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { TestCluster } from '../integration/cluster.js';
-import type { Dice } from './dice.js';
+import type { SoakRandom } from './dice.js';
 import { now } from './journal.js';
-import type { Workers } from './workers.js';
+import type { WorkerProcesses } from './workers.js';
 
 /** An order to break something is repeated until it is taken, ms. */
-const ORDER_AGAIN_MS = 200;
-const ORDER_MS = 1000;
+const ADMIN_RETRY_DELAY_MS = 200;
+const ADMIN_TIMEOUT_MS = 1000;
 
 /** Something that befalls a node or a process of clients, until it is undone. */
-export type Mischief =
+export type SoakFault =
   | { readonly kind: 'kill'; readonly nodes: readonly string[] }
   | { readonly kind: 'pause'; readonly nodes: readonly string[] }
   | {
@@ -27,133 +27,133 @@ export type Mischief =
   | { readonly kind: 'kill clients'; readonly place: number };
 
 /** How often what happened. */
-export interface Toll {
+export interface FaultCounts {
   kills: number;
   pauses: number;
-  cuts: number;
+  networkFaults: number;
 }
 
 /** Does mischief, and remembers it. */
-export class Nemesis {
-  readonly toll: Toll = { kills: 0, pauses: 0, cuts: 0 };
+export class SoakFaultInjector {
+  readonly faultCounts: FaultCounts = { kills: 0, pauses: 0, networkFaults: 0 };
   /** One line for each thing that was done, with its time. */
-  readonly deeds: string[] = [];
+  readonly faultLog: string[] = [];
   readonly #cluster: TestCluster;
   readonly #control: Cluster;
-  readonly #workers: Workers;
+  readonly #workers: WorkerProcesses;
 
   /** `control` gives the orders. */
-  constructor(cluster: TestCluster, control: Cluster, workers: Workers) {
+  constructor(cluster: TestCluster, control: Cluster, workers: WorkerProcesses) {
     this.#cluster = cluster;
     this.#control = control;
     this.#workers = workers;
   }
 
   /** Until `signal` is aborted: nodes and clients each have their own bad luck. Resolves when all is undone. */
-  async rage(dice: Dice, ttl_ms: number, signal: AbortSignal): Promise<void> {
-    const loop = async (pause: () => number, next: () => Mischief, length: () => number) => {
-      while (await rested(pause(), signal)) await this.strike(next(), length(), signal);
+  async injectRandomFaults(random: SoakRandom, ttl_ms: number, signal: AbortSignal): Promise<void> {
+    const loop = async (pickDelay: () => number, pickFault: () => SoakFault, pickDuration: () => number) => {
+      while (await sleepUnlessAborted(pickDelay(), signal)) await this.inject(pickFault(), pickDuration(), signal);
     };
     await Promise.all([
       loop(
-        () => dice.between(1500, 6000),
-        () => this.#againstNodes(dice),
-        () => dice.between(ttl_ms / 2, ttl_ms * 2.5),
+        () => random.between(1500, 6000),
+        () => this.#pickNodeFault(random),
+        () => random.between(ttl_ms / 2, ttl_ms * 2.5),
       ),
       loop(
-        () => dice.between(2000, 6000),
-        () => this.#againstClients(dice),
-        () => dice.between(ttl_ms * 1.2, ttl_ms * 2.5),
+        () => random.between(2000, 6000),
+        () => this.#pickClientFault(random),
+        () => random.between(ttl_ms * 1.2, ttl_ms * 2.5),
       ),
     ]);
   }
 
   /** Does it, and undoes it after `ms`, or earlier when `signal` is aborted. */
-  async strike(mischief: Mischief, ms: number, signal?: AbortSignal): Promise<void> {
-    this.#note(`${JSON.stringify(mischief)} for ${ms} ms`);
-    const undo = await this.#do(mischief);
-    await rested(ms, signal);
+  async inject(fault: SoakFault, ms: number, signal?: AbortSignal): Promise<void> {
+    this.#record(`${JSON.stringify(fault)} for ${ms} ms`);
+    const undo = await this.#apply(fault);
+    await sleepUnlessAborted(ms, signal);
     await undo();
-    this.#note(`${mischief.kind} ended`);
+    this.#record(`${fault.kind} ended`);
   }
 
-  #againstNodes(dice: Dice): Mischief {
+  #pickNodeFault(random: SoakRandom): SoakFault {
     const all = [...this.#cluster.nodes.keys()];
-    const leader = this.#control.leaderOf('c') || dice.one(all);
-    const node = [dice.percent(60) ? leader : dice.one(all)];
-    const kind = dice.below(100);
-    if (kind < 6) return { kind: 'kill', nodes: all };
-    if (kind < 40) return { kind: 'kill', nodes: node };
-    if (kind < 60) return { kind: 'pause', nodes: node };
-    if (kind < 80) return { kind: 'cut', nodes: node, way: dice.one(['both', 'in', 'out']) };
-    if (kind < 90) return { kind: 'slow', nodes: all, ms: dice.between(20, 250) };
-    return { kind: 'lose', nodes: all, percent: dice.between(5, 40) };
+    const leader = this.#control.leaderOf('c') || random.pick(all);
+    const targets = [random.percentChance(60) ? leader : random.pick(all)];
+    const roll = random.below(100);
+    if (roll < 6) return { kind: 'kill', nodes: all };
+    if (roll < 40) return { kind: 'kill', nodes: targets };
+    if (roll < 60) return { kind: 'pause', nodes: targets };
+    if (roll < 80) return { kind: 'cut', nodes: targets, way: random.pick(['both', 'in', 'out']) };
+    if (roll < 90) return { kind: 'slow', nodes: all, ms: random.between(20, 250) };
+    return { kind: 'lose', nodes: all, percent: random.between(5, 40) };
   }
 
-  #againstClients(dice: Dice): Mischief {
-    const place = dice.below(this.#workers.count);
-    return { kind: dice.percent(20) ? 'kill clients' : 'pause clients', place };
+  #pickClientFault(random: SoakRandom): SoakFault {
+    const workerIndex = random.below(this.#workers.count);
+    return { kind: random.percentChance(20) ? 'kill clients' : 'pause clients', place: workerIndex };
   }
 
   /** Returns how to undo it. */
-  async #do(mischief: Mischief): Promise<() => Promise<void>> {
+  async #apply(fault: SoakFault): Promise<() => Promise<void>> {
     const cluster = this.#cluster;
-    const { kind } = mischief;
+    const { kind } = fault;
     switch (kind) {
       case 'kill':
-        this.toll.kills += mischief.nodes.length;
-        await cluster.kill(...mischief.nodes);
-        return () => cluster.start(...mischief.nodes);
+        this.faultCounts.kills += fault.nodes.length;
+        await cluster.kill(...fault.nodes);
+        return () => cluster.start(...fault.nodes);
       case 'pause':
-        this.toll.pauses += mischief.nodes.length;
-        for (const node of mischief.nodes) cluster.pause(node);
+        this.faultCounts.pauses += fault.nodes.length;
+        for (const node of fault.nodes) cluster.pause(node);
         return async () => {
-          for (const node of mischief.nodes) cluster.resume(node);
+          for (const node of fault.nodes) cluster.resume(node);
         };
       case 'cut':
-        return this.#order(mischief.nodes, 'partition', { peers: mischief.peers ?? null, way: mischief.way });
+        return this.#applyNetworkFault(fault.nodes, 'partition', { peers: fault.peers ?? null, way: fault.way });
       case 'slow':
-        return this.#order(mischief.nodes, 'slow', { ms: mischief.ms, disk: false, peers: null });
+        return this.#applyNetworkFault(fault.nodes, 'slow', { ms: fault.ms, disk: false, peers: null });
       case 'lose':
-        return this.#order(mischief.nodes, 'lose', { percent: mischief.percent, peers: null });
+        return this.#applyNetworkFault(fault.nodes, 'lose', { percent: fault.percent, peers: null });
       case 'pause clients':
-        this.toll.pauses++;
-        this.#workers.pause(mischief.place);
-        return async () => this.#workers.resume(mischief.place);
+        this.faultCounts.pauses++;
+        this.#workers.pause(fault.place);
+        return async () => this.#workers.resume(fault.place);
       case 'kill clients':
-        this.toll.kills++;
-        this.#workers.replace(mischief.place);
+        this.faultCounts.kills++;
+        this.#workers.replace(fault.place);
         return async () => {};
     }
   }
 
-  async #order(nodes: readonly string[], word: string, argument: object): Promise<() => Promise<void>> {
-    this.toll.cuts += nodes.length;
-    await Promise.all(nodes.map((node) => this.#tell(node, word, argument)));
+  async #applyNetworkFault(nodes: readonly string[], request: string, argument: object): Promise<() => Promise<void>> {
+    this.faultCounts.networkFaults += nodes.length;
+    await Promise.all(nodes.map((node) => this.#sendAdmin(node, request, argument)));
     return async () => {
-      await Promise.all(nodes.map((node) => this.#tell(node, 'heal', { peers: null })));
+      await Promise.all(nodes.map((node) => this.#sendAdmin(node, 'heal', { peers: null })));
     };
   }
 
-  async #tell(node: string, word: string, argument: object): Promise<void> {
+  async #sendAdmin(node: string, request: string, argument: object): Promise<void> {
     for (;;) {
       try {
-        await this.#control.admin(word, argument, { node, timeout_ms: ORDER_MS });
+        await this.#control.admin(request, argument, { node, timeout_ms: ADMIN_TIMEOUT_MS });
         return;
       } catch (error) {
-        this.#note(`admin request ${word} failed on ${node}: ${(error as Error).message}`);
-        await sleep(ORDER_AGAIN_MS);
+        this.#record(`admin request ${request} failed on ${node}: ${(error as Error).message}`);
+        await sleep(ADMIN_RETRY_DELAY_MS);
       }
     }
   }
 
-  #note(what: string): void {
-    this.deeds.push(`${now().toFixed(3)} ${what}`);
+  #record(message: string): void {
+    this.faultLog.push(`${now().toFixed(3)} ${message}`);
   }
 }
 
 /** True after so many ms; false when `signal` was aborted before. */
-async function rested(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
+async function sleepUnlessAborted(ms: number, signal: AbortSignal | undefined): Promise<boolean> {
   await sleep(ms, undefined, signal === undefined ? {} : { signal }).catch(() => {});
   return signal?.aborted !== true;
 }

@@ -8,13 +8,13 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { Bodies } from './bodies.js';
-import { Dice } from './dice.js';
-import { counted, MIB } from './figures.js';
-import type { Finding } from './finding.js';
-import { Ledger } from './ledger.js';
+import { MessageBodies } from './bodies.js';
+import { SoakRandom } from './dice.js';
+import { formatCount, MIB } from './figures.js';
+import type { CriterionResult } from './finding.js';
+import { CheckedQueueLoad } from './ledger.js';
 
-export interface PowerPlan {
+export interface PowerFailureConfig {
   readonly cuts: number;
   readonly seed: number;
   /** Between two cuts, at most, ms. */
@@ -24,136 +24,149 @@ export interface PowerPlan {
 }
 
 /** What a run came to. */
-export interface PowerRun {
+export interface PowerFailureResult {
   readonly cuts: number;
   readonly acknowledged: number;
-  readonly out: number;
+  readonly dequeued: number;
   /** Commands of which nobody was told whether they were carried out. */
-  readonly unknown: number;
+  readonly unknownOutcomes: number;
   readonly snapshots: number;
   /** Of the shard, on the node that has fewest: index of the newest checkpoint, and the first entry that the log still has. */
   readonly checkpoint: number;
-  readonly first: number;
+  readonly firstLogIndex: number;
   readonly violations: readonly string[];
 }
 
 /** The smallest that a node takes: a checkpoint for every 128 KiB of log, and no more than half a MiB for those who were away. */
-const FLAGS = [
+const NODE_FLAGS = [
   '--faults-hold-writes',
   ...['--memory-budget', `${MIB}`],
   ...['--log-budget', `${MIB}`],
   ...['--segment-bytes', `${128 << 10}`],
 ];
-const BYTES_MIN = 64;
-const BYTES_MAX = 2048;
+const MESSAGE_BYTES_MIN = 64;
+const MESSAGE_BYTES_MAX = 2048;
 /** Messages that stay in the queue, at most. */
-const LEVEL_MAX = 3000;
+const QUEUE_LENGTH_MAX = 3000;
 /** Acknowledgements that have to come after most of the cuts: a run with less traffic says nothing. */
-const FLOW = 100;
+const ACKS_BETWEEN_FAILURES = 100;
 /** Sessions outlive every outage, ms. */
 const TTL_MS = 120_000;
 
 /** Goes through it and tells of each cut. */
-export async function runPower(
-  { cuts, seed, pause_ms, down_ms }: PowerPlan,
-  tell: (line: string) => void,
-): Promise<PowerRun> {
-  const dice = new Dice(seed);
-  await using cluster = await TestCluster.make({ election_ms: 300, name: 'soak', flags: FLAGS });
+export async function runPowerFailures(
+  { cuts, seed, pause_ms, down_ms }: PowerFailureConfig,
+  report: (line: string) => void,
+): Promise<PowerFailureResult> {
+  const random = new SoakRandom(seed);
+  await using cluster = await TestCluster.make({ election_ms: 300, name: 'soak', flags: NODE_FLAGS });
   await cluster.start();
   await cluster.leader('s0');
-  const client = (clientId: string) => cluster.client({ clientId, ttl_ms: TTL_MS });
-  const [producer, consumer, control] = await Promise.all([client('producer'), client('consumer'), client('control')]);
-  const ledger = new Ledger(producer, consumer, new Bodies(BYTES_MIN, BYTES_MAX));
-  const broken: string[] = [];
-  for (let done = 0; done < cuts && broken.length === 0; ) {
-    ledger.level = dice.below(LEVEL_MAX);
-    await sleep(dice.between(50, pause_ms));
-    const victims = victimsOf(dice, [...cluster.nodes.keys()], control.leaderOf('s0'));
+  const connectClient = (clientId: string) => cluster.client({ clientId, ttl_ms: TTL_MS });
+  const [producer, consumer, control] = await Promise.all([
+    connectClient('producer'),
+    connectClient('consumer'),
+    connectClient('control'),
+  ]);
+  const load = new CheckedQueueLoad(producer, consumer, new MessageBodies(MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX));
+  const errors: string[] = [];
+  for (let done = 0; done < cuts && errors.length === 0; ) {
+    load.targetLength = random.below(QUEUE_LENGTH_MAX);
+    await sleep(random.between(50, pause_ms));
+    const victims = pickVictims(random, [...cluster.nodes.keys()], control.leaderOf('s0'));
     done++;
-    const again = await cut(cluster, victims, dice, down_ms).catch((error: unknown) => {
-      broken.push(`after power failure ${done}: ${(error as Error).message}`);
+    const extraCuts = await cutPower(cluster, victims, random, down_ms).catch((error: unknown) => {
+      errors.push(`after power failure ${done}: ${(error as Error).message}`);
       return 0;
     });
-    if (dice.percent(70)) await ledger.flows(FLOW).catch((error: unknown) => broken.push((error as Error).message));
-    const twice = again === 0 ? '' : ', and again during startup';
-    tell(
-      `power failure ${done}: ${victims.join(' ')}${twice}; ${counted(ledger.acknowledged.size)} enqueued, ${counted(ledger.out)} dequeued`,
+    if (random.percentChance(70))
+      await load
+        .awaitAcknowledgements(ACKS_BETWEEN_FAILURES)
+        .catch((error: unknown) => errors.push((error as Error).message));
+    const suffix = extraCuts === 0 ? '' : ', and again during startup';
+    report(
+      `power failure ${done}: ${victims.join(' ')}${suffix}; ${formatCount(load.acknowledged.size)} enqueued, ${formatCount(load.dequeuedCount)} dequeued`,
     );
   }
-  if (broken.length === 0) await emptied(cluster, control, ledger).catch((error: unknown) => broken.push(`${error}`));
+  if (errors.length === 0)
+    await drainUnderEachLeader(cluster, control, load).catch((error: unknown) => errors.push(`${error}`));
   const replicas = await Promise.all(
     [...cluster.nodes.keys()].map((id) => cluster.replica('s0', id).catch(() => null)),
   );
-  const least = (values: readonly number[]) => Math.min(...values);
+  const minOf = (values: readonly number[]) => Math.min(...values);
   const logs = [...cluster.nodes.values()].flatMap((node) => node.log().map((line) => ({ ...line, id: node.id })));
-  const said = (what: string) => logs.filter(({ msg }) => msg === what);
-  const bad = [...said('damaged'), ...said('fatal error')];
-  const violations = [...broken, ...bad.map((line) => JSON.stringify(line))];
-  if (broken.length === 0) violations.push(...ledger.violations());
-  if (violations.length > 0) tell(cluster.tail());
+  const logsWithMessage = (message: string) => logs.filter(({ msg }) => msg === message);
+  const errorLogs = [...logsWithMessage('damaged'), ...logsWithMessage('fatal error')];
+  const violations = [...errors, ...errorLogs.map((line) => JSON.stringify(line))];
+  if (errors.length === 0) violations.push(...load.violations());
+  if (violations.length > 0) report(cluster.tail());
   return {
     cuts,
-    acknowledged: ledger.acknowledged.size,
-    out: ledger.out,
-    unknown: ledger.unknown,
-    snapshots: said('snapshot installed').length,
-    checkpoint: least(replicas.map((replica) => replica?.checkpoint ?? 0)),
-    first: least(replicas.map((replica) => replica?.first ?? 0)),
+    acknowledged: load.acknowledged.size,
+    dequeued: load.dequeuedCount,
+    unknownOutcomes: load.unknownOutcomes,
+    snapshots: logsWithMessage('snapshot installed').length,
+    checkpoint: minOf(replicas.map((replica) => replica?.checkpoint ?? 0)),
+    firstLogIndex: minOf(replicas.map((replica) => replica?.first ?? 0)),
     violations,
   };
 }
 
 /** The rows for a table. */
-export function powerFindings(run: PowerRun): Finding[] {
-  const { cuts, acknowledged, out, unknown, snapshots, checkpoint, first, violations } = run;
+export function evaluatePowerFailures(run: PowerFailureResult): CriterionResult[] {
+  const { cuts, acknowledged, dequeued, unknownOutcomes, snapshots, checkpoint, firstLogIndex, violations } = run;
   return [
     {
-      asked: `${cuts} power failures at random times: no acknowledged message is lost or duplicated`,
-      found:
+      criterion: `${cuts} power failures at random times: no acknowledged message is lost or duplicated`,
+      observed:
         violations.length === 0
-          ? `${counted(acknowledged)} acknowledged, ${counted(out)} dequeued, each once and in order; ${unknown} commands with an unknown outcome`
+          ? `${formatCount(acknowledged)} acknowledged, ${formatCount(dequeued)} dequeued, each once and in order; ${unknownOutcomes} commands with an unknown outcome`
           : violations.join('; '),
-      kept: violations.length === 0,
+      passed: violations.length === 0,
     },
     {
-      asked: 'the run included checkpoints, log compaction and snapshots',
-      found: `${snapshots} snapshots installed, last checkpoint at ${counted(checkpoint)}, log starts at ${counted(first)}`,
-      kept: snapshots > 0 && checkpoint > 0 && first > 1,
+      criterion: 'the run included checkpoints, log compaction and snapshots',
+      observed: `${snapshots} snapshots installed, last checkpoint at ${formatCount(checkpoint)}, log starts at ${formatCount(firstLogIndex)}`,
+      passed: snapshots > 0 && checkpoint > 0 && firstLogIndex > 1,
     },
   ];
 }
 
-function victimsOf(dice: Dice, all: readonly string[], leader: string): string[] {
-  const kind = dice.below(100);
-  if (kind < 25) return [...all];
-  const first = dice.percent(50) && leader !== '' ? leader : dice.one(all);
+function pickVictims(random: SoakRandom, all: readonly string[], leader: string): string[] {
+  const roll = random.below(100);
+  if (roll < 25) return [...all];
+  const first = random.percentChance(50) && leader !== '' ? leader : random.pick(all);
   const others = all.filter((id) => id !== first);
-  return kind < 50 ? [first, dice.one(others)] : [first];
+  return roll < 50 ? [first, random.pick(others)] : [first];
 }
 
 /** Cuts the power, and once more while the nodes start, now and then: how often that was. @throws Error when one does not start */
-async function cut(cluster: TestCluster, victims: readonly string[], dice: Dice, down_ms: number): Promise<number> {
+async function cutPower(
+  cluster: TestCluster,
+  victims: readonly string[],
+  random: SoakRandom,
+  down_ms: number,
+): Promise<number> {
   await cluster.kill(...victims);
   // Only while the others go on does a node that is away get so far behind that it needs a snapshot.
-  await sleep(dice.below(victims.length === 1 ? down_ms : down_ms / 6));
-  const again = dice.percent(25);
-  if (again) {
+  await sleep(random.below(victims.length === 1 ? down_ms : down_ms / 6));
+  const shouldCutAgain = random.percentChance(25);
+  if (shouldCutAgain) {
     const starts = Promise.allSettled(victims.map((id) => cluster.start(id)));
-    await sleep(dice.between(20, 600));
+    await sleep(random.between(20, 600));
     await cluster.kill(...victims);
     await starts;
   }
   await cluster.start(...victims);
-  return Number(again);
+  return Number(shouldCutAgain);
 }
 
 /** Takes out what is left, a third under the lead of each node: each has to have it. */
-async function emptied(cluster: TestCluster, control: Cluster, ledger: Ledger): Promise<void> {
-  ledger.level = LEVEL_MAX;
-  await ledger.flows(FLOW);
-  await ledger.stop();
-  const left = ledger.acknowledged.size - ledger.out;
+async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load: CheckedQueueLoad): Promise<void> {
+  load.targetLength = QUEUE_LENGTH_MAX;
+  await load.awaitAcknowledgements(ACKS_BETWEEN_FAILURES);
+  await load.stop();
+  const remaining = load.acknowledged.size - load.dequeuedCount;
   for (const id of cluster.nodes.keys()) {
     // A transfer is refused while its target is behind, or while another one is under way. Any other failure counts.
     await until(`${id} leads s0`, async () => {
@@ -167,10 +180,10 @@ async function emptied(cluster: TestCluster, control: Cluster, ledger: Ledger): 
         throw error;
       }
     });
-    await ledger.drain(Math.floor(left / cluster.nodes.size));
+    await load.drain(Math.floor(remaining / cluster.nodes.size));
   }
-  await ledger.drain();
+  await load.drain();
 }
 
 /** A whole run. */
-export const POWER: PowerPlan = { cuts: 50, seed: 1, pause_ms: 1500, down_ms: 3000 };
+export const POWER_FAILURE_DEFAULTS: PowerFailureConfig = { cuts: 50, seed: 1, pause_ms: 1500, down_ms: 3000 };

@@ -9,95 +9,103 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/groups.js';
 import { TestCluster } from '../integration/cluster.js';
 import { MIB } from './figures.js';
-import type { Finding } from './finding.js';
+import type { CriterionResult } from './finding.js';
 
-export interface PutsPlan {
+export interface InterruptedPutsConfig {
   /** Kills, spread over the time that a put takes, and a fifth more. */
   readonly kills: number;
   readonly bytes: number;
 }
 
-export const PUTS: PutsPlan = { kills: 40, bytes: 4 * MIB };
+export const INTERRUPTED_PUTS_DEFAULTS: InterruptedPutsConfig = { kills: 40, bytes: 4 * MIB };
 
 /** What a run came to. */
-export interface PutsRun {
+export interface InterruptedPutsResult {
   readonly kills: number;
   /** Puts that were told as done, and those of the others whose file was there all the same. */
-  readonly done: number;
-  readonly found: number;
+  readonly acknowledged: number;
+  readonly failedButApplied: number;
   readonly violations: readonly string[];
 }
 
 const PATH = 'x';
 /** Puts by which it is measured how long one takes. */
-const TRIALS = 5;
-const BEYOND = 1.2;
-const CALL_MS = 20_000;
+const CALIBRATION_PUTS = 5;
+const KILL_WINDOW_FACTOR = 1.2;
+const CALL_TIMEOUT_MS = 20_000;
 
 /** Goes through it and tells of each kill. */
-export async function runPuts({ kills, bytes }: PutsPlan, tell: (line: string) => void): Promise<PutsRun> {
+export async function runInterruptedPuts(
+  { kills, bytes }: InterruptedPutsConfig,
+  report: (line: string) => void,
+): Promise<InterruptedPutsResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   await cluster.start();
   await cluster.leader(COORDINATION_GROUP);
-  const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_MS });
+  const client = await cluster.client({ clientId: 'writer', timeout_ms: CALL_TIMEOUT_MS });
   const nodes = [...cluster.nodes.keys()];
-  let before = '';
-  const times: number[] = [];
-  for (let i = 0; i < TRIALS; i++) {
+  let previousHash = '';
+  const durations: number[] = [];
+  for (let i = 0; i < CALIBRATION_PUTS; i++) {
     const data = randomBytes(bytes);
-    const began = performance.now();
+    const startedAt = performance.now();
     await client.files.put(PATH, data);
-    times.push(performance.now() - began);
-    before = hashOf(data);
+    durations.push(performance.now() - startedAt);
+    previousHash = hashOf(data);
   }
-  const put_ms = times.sort((a, b) => a - b)[TRIALS >> 1] ?? 0;
+  const put_ms = durations.sort((a, b) => a - b)[CALIBRATION_PUTS >> 1] ?? 0;
   const violations: string[] = [];
-  let [done, found] = [0, 0];
+  let [acknowledged, failedButApplied] = [0, 0];
   for (let kill = 0; kill < kills; kill++) {
     const data = randomBytes(bytes);
-    const after_ms = (put_ms * BEYOND * kill) / kills;
+    const after_ms = (put_ms * KILL_WINDOW_FACTOR * kill) / kills;
     const node = nodes[kill % nodes.length] ?? '';
-    const ended = client.files.put(PATH, data, { node, timeout_ms: CALL_MS }).then(
+    const putOutcome = client.files.put(PATH, data, { node, timeout_ms: CALL_TIMEOUT_MS }).then(
       () => 'ok',
       (error: unknown) => (error instanceof ConcordError ? error.code : String(error)),
     );
     await sleep(after_ms);
     await cluster.kill(node);
-    const outcome = await ended;
+    const outcome = await putOutcome;
     await cluster.start(node);
-    const there = new Set<string>();
-    for (const id of nodes) there.add(await hashAt(client, PATH, id));
-    const [now = '', ...others] = there;
-    const isNew = now === hashOf(data);
-    const isRight = others.length === 0 && (isNew || (now === before && outcome !== 'ok'));
-    tell(`${node} killed after ${after_ms.toFixed(0)} ms: ${outcome}, ${isNew ? 'new version' : 'old version'}`);
-    if (!isRight)
-      violations.push(`after kill ${kill + 1} (${outcome}), the nodes have the hashes ${[...there].join(' and ')}`);
-    if (outcome === 'ok') done++;
-    else if (isNew) found++;
-    before = now;
+    const hashes = new Set<string>();
+    for (const id of nodes) hashes.add(await readFileHash(client, PATH, id));
+    const [currentHash = '', ...others] = hashes;
+    const isNew = currentHash === hashOf(data);
+    const isConsistent = others.length === 0 && (isNew || (currentHash === previousHash && outcome !== 'ok'));
+    report(`${node} killed after ${after_ms.toFixed(0)} ms: ${outcome}, ${isNew ? 'new version' : 'old version'}`);
+    if (!isConsistent)
+      violations.push(`after kill ${kill + 1} (${outcome}), the nodes have the hashes ${[...hashes].join(' and ')}`);
+    if (outcome === 'ok') acknowledged++;
+    else if (isNew) failedButApplied++;
+    previousHash = currentHash;
   }
-  return { kills, done, found, violations };
+  return { kills, acknowledged, failedButApplied, violations };
 }
 
 /** The rows for a table. */
-export function putsFindings({ kills, done, found, violations }: PutsRun): Finding[] {
+export function evaluateInterruptedPuts({
+  kills,
+  acknowledged,
+  failedButApplied,
+  violations,
+}: InterruptedPutsResult): CriterionResult[] {
   return [
     {
-      asked: `${kills} kills at every step of a put: all nodes have the old version, or all have the new version`,
-      found:
+      criterion: `${kills} kills at every step of a put: all nodes have the old version, or all have the new version`,
+      observed:
         violations.length === 0
-          ? `${done} puts acknowledged, ${found} failed but took effect, ${kills - done - found} had no effect`
+          ? `${acknowledged} puts acknowledged, ${failedButApplied} failed but took effect, ${kills - acknowledged - failedButApplied} had no effect`
           : violations.join('; '),
-      kept: violations.length === 0,
+      passed: violations.length === 0,
     },
   ];
 }
 
 /** The SHA-256 of a file as this node gives it. */
-export async function hashAt(client: Cluster, path: string, node: string): Promise<string> {
+export async function readFileHash(client: Cluster, path: string, node: string): Promise<string> {
   const hash = createHash('sha256');
-  for await (const piece of client.files.get(path, { node, timeout_ms: CALL_MS })) hash.update(piece);
+  for await (const piece of client.files.get(path, { node, timeout_ms: CALL_TIMEOUT_MS })) hash.update(piece);
   return hash.digest('hex');
 }
 

@@ -5,12 +5,12 @@ import type { Cluster, NodeState } from '../../protocol/client/index.js';
 import { LatencyHistogram } from '../../tui/bench/histogram.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { counted, inFlight, MIB, mib, seconds } from './figures.js';
-import type { Finding } from './finding.js';
-import { Peaks } from './memory.js';
-import { isReady } from './ready.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';
+import type { CriterionResult } from './finding.js';
+import { PeakUsage } from './memory.js';
+import { hasNodeCaughtUp } from './ready.js';
 
-export interface RestartsPlan {
+export interface RollingRestartConfig {
   readonly files: number;
   readonly keys: number;
   /** Bytes of log on each node when it begins. */
@@ -20,17 +20,22 @@ export interface RestartsPlan {
 }
 
 /** A whole run. */
-export const RESTARTS: RestartsPlan = { files: 10_000, keys: 300_000, log: 100 * MIB, rounds: 2 };
+export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
+  files: 10_000,
+  keys: 300_000,
+  log: 100 * MIB,
+  rounds: 2,
+};
 
-const WINDOW = 64;
-const MANY = 500;
+const IN_FLIGHT = 64;
+const BATCH_SIZE = 500;
 /** No call may take longer, ms. */
-const LONGEST_MS = 1000;
+const LATENCY_MS_MAX = 1000;
 /** Between two calls of one kind, and how many of a kind are under way at once, at most. */
-const PAUSE_MS = 20;
-const TOGETHER = 4;
+const CALL_INTERVAL_MS = 20;
+const CONCURRENCY = 4;
 /** Between two restarts, ms: whoever restarts a cluster looks whether a node works before the next one. */
-const REST_MS = 3000;
+const RESTART_INTERVAL_MS = 3000;
 
 /** What programs do with the cluster, each time with another number. */
 const CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
@@ -43,83 +48,92 @@ const CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unk
   'file, get': (client, n) => buffer(client.files.get(`some/${n % 100}`)),
 };
 
-export async function runRestarts(plan: RestartsPlan, tell: (line: string) => void): Promise<Finding[]> {
+export async function runRollingRestart(
+  config: RollingRestartConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
   const flags = ['--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ election_ms: null, shards: 32, flags });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 30_000 });
-  await fill(client, plan, tell);
-  using memory = Peaks.ofMemory(cluster);
-  const programs = Object.entries(CALLS).map(([name, call]) => new Program(name, client, call));
-  await sleep(REST_MS);
-  for (let round = 0; round < plan.rounds; round++)
+  await fillCluster(client, config, report);
+  using memory = PeakUsage.ofMemory(cluster);
+  const loads = Object.entries(CALLS).map(([name, call]) => new RepeatedCall(name, client, call));
+  await sleep(RESTART_INTERVAL_MS);
+  for (let round = 0; round < config.rounds; round++)
     for (const node of cluster.nodes.values()) {
-      const begun = performance.now();
+      const startedAt = performance.now();
       await node.stop();
-      const stopped = performance.now();
+      const stoppedAt = performance.now();
       await node.start();
-      await until(`${node.id} has caught up`, () => isReady(client, node.id));
-      const ready = performance.now();
-      tell(`${node.id}: stopped in ${seconds(stopped - begun)}, ready ${seconds(ready - stopped)} later`);
-      await sleep(REST_MS);
+      await until(`${node.id} has caught up`, () => hasNodeCaughtUp(client, node.id));
+      const readyAt = performance.now();
+      report(
+        `${node.id}: stopped in ${formatSeconds(stoppedAt - startedAt)}, ready ${formatSeconds(readyAt - stoppedAt)} later`,
+      );
+      await sleep(RESTART_INTERVAL_MS);
     }
-  await Promise.all(programs.map((program) => program.stop()));
-  tell(`peak RssAnon ${memory}`);
-  return programs.map(({ name, times, failures }) => ({
-    asked: `${name}: no call fails or takes more than ${seconds(LONGEST_MS)}`,
-    found: `${counted(times.count)} calls, the longest ${seconds(times.max_ms)}${failures.length === 0 ? '' : `, ${failures.length} failed: ${failures[0]}`}`,
-    kept: failures.length === 0 && times.max_ms <= LONGEST_MS,
+  await Promise.all(loads.map((load) => load.stop()));
+  report(`peak RssAnon ${memory}`);
+  return loads.map(({ name, latencies, failures }) => ({
+    criterion: `${name}: no call fails or takes more than ${formatSeconds(LATENCY_MS_MAX)}`,
+    observed: `${formatCount(latencies.count)} calls, the longest ${formatSeconds(latencies.max_ms)}${failures.length === 0 ? '' : `, ${failures.length} failed: ${failures[0]}`}`,
+    passed: failures.length === 0 && latencies.max_ms <= LATENCY_MS_MAX,
   }));
 }
 
-async function fill(client: Cluster, { files, keys, log }: RestartsPlan, tell: (line: string) => void): Promise<void> {
+async function fillCluster(
+  client: Cluster,
+  { files, keys, log }: RollingRestartConfig,
+  report: (line: string) => void,
+): Promise<void> {
   const cache = client.cache();
-  await inFlight(Math.ceil(keys / MANY), 2, async (i) => {
-    await cache.setMany(Array.from({ length: MANY }, (_, k) => [`key-${i * MANY + k}`, i]));
+  await runConcurrently(Math.ceil(keys / BATCH_SIZE), 2, async (i) => {
+    await cache.setMany(Array.from({ length: BATCH_SIZE }, (_, k) => [`key-${i * BATCH_SIZE + k}`, i]));
   });
-  tell(`${counted(keys)} keys`);
-  await inFlight(files, WINDOW, async (i) => {
+  report(`${formatCount(keys)} keys`);
+  await runConcurrently(files, IN_FLIGHT, async (i) => {
     await client.files.put(`some/${i}`, Buffer.from(`file ${i}`));
   });
-  tell(`${counted(files)} files`);
+  report(`${formatCount(files)} files`);
   const body = Buffer.alloc(100_000);
-  for (let bytes = 0; bytes < log; bytes = await logOf(client))
-    await inFlight(50, 8, async () => {
+  for (let bytes = 0; bytes < log; bytes = await readLogSize(client))
+    await runConcurrently(50, 8, async () => {
       await client.queue('filler').enqueue(body);
       await client.queue('filler').dequeue();
     });
-  tell(`log size ${mib(await logOf(client))}`);
+  report(`log size ${formatMib(await readLogSize(client))}`);
 }
 
-async function logOf(client: Cluster): Promise<number> {
+async function readLogSize(client: Cluster): Promise<number> {
   const { value } = await client.admin('status', {});
   return (value as NodeState).bytes.log;
 }
 
 /** Calls one thing again and again. */
-class Program {
+class RepeatedCall {
   readonly name: string;
-  readonly times = new LatencyHistogram();
+  readonly latencies = new LatencyHistogram();
   readonly failures: string[] = [];
-  #isOver = false;
-  readonly #ended: Promise<void>;
+  #isStopped = false;
+  readonly #finished: Promise<void>;
 
   constructor(name: string, client: Cluster, call: (client: Cluster, n: number) => Promise<unknown>) {
     this.name = name;
     let n = 0;
     const run = async () => {
-      while (!this.#isOver) {
-        const begun = performance.now();
+      while (!this.#isStopped) {
+        const startedAt = performance.now();
         await call(client, n++).catch((error: Error) => this.failures.push(error.message));
-        this.times.record(performance.now() - begun);
-        await sleep(PAUSE_MS);
+        this.latencies.record(performance.now() - startedAt);
+        await sleep(CALL_INTERVAL_MS);
       }
     };
-    this.#ended = Promise.all(Array.from({ length: TOGETHER }, run)).then(() => {});
+    this.#finished = Promise.all(Array.from({ length: CONCURRENCY }, run)).then(() => {});
   }
 
   stop(): Promise<void> {
-    this.#isOver = true;
-    return this.#ended;
+    this.#isStopped = true;
+    return this.#finished;
   }
 }

@@ -2,171 +2,172 @@
 import type { Cluster, Lock } from '../../protocol/client/index.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
-import { inFlight, MIB, percentile, seconds } from './figures.js';
+import { formatSeconds, MIB, percentile, runConcurrently } from './figures.js';
 import { now } from './journal.js';
 
 /** Locks held by one session, and waiters of one: a session has at most 1,024 commands under way. */
-const LOCKS_EACH = 25_000;
-const WAITERS_EACH = 800;
+const LOCKS_PER_SESSION = 25_000;
+const WAITERS_PER_SESSION = 800;
 /** Commands of one session under way at once while locks are acquired and released. */
-const WINDOW = 128;
+const IN_FLIGHT = 128;
 /** Cycles that are measured for a latency. */
-const CYCLES = 500;
+const LATENCY_CYCLES = 500;
 const WAIT_MS = 600_000;
 const TIMEOUT_MS = 60_000;
 const TTL_MS = 30_000;
-const CROWD = 'crowd';
+const CONTENDED_LOCK = 'crowd';
 
 /** Goes through it and tells what it sees, line by line. */
-export async function runScale(locks: number, waiters: number, tell: (line: string) => void): Promise<void> {
+export async function runLockScale(locks: number, waiters: number, report: (line: string) => void): Promise<void> {
   // Segments as a node has them when it is told nothing.
   const flags = ['--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags });
   await cluster.start();
   await cluster.leader('c');
   const options = { ttl_ms: TTL_MS, timeout_ms: TIMEOUT_MS };
-  const clients = (name: string, count: number) =>
+  const connectClients = (name: string, count: number) =>
     Promise.all(Array.from({ length: count }, (_, i) => cluster.client({ ...options, clientId: `${name}${i + 1}` })));
-  const other = await cluster.client({ ...options, clientId: 'other' });
-  const memory = () => {
+  const probeClient = await cluster.client({ ...options, clientId: 'other' });
+  const formatMemory = () => {
     const all = [...cluster.nodes.values()].map((node) => `${node.id} ${(node.memory_bytes / MIB).toFixed(0)}`);
     return `RssAnon MiB: ${all.join(' ')}`;
   };
 
-  tell(`no locks: ${memory()}; acquire + release: ${await latency(other)}`);
+  report(`no locks: ${formatMemory()}; acquire + release: ${await measureLatency(probeClient)}`);
 
-  const holders = await clients('holder', Math.ceil(locks / LOCKS_EACH));
+  const holders = await connectClients('holder', Math.ceil(locks / LOCKS_PER_SESSION));
   const held: Lock[][] = holders.map(() => []);
-  const acquired = await quarters(locks, async (note) => {
+  const acquireTiming = await timeByQuarters(locks, async (onDone) => {
     await Promise.all(
       holders.map((client, h) =>
-        inFlight(Math.min(LOCKS_EACH, locks - h * LOCKS_EACH), WINDOW, async (i) => {
+        runConcurrently(Math.min(LOCKS_PER_SESSION, locks - h * LOCKS_PER_SESSION), IN_FLIGHT, async (i) => {
           held[h]?.push(await client.lock(`lock-${h}-${i}`).acquire({ wait_ms: 0 }));
-          note();
+          onDone();
         }),
       ),
     );
   });
-  tell(`${locks} locks acquired by ${holders.length} sessions: ${acquired}`);
-  tell(`with the locks held: ${memory()}; acquire + release: ${await latency(other)}`);
+  report(`${locks} locks acquired by ${holders.length} sessions: ${acquireTiming}`);
+  report(`with the locks held: ${formatMemory()}; acquire + release: ${await measureLatency(probeClient)}`);
 
-  const crowd = await clients('waiter', Math.ceil(waiters / WAITERS_EACH));
-  const first = await other.lock(CROWD).acquire();
-  const turns = new Turns(waiters);
-  const begun = now();
-  const all = crowd.map((client, c) =>
-    Array.from({ length: Math.min(WAITERS_EACH, waiters - c * WAITERS_EACH) }, async () => {
-      const lock = await client.lock(CROWD).acquire({ wait_ms: WAIT_MS });
-      turns.granted(lock.token);
+  const waiterClients = await connectClients('waiter', Math.ceil(waiters / WAITERS_PER_SESSION));
+  const firstHold = await probeClient.lock(CONTENDED_LOCK).acquire();
+  const grants = new GrantRecorder(waiters);
+  const startedAt = now();
+  const all = waiterClients.map((client, c) =>
+    Array.from({ length: Math.min(WAITERS_PER_SESSION, waiters - c * WAITERS_PER_SESSION) }, async () => {
+      const lock = await client.lock(CONTENDED_LOCK).acquire({ wait_ms: WAIT_MS });
+      grants.recordGrant(lock.token);
       await lock.release();
     }),
   );
-  const ended = Promise.all(all.flat());
-  const waiting = async () => Number(((await other.read('lock.find', [CROWD])).value as readonly unknown[])[5]);
-  await until(`${waiters} waiters are queued`, async () => (await waiting()) === waiters);
-  tell(`${waiters} waiters of ${crowd.length} sessions queued after ${seconds(now() - begun)}`);
-  tell(`with the waiters queued: ${memory()}; acquire + release: ${await latency(other)}`);
+  const allReleased = Promise.all(all.flat());
+  const countWaiters = async () =>
+    Number(((await probeClient.read('lock.find', [CONTENDED_LOCK])).value as readonly unknown[])[5]);
+  await until(`${waiters} waiters are queued`, async () => (await countWaiters()) === waiters);
+  report(`${waiters} waiters of ${waiterClients.length} sessions queued after ${formatSeconds(now() - startedAt)}`);
+  report(`with the waiters queued: ${formatMemory()}; acquire + release: ${await measureLatency(probeClient)}`);
 
   const leader = await cluster.leader('c');
-  const killed = now();
+  const killedAt = now();
   await cluster.kill(leader);
-  await cycle(other);
-  tell(`leader killed: the next acquire + release completed after ${seconds(now() - killed)}`);
-  tell(`${await waiting()} waiters; the lock is ${first.state}, token ${first.token}`);
-  tell(`acquire + release with two nodes: ${await latency(other)}`);
-  const started = now();
+  await acquireAndRelease(probeClient);
+  report(`leader killed: the next acquire + release completed after ${formatSeconds(now() - killedAt)}`);
+  report(`${await countWaiters()} waiters; the lock is ${firstHold.state}, token ${firstHold.token}`);
+  report(`acquire + release with two nodes: ${await measureLatency(probeClient)}`);
+  const restartedAt = now();
   await cluster.start(leader);
-  const listening = now() - started;
+  const listening_ms = now() - restartedAt;
   await until(`${leader} has caught up`, async () => {
-    const [own, goal] = await Promise.all([
+    const [own, leaderReplica] = await Promise.all([
       cluster.replica('c', leader).catch(() => null),
       cluster.replica('c', await cluster.leader('c')),
     ]);
-    return own !== null && own.applied >= goal.commit;
+    return own !== null && own.applied >= leaderReplica.commit;
   });
-  const bytes = (await other.admin('status', {}, { node: leader })).value as {
+  const bytes = (await probeClient.admin('status', {}, { node: leader })).value as {
     readonly bytes: { readonly log: number };
   };
-  tell(
-    `restart of ${leader} with ${(bytes.bytes.log / MIB).toFixed(0)} MiB of log: listening after ${seconds(listening)}, caught up after ${seconds(now() - started)}; ${memory()}`,
+  report(
+    `restart of ${leader} with ${(bytes.bytes.log / MIB).toFixed(0)} MiB of log: listening after ${formatSeconds(listening_ms)}, caught up after ${formatSeconds(now() - restartedAt)}; ${formatMemory()}`,
   );
 
-  turns.begin();
-  await first.release();
-  await ended;
-  tell(
-    `all ${waiters} waiters were granted the lock; tokens increased: ${turns.inOrder ? 'yes' : 'NO'}; ${turns.quarters()}`,
+  grants.begin();
+  await firstHold.release();
+  await allReleased;
+  report(
+    `all ${waiters} waiters were granted the lock; tokens increased: ${grants.isInTokenOrder ? 'yes' : 'NO'}; ${grants.formatTiming()}`,
   );
-  const released = await quarters(locks, async (note) => {
+  const releaseTiming = await timeByQuarters(locks, async (onDone) => {
     await Promise.all(
       held.map((own) =>
-        inFlight(own.length, WINDOW, async (i) => {
+        runConcurrently(own.length, IN_FLIGHT, async (i) => {
           await own[i]?.release();
-          note();
+          onDone();
         }),
       ),
     );
   });
-  tell(`${locks} locks released: ${released}`);
-  const left = (await other.read('lock.list', ['*', 0, 1])).value as readonly unknown[];
-  tell(`${left.length} locks left; ${memory()}; acquire + release: ${await latency(other)}`);
+  report(`${locks} locks released: ${releaseTiming}`);
+  const remaining = (await probeClient.read('lock.list', ['*', 0, 1])).value as readonly unknown[];
+  report(`${remaining.length} locks left; ${formatMemory()}; acquire + release: ${await measureLatency(probeClient)}`);
 }
 
 /** When the waiters had their turns. */
-class Turns {
-  inOrder = true;
-  readonly #all: number;
+class GrantRecorder {
+  isInTokenOrder = true;
+  readonly #expectedCount: number;
   readonly #times: number[] = [];
-  #last = 0;
-  #begun = 0;
+  #lastToken = 0;
+  #startedAt = 0;
 
-  constructor(all: number) {
-    this.#all = all;
+  constructor(expectedCount: number) {
+    this.#expectedCount = expectedCount;
   }
 
   begin(): void {
-    this.#begun = now();
+    this.#startedAt = now();
   }
 
-  granted(token: number): void {
-    if (token <= this.#last) this.inOrder = false;
-    this.#last = token;
+  recordGrant(token: number): void {
+    if (token <= this.#lastToken) this.isInTokenOrder = false;
+    this.#lastToken = token;
     this.#times.push(now());
   }
 
-  quarters(): string {
-    return tellQuarters(this.#begun, this.#times, this.#all);
+  formatTiming(): string {
+    return formatQuarters(this.#startedAt, this.#times, this.#expectedCount);
   }
 }
 
 /** Does something `count` times, each noted; tells how long each quarter took. */
-async function quarters(count: number, run: (note: () => void) => Promise<void>): Promise<string> {
+async function timeByQuarters(count: number, run: (onDone: () => void) => Promise<void>): Promise<string> {
   const times: number[] = [];
-  const begun = now();
+  const startedAt = now();
   await run(() => times.push(now()));
-  return tellQuarters(begun, times, count);
+  return formatQuarters(startedAt, times, count);
 }
 
-function tellQuarters(begun: number, times: readonly number[], count: number): string {
-  const marks = [0, 1, 2, 3, 4].map((quarter) =>
-    quarter === 0 ? begun : (times[Math.ceil((count * quarter) / 4) - 1] ?? Number.NaN),
+function formatQuarters(startedAt: number, times: readonly number[], count: number): string {
+  const boundaries = [0, 1, 2, 3, 4].map((quarter) =>
+    quarter === 0 ? startedAt : (times[Math.ceil((count * quarter) / 4) - 1] ?? Number.NaN),
   );
-  const parts = marks.slice(1).map((mark, i) => seconds(mark - (marks[i] ?? begun)));
-  return `${seconds((marks.at(-1) ?? begun) - begun)} (by quarter: ${parts.join(', ')})`;
+  const parts = boundaries.slice(1).map((boundary, i) => formatSeconds(boundary - (boundaries[i] ?? startedAt)));
+  return `${formatSeconds((boundaries.at(-1) ?? startedAt) - startedAt)} (by quarter: ${parts.join(', ')})`;
 }
 
 /** Of acquire and release of a lock that nobody else wants, one after the other. */
-async function latency(client: Cluster): Promise<string> {
+async function measureLatency(client: Cluster): Promise<string> {
   const times: number[] = [];
-  for (let i = 0; i < CYCLES; i++) {
-    const begun = now();
-    await cycle(client);
-    times.push(now() - begun);
+  for (let i = 0; i < LATENCY_CYCLES; i++) {
+    const startedAt = now();
+    await acquireAndRelease(client);
+    times.push(now() - startedAt);
   }
   return `p50 ${percentile(times, 50).toFixed(1)} p99 ${percentile(times, 99).toFixed(1)} ms`;
 }
 
-async function cycle(client: Cluster): Promise<void> {
+async function acquireAndRelease(client: Cluster): Promise<void> {
   const lock = await client.lock('uncontended').acquire();
   await lock.release();
 }

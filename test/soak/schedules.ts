@@ -2,77 +2,80 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Queue } from '../../protocol/client/types.js';
 import { TestCluster } from '../integration/cluster.js';
-import type { Finding } from './finding.js';
+import type { CriterionResult } from './finding.js';
 
-export interface SchedulesPlan {
+export interface ScheduleSoakConfig {
   readonly schedules: number;
   readonly seconds: number;
   /** Seconds between two runs of a schedule. Must divide 60. */
   readonly period: number;
 }
 
-export const SCHEDULES: SchedulesPlan = { schedules: 2000, seconds: 300, period: 10 };
+export const SCHEDULE_SOAK_DEFAULTS: ScheduleSoakConfig = { schedules: 2000, seconds: 300, period: 10 };
 
 const LATE_MS_MAX = 1000;
 /** Runs that are due this soon after the kill can be late by the election, ms. */
 const FAILOVER_MS = 5000;
 /** The leader is killed this long before a run, so that the run is due while the shard has no leader, ms. */
 const KILL_BEFORE_MS = 50;
-const POLL_MS = 25;
-const AT_ONCE = 500;
+const POLL_INTERVAL_MS = 25;
+const CONCURRENCY = 500;
 
 /** The size of the queue at a moment, ms since 1970. */
-type Sample = readonly [at: number, size: number];
+type QueueSizeSample = readonly [at: number, size: number];
 
-export async function runSchedules(plan: SchedulesPlan, tell: (line: string) => void): Promise<Finding[]> {
-  if (60 % plan.period !== 0) throw new RangeError(`--period must divide 60, got ${plan.period}`);
-  const period_ms = 1000 * plan.period;
+export async function runScheduleSoak(
+  config: ScheduleSoakConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
+  if (60 % config.period !== 0) throw new RangeError(`--period must divide 60, got ${config.period}`);
+  const period_ms = 1000 * config.period;
   await using cluster = await TestCluster.make({ election_ms: null, shards: 1 });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 30_000 });
   const jobs = client.queue<number>('jobs');
-  const cron = `*/${plan.period} * * * * *`;
-  const forAll = async (call: (i: number) => Promise<unknown>) => {
-    for (let at = 0; at < plan.schedules; at += AT_ONCE)
-      await Promise.all(Array.from({ length: Math.min(AT_ONCE, plan.schedules - at) }, (_, i) => call(at + i)));
+  const cron = `*/${config.period} * * * * *`;
+  const forEachSchedule = async (call: (i: number) => Promise<unknown>) => {
+    for (let at = 0; at < config.schedules; at += CONCURRENCY)
+      await Promise.all(Array.from({ length: Math.min(CONCURRENCY, config.schedules - at) }, (_, i) => call(at + i)));
   };
-  await forAll((i) => jobs.schedule(`s${i}`, i, { cron }));
-  tell(`${plan.schedules} schedules \`${cron}\` are set`);
+  await forEachSchedule((i) => jobs.schedule(`s${i}`, i, { cron }));
+  report(`${config.schedules} schedules \`${cron}\` are set`);
 
   // All schedules are due together, so the jobs between two quiet moments belong to known runs.
-  const first = Math.ceil(Date.now() / period_ms + 2) * period_ms;
-  const runs = Math.max(2, Math.floor(plan.seconds / plan.period));
-  const quietAfter = (run: number) => first + run * period_ms + period_ms - Math.min(period_ms / 10, 500);
-  await sleep(quietAfter(-1) - Date.now());
-  const before = await jobs.size();
-  const killedAt = first + (runs >> 1) * period_ms - KILL_BEFORE_MS;
+  const firstRunAt = Math.ceil(Date.now() / period_ms + 2) * period_ms;
+  const runs = Math.max(2, Math.floor(config.seconds / config.period));
+  const idleTimeAfter = (run: number) => firstRunAt + run * period_ms + period_ms - Math.min(period_ms / 10, 500);
+  await sleep(idleTimeAfter(-1) - Date.now());
+  const initialSize = await jobs.size();
+  const killedAt = firstRunAt + (runs >> 1) * period_ms - KILL_BEFORE_MS;
   const killing = sleep(killedAt - 500 - Date.now()).then(async () => {
     const victim = await cluster.leader(client.groupOf('jobs'));
     await sleep(Math.max(0, killedAt - Date.now()));
     await cluster.kill(victim);
-    tell(`killed ${victim}`);
+    report(`killed ${victim}`);
   });
   // Only reads: a write would log an entry, and hide a shard that stops while it is idle.
-  const samples: Sample[] = [];
-  while (Date.now() < quietAfter(runs - 1)) {
+  const samples: QueueSizeSample[] = [];
+  while (Date.now() < idleTimeAfter(runs - 1)) {
     const size = await jobs.size();
     samples.push([Date.now(), size]);
-    await sleep(POLL_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
   await killing;
-  const due = runs * plan.schedules;
-  const produced = (samples.at(-1)?.[1] ?? 0) - before;
-  await forAll((i) => jobs.unschedule(`s${i}`));
+  const due = runs * config.schedules;
+  const produced = (samples.at(-1)?.[1] ?? 0) - initialSize;
+  await forEachSchedule((i) => jobs.unschedule(`s${i}`));
 
-  const counts = new Array<number>(plan.schedules).fill(0);
+  const counts = new Array<number>(config.schedules).fill(0);
   const [steady, failover]: [number[], number[]] = [[], []];
   let [position, sample] = [0, 0];
-  for await (const schedule of bodiesIn(jobs)) {
-    if (++position <= before || position > before + produced) continue;
+  for await (const schedule of consumeBodies(jobs)) {
+    if (++position <= initialSize || position > initialSize + produced) continue;
     const run = counts[schedule] ?? 0;
     counts[schedule] = run + 1;
     while ((samples[sample]?.[1] ?? position) < position) sample++;
-    const dueAt = first + run * period_ms;
+    const dueAt = firstRunAt + run * period_ms;
     const isInFailover = dueAt > killedAt - LATE_MS_MAX && dueAt < killedAt + FAILOVER_MS;
     (isInFailover ? failover : steady).push((samples[sample]?.[0] ?? Number.NaN) - dueAt);
   }
@@ -80,17 +83,17 @@ export async function runSchedules(plan: SchedulesPlan, tell: (line: string) => 
   const missing = counts.reduce((sum, count) => sum + Math.max(0, runs - count), 0);
   return [
     {
-      asked: 'each due job is produced exactly once, although the leader is killed',
-      found: `due ${due}, produced ${produced}, duplicates ${duplicates}, missing ${missing}`,
-      kept: duplicates === 0 && missing === 0,
+      criterion: 'each due job is produced exactly once, although the leader is killed',
+      observed: `due ${due}, produced ${produced}, duplicates ${duplicates}, missing ${missing}`,
+      passed: duplicates === 0 && missing === 0,
     },
-    lateness('due while there is a leader', steady, LATE_MS_MAX),
-    lateness('due during the failover', failover, FAILOVER_MS),
+    evaluateLateness('due while there is a leader', steady, LATE_MS_MAX),
+    evaluateLateness('due during the failover', failover, FAILOVER_MS),
   ];
 }
 
 /** Takes all jobs in the order in which they were produced. */
-async function* bodiesIn(jobs: Queue<number>): AsyncGenerator<number> {
+async function* consumeBodies(jobs: Queue<number>): AsyncGenerator<number> {
   for (;;) {
     const messages = await jobs.consume({ n: 1000 });
     if (messages.length === 0) return;
@@ -100,14 +103,14 @@ async function* bodiesIn(jobs: Queue<number>): AsyncGenerator<number> {
 }
 
 /** The lateness includes the time until a read saw the job. */
-function lateness(when: string, late_ms: number[], max: number): Finding {
+function evaluateLateness(label: string, late_ms: number[], max: number): CriterionResult {
   late_ms.sort((a, b) => a - b);
-  const [least = 0, p50, p99, most = 0] = [0, 0.5, 0.99, 1].map(
-    (share) => late_ms[Math.floor(share * (late_ms.length - 1))],
+  const [earliest = 0, p50, p99, latest = 0] = [0, 0.5, 0.99, 1].map(
+    (quantile) => late_ms[Math.floor(quantile * (late_ms.length - 1))],
   );
   return {
-    asked: `jobs ${when} are not early, and at most ${max} ms late`,
-    found: `min ${least} ms, p50 ${p50} ms, p99 ${p99} ms, max ${most} ms`,
-    kept: least > -100 && most <= max,
+    criterion: `jobs ${label} are not early, and at most ${max} ms late`,
+    observed: `min ${earliest} ms, p50 ${p50} ms, p99 ${p99} ms, max ${latest} ms`,
+    passed: earliest > -100 && latest <= max,
   };
 }

@@ -7,25 +7,25 @@ import type { JobJournalLine } from '../simulation/work-record.js';
 import { now } from './journal.js';
 
 /** Bytes of a body at most. */
-const BODY_BYTES = 300;
+const BODY_BYTES_MAX = 300;
 
-export function worldOf(dice: Dice, write: (line: JobJournalLine) => void): JobClientEnvironment {
+export function createJobEnvironment(random: Dice, write: (line: JobJournalLine) => void): JobClientEnvironment {
   return {
-    dice,
+    dice: random,
     shouldPoison: () => false,
     killClient: () => {},
-    body_bytes: BODY_BYTES,
+    body_bytes: BODY_BYTES_MAX,
     now,
     write,
     sleep: (ms) => sleep(ms),
-    call: async (_, run, ended) => {
+    call: async (_, run, onEnd) => {
       try {
         await run();
-        ended('ok', '');
+        onEnd('ok', '');
         return 'ok';
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
-        ended(error.definite ? 'refused' : 'unknown', error.code);
+        onEnd(error.definite ? 'refused' : 'unknown', error.code);
         return error.code;
       }
     },

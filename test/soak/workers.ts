@@ -2,55 +2,55 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Cell, type CellRequest } from './cell.js';
-import type { FromWorker, ToWorker, WorkerPlan } from './lock-worker.js';
+import { type CounterRequest, ExternalCounter } from './cell.js';
+import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
 
 /** Processes that run: they must not outlive this one, stopped least of all. */
-const running = new Set<ChildProcess>();
+const runningChildren = new Set<ChildProcess>();
 process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
+  for (const child of runningChildren) child.kill('SIGKILL');
 });
 
 /** A process with clients. */
-interface Worker {
+interface WorkerProcess {
   readonly child: ChildProcess;
   readonly ready: Promise<void>;
   readonly idle: Promise<void>;
   readonly exited: Promise<void>;
-  paused: boolean;
+  isPaused: boolean;
   /** Its end was wanted. */
-  over: boolean;
+  isExitExpected: boolean;
 }
 
 /** Client processes: one for each place, replaced when it is killed. */
-export class Workers implements AsyncDisposable {
+export class WorkerProcesses implements AsyncDisposable {
   readonly journals: string[] = [];
   /** By name: two for each lock. */
-  readonly cells = new Map<string, Cell>();
-  readonly #plan: Omit<WorkerPlan, 'clients' | 'journal'>;
-  readonly #folder: string;
-  readonly #each: number;
+  readonly counters = new Map<string, ExternalCounter>();
+  readonly #config: Omit<WorkerProcessConfig, 'clients' | 'journal'>;
+  readonly #directory: string;
+  readonly #clientsPerProcess: number;
   readonly #script: string;
-  readonly #failed: (what: string) => void;
-  readonly #workers: Worker[] = [];
-  #clients = 0;
+  readonly #onFailure: (description: string) => void;
+  readonly #workers: WorkerProcess[] = [];
+  #clientCount = 0;
 
   /** `each`: clients of one process. `failed` hears of processes that end by themselves. `script`: what they run, beside this file. */
   constructor(
-    plan: Omit<WorkerPlan, 'clients' | 'journal'>,
-    folder: string,
-    each: number,
-    failed: (what: string) => void,
+    config: Omit<WorkerProcessConfig, 'clients' | 'journal'>,
+    directory: string,
+    clientsPerProcess: number,
+    onFailure: (description: string) => void,
     script = 'lock-worker.js',
   ) {
-    this.#plan = plan;
-    this.#folder = folder;
-    this.#each = each;
+    this.#config = config;
+    this.#directory = directory;
+    this.#clientsPerProcess = clientsPerProcess;
     this.#script = fileURLToPath(new URL(script, import.meta.url));
-    this.#failed = failed;
-    for (const lock of plan.locks) {
-      this.cells.set(`${lock} fenced`, new Cell(true));
-      this.cells.set(`${lock} plain`, new Cell(false));
+    this.#onFailure = onFailure;
+    for (const lock of config.locks) {
+      this.counters.set(`${lock} fenced`, new ExternalCounter(true));
+      this.counters.set(`${lock} plain`, new ExternalCounter(false));
     }
   }
 
@@ -64,90 +64,96 @@ export class Workers implements AsyncDisposable {
     return this.#workers.length;
   }
 
-  pause(place: number): void {
-    this.#signal(place, 'SIGSTOP');
+  pause(index: number): void {
+    this.#sendSignal(index, 'SIGSTOP');
   }
 
-  resume(place: number): void {
-    this.#signal(place, 'SIGCONT');
+  resume(index: number): void {
+    this.#sendSignal(index, 'SIGCONT');
   }
 
   /** kill -9; another one takes its place. */
-  replace(place: number): void {
-    const worker = this.#workers[place];
+  replace(index: number): void {
+    const worker = this.#workers[index];
     if (worker === undefined) return;
-    worker.over = true;
+    worker.isExitExpected = true;
     worker.child.kill('SIGKILL');
-    this.#workers[place] = this.#fork();
+    this.#workers[index] = this.#fork();
   }
 
   /** Ends the work. Resolves when no client holds anything by its own account. */
   async stop(): Promise<void> {
     await Promise.all(this.#workers.map(({ ready }) => ready));
-    for (const worker of this.#workers) tell(worker.child, { say: 'stop' });
+    for (const worker of this.#workers) sendToChild(worker.child, { say: 'stop' });
     await Promise.all(this.#workers.map(({ idle, exited }) => Promise.race([idle, exited])));
   }
 
   /** Closes the clients, and ends what does not end by itself. */
   async [Symbol.asyncDispose](): Promise<void> {
     for (const worker of this.#workers) {
-      worker.over = true;
-      if (worker.paused) worker.child.kill('SIGCONT');
-      tell(worker.child, { say: 'end' });
+      worker.isExitExpected = true;
+      if (worker.isPaused) worker.child.kill('SIGCONT');
+      sendToChild(worker.child, { say: 'end' });
     }
-    const late = setTimeout(() => {
+    const killTimer = setTimeout(() => {
       for (const { child } of this.#workers) child.kill('SIGKILL');
     }, 5000);
     await Promise.all(this.#workers.map(({ exited }) => exited));
-    clearTimeout(late);
+    clearTimeout(killTimer);
   }
 
-  #fork(): Worker {
+  #fork(): WorkerProcess {
     const number = this.journals.length;
-    const journal = join(this.#folder, `clients-${number}.jsonl`);
+    const journal = join(this.#directory, `clients-${number}.jsonl`);
     this.journals.push(journal);
-    const clients = Array.from({ length: this.#each }, () => `client${++this.#clients}`);
-    const plan: WorkerPlan = { ...this.#plan, seed: this.#plan.seed + this.#clients, clients, journal };
-    const child = fork(this.#script, [JSON.stringify(plan)], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
-    running.add(child);
-    const said = (word: string) =>
+    const clients = Array.from({ length: this.#clientsPerProcess }, () => `client${++this.#clientCount}`);
+    const config: WorkerProcessConfig = {
+      ...this.#config,
+      seed: this.#config.seed + this.#clientCount,
+      clients,
+      journal,
+    };
+    const child = fork(this.#script, [JSON.stringify(config)], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
+    runningChildren.add(child);
+    const waitForMessage = (kind: string) =>
       new Promise<void>((resolve) => {
-        child.on('message', (message: FromWorker) => message.say === word && resolve());
+        child.on('message', (message: MessageFromWorker) => message.say === kind && resolve());
       });
-    child.on('message', (message: FromWorker) => {
-      if (message.say === 'cell') tell(child, { say: 'cell', id: message.id, reply: this.#askCell(message.request) });
+    child.on('message', (message: MessageFromWorker) => {
+      if (message.say === 'cell')
+        sendToChild(child, { say: 'cell', id: message.id, reply: this.#handleCounterRequest(message.request) });
     });
     const exited = new Promise<void>((resolve) => child.on('exit', () => resolve()));
-    const worker: Worker = {
+    const worker: WorkerProcess = {
       child,
-      ready: Promise.race([said('ready'), exited]),
-      idle: said('idle'),
+      ready: Promise.race([waitForMessage('ready'), exited]),
+      idle: waitForMessage('idle'),
       exited,
-      paused: false,
-      over: false,
+      isPaused: false,
+      isExitExpected: false,
     };
     child.on('exit', (code, signal) => {
-      running.delete(child);
-      if (!worker.over) this.#failed(`the process of ${clients.join(', ')} exited with ${code ?? signal}`);
+      runningChildren.delete(child);
+      if (!worker.isExitExpected) this.#onFailure(`the process of ${clients.join(', ')} exited with ${code ?? signal}`);
     });
     return worker;
   }
 
-  #askCell(request: CellRequest) {
-    const cell = this.cells.get(request.cell);
-    if (cell === undefined) throw new RangeError(`unknown counter ${request.cell}`);
-    return cell.ask(request);
+  #handleCounterRequest(request: CounterRequest) {
+    const counter = this.counters.get(request.cell);
+    if (counter === undefined) throw new RangeError(`unknown counter ${request.cell}`);
+    return counter.handle(request);
   }
 
-  #signal(place: number, signal: 'SIGSTOP' | 'SIGCONT'): void {
-    const worker = this.#workers[place];
+  #sendSignal(index: number, signal: 'SIGSTOP' | 'SIGCONT'): void {
+    const worker = this.#workers[index];
     if (worker === undefined) return;
-    worker.paused = signal === 'SIGSTOP';
+    worker.isPaused = signal === 'SIGSTOP';
     worker.child.kill(signal);
   }
 }
 
 /** A process that is gone hears nothing. */
-function tell(child: ChildProcess, message: ToWorker): void {
+function sendToChild(child: ChildProcess, message: MessageToWorker): void {
   if (child.connected) child.send(message, () => {});
 }

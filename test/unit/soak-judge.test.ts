@@ -1,27 +1,28 @@
 /** The judge of the soak on real processes: what clients may believe of locks, and which stories show that a promise was broken. */
 import { expect } from 'chai';
-import type { Asked, Line, Saw, Told } from '../soak/journal.js';
-import { excerpt, judge } from '../soak/judge.js';
-import { storyOf } from '../soak/story.js';
+import type { JournalRecord, ObservationRecord, RequestRecord, ResponseRecord } from '../soak/journal.js';
+import { checkLockHistory, formatExcerpt } from '../soak/judge.js';
+import { mergeJournals } from '../soak/story.js';
 
 /** A line short of what does not matter here. */
 const asked = (
   op: number,
   at: number,
   owner: string,
-  verb: Asked['verb'],
-  mode: Saw['mode'] = 'x',
+  verb: RequestRecord['verb'],
+  mode: ObservationRecord['mode'] = 'x',
   hold_ms = 0,
-): Line => {
+): JournalRecord => {
   return { kind: 'asked', op, at, client: owner, owner, verb, locks: [['k', mode]], hold_ms };
 };
-const told = (op: number, at: number, tokens: readonly number[] = [], code = ''): Told => {
+const told = (op: number, at: number, tokens: readonly number[] = [], code = ''): ResponseRecord => {
   return { kind: 'told', op, at, code, definite: true, tokens };
 };
-const saw = (at: number, owner: string, mode: Saw['mode'] = 'x', token = 1): Line => {
+const saw = (at: number, owner: string, mode: ObservationRecord['mode'] = 'x', token = 1): JournalRecord => {
   return { kind: 'saw', at, owner, lock: 'k', mode, token };
 };
-const broken = (...lines: readonly Line[]) => judge(storyOf([lines])).map(({ promise }) => promise);
+const broken = (...lines: readonly JournalRecord[]) =>
+  checkLockHistory(mergeJournals([lines])).map(({ guarantee }) => guarantee);
 
 /** Holds it alone from 2 to 10 ms. */
 const FIRST = [asked(1, 1, 'a', 'acquire'), told(1, 2, [5]), saw(3, 'a'), saw(10, 'a')];
@@ -39,7 +40,7 @@ describe('lock checker of the soak test', () => {
   });
 
   it('accepts concurrent shared holders with at most one in mode u', () => {
-    const sharer = (op: number, owner: string, mode: Saw['mode']) => [
+    const sharer = (op: number, owner: string, mode: ObservationRecord['mode']) => [
       asked(op, op, owner, 'acquire', mode),
       told(op, op + 10, [5]),
       saw(20, owner, mode),
@@ -74,9 +75,9 @@ describe('lock checker of the soak test', () => {
   it('prints only the part of the history around a violation', () => {
     const released = [asked(2, 11, 'a', 'release'), told(2, 12)];
     const late = [asked(3, 9000, 'b', 'acquire'), told(3, 9001, [4])];
-    const story = storyOf([[...FIRST, ...released, ...late]]);
-    const [first] = judge(story);
-    const text = first === undefined ? '' : excerpt(story, first);
+    const story = mergeJournals([[...FIRST, ...released, ...late]]);
+    const [first] = checkLockHistory(story);
+    const text = first === undefined ? '' : formatExcerpt(story, first);
     expect(text).to.match(/^fencing: b was granted k with token 4 after a had token 5\n/);
     expect(text).to.contain('b acquire k:x -> ok 4').and.to.not.contain('a release');
   });

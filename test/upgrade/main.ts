@@ -12,7 +12,7 @@ import { findFreeAddresses } from '../../tui/cluster/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { projectRoot } from '../mutations/source.js';
-import { isReady } from '../soak/ready.js';
+import { hasNodeCaughtUp } from '../soak/ready.js';
 import { JobLoad } from './job-load.js';
 import { Programs } from './programs.js';
 
@@ -64,7 +64,7 @@ async function upgrade(release: string): Promise<void> {
       await until(`${id} is ready`, async () => (await fetch(`http://${http}/readyz`)).ok, undefined, READY_MS_MAX);
     } else {
       await cluster.node(id).start({ main });
-      await until(`${id} is ready`, () => isReady(newer, id), undefined, READY_MS_MAX);
+      await until(`${id} is ready`, () => hasNodeCaughtUp(newer, id), undefined, READY_MS_MAX);
     }
     tell(`${id} runs ${isNew ? 'this release' : 'the earlier release'}`);
   };
